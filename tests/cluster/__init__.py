@@ -1,1 +1,1 @@
-"""A simulated cluster that runs both daemons' real controllers. Simulation, search and transcripts share it."""
+"""A simulated cluster that runs both daemons' real controllers, shared by simulation, search and transcripts."""

@@ -35,7 +35,7 @@ class HealthyNodes(Hosts):
         self._without_quorum = {}
 
     def harm(self, number, reason):
-        """A node that has failed is not the one that a partition of two may cost."""
+        """Record why a node may be lost. A failed node does not count as the one that a two-node partition may cost."""
         life = self.life(number)
         if self.nodes[number].power and self.harmed.get(life, "two_node") == "two_node":
             self.harmed[life] = reason
@@ -133,7 +133,7 @@ class HealthyNodes(Hosts):
         super()._judge_start(node, fields)
 
     def _judge_fence(self, node, life):
-        """A boot of another machine under the same id says nothing of the one that is fenced."""
+        """A boot of another machine with the same id is unrelated to the one that is fenced."""
         if self._action_name(node) == self.hosts[life.node].name:
             super()._judge_fence(node, life)
 

@@ -152,7 +152,7 @@ class Hosts(Reservations, DlmJudged):
                 self.ocfs2(number, told.Tick())
 
     def judge_waits(self):
-        """The other runs check that waits are reported."""
+        """Do nothing: the other simulations check that waits are reported."""
 
     def choices(self):
         due = self._timers and min(self._timers).at <= self.now
@@ -281,7 +281,7 @@ class Hosts(Reservations, DlmJudged):
         return None
 
     def _act(self, call):
-        """A device goes by the name. Its agent keeps running when the daemon is killed."""
+        """A device addresses its target by name. Its agent keeps running when the daemon is killed."""
         if self.nodes[call.caller.node].life != call.caller:
             return
         for stray in [x for x in self.strays if x.host.name == call.action.name]:

@@ -1,8 +1,8 @@
-"""The world with the invariants checked at each action and in each state. All three proofs build on it.
+"""The simulated cluster with invariant checks at each action and state, used by simulation, search and transcripts.
 
-The checks look at the machines (power, mounts, links, addresses, rings, what was delivered to whom), not at what the
-daemons believe. Little is remembered of a run, because a search moves back and forth between states and everything
-remembered becomes part of them. A simulation remembers more (judged.py).
+The checks look at the machines (power, mounts, links, addresses, rings, delivered messages), not at the daemons' own
+state. They keep little history, because a search moves back and forth between states and all history becomes part of
+the state. A simulation keeps more (judged.py).
 """
 
 from collections.abc import Iterable
@@ -24,7 +24,7 @@ class Broken(AssertionError):
 
 
 class InvariantWorld(World):
-    """The world with invariant checks.
+    """The simulated cluster with invariant checks.
 
     Attributes:
         filesystems: the short names of those in use.
@@ -62,7 +62,7 @@ class InvariantWorld(World):
         found = [n for n in self.nodes.values() if n.power and n.mounts.get(fs)]
         return [n for n in found if n.life not in self.lied] if self.lied else found
 
-    # what daemons say
+    # Messages of the daemons.
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         match entry.event:
@@ -123,7 +123,7 @@ class InvariantWorld(World):
         """Whether a node has performed this START or a later one; only each boot's last is remembered."""
         return node.life is not None and self.made.get((node.life, fs), NO_START) >= start
 
-    # deeds
+    # Actions.
 
     def _answered(self, node: SimNode, connection: int, code: int, text: str) -> None:
         client = node.clients.get(connection)
@@ -199,11 +199,11 @@ class InvariantWorld(World):
             raise Broken(f"law 6: n{node.number} has n{target} evicted without quorum")
 
     def _lacks_quorum(self, node: SimNode) -> bool:
-        """Whether a node has no quorum in the ring that its daemon knows; of a later one it cannot know yet."""
+        """Whether a node lacks quorum in the ring that its daemon knows; it cannot know of a later ring yet."""
         engine, ring = self.engine.engines[node.number], node.ocfs2.channel.ring if node.ocfs2 is not None else None
         return engine.ring == ring and not engine.quorate
 
-    # states
+    # State checks.
 
     def judge(self) -> None:
         """Invariants 4 and 10: two nodes that can write to a filesystem link each other, at the right addresses."""

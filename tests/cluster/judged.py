@@ -1,4 +1,4 @@
-"""The world of simulation and transcripts: it keeps the whole history, and adds the checks that need it.
+"""The cluster of simulation and transcripts: it keeps the whole history, and adds the checks that need it.
 
 A run can also be recorded for the checkers in tests/invariants, which read kernel calls, membership events and logs.
 """
@@ -45,7 +45,7 @@ class Tally:
 
 
 class Judged(InvariantWorld):
-    """The world with invariant checks that remembers its whole history."""
+    """The simulated cluster with invariant checks and its whole history."""
 
     def __init__(self, size: int, *, recorded: bool = False, **options: Any) -> None:
         super().__init__(size, **options)
@@ -65,7 +65,7 @@ class Judged(InvariantWorld):
         self._builder = HistoryBuilder() if recorded else None
         self._bench = Judge(RULES) if recorded else None
 
-    # what happens
+    # Events.
 
     def lie(self, index: int) -> None:
         """An operator acknowledges that a node is off, although it is not."""
@@ -74,7 +74,7 @@ class Judged(InvariantWorld):
         self.ocfs2(actor, told.FenceDone(target, told.Proof.OFF, "an operator says so"))
 
     def readdress(self, number: int, address: str) -> None:
-        """The configuration gives a node another address, on all nodes at once; it may be running."""
+        """Change a node's address in the configuration of all nodes at once; the node may be running."""
         self.engine.readdress(number, address)
         self.fact(number, Engine.READDRESSED, number=number, address=address)
         if self.nodes[number].power:
@@ -89,10 +89,11 @@ class Judged(InvariantWorld):
 
     def kill_ocfs2(self, number: int) -> None:
         state = self.nodes[number].ocfs2
-        expelled = state is not None and "expelled" in (state.reset or "")  # it has had its grace time
+        expelled = state is not None and "expelled" in (state.reset or "")  # its grace time has expired
         if str(self.life(number)) not in self.given_up and not expelled:
             ring, earlier = self.engine.engines[number].ring, self.fallen.get(self.life(number))
-            # In a crash loop the grace time counts from the first death. A daemon that has stayed that long ends it.
+            # In a crash loop the grace time counts from the first crash. A daemon that stays up that long ends the
+            # loop.
             looping = earlier is not None and self.now < self._started_at[number] + self.grace
             self.fallen[self.life(number)] = (earlier[0] if looping else self.now, ring)
         self._untaken.pop(number, None)
@@ -107,7 +108,7 @@ class Judged(InvariantWorld):
             self.fact(number, Engine.RESUMED)
         super().go_on(number, daemon)
 
-    # the record
+    # Recording.
 
     @property
     def recorded(self) -> bool:
@@ -139,7 +140,8 @@ class Judged(InvariantWorld):
     def _hear(self, fact: Fact) -> None:
         if self._bench is not None:
             self.tally.facts += 1
-            # What an operator lied about, or a reload moved under a living node, the judges of a record cannot know.
+            # The checkers of a recording cannot know of a false acknowledgement, or of an address change under a
+            # running node.
             if found := self._bench.feed(fact):
                 self._judged(found[0].law, found[0].sentence)
 
@@ -154,7 +156,8 @@ class Judged(InvariantWorld):
             self._judged(found[0].law, found[0].sentence)
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
-        # What o2cb_controld was asked, its own line tells: action by action, the asker's may come after the answer.
+        # Use o2cb_controld's own log line for a request: when actions run one by one, the requester's line may follow
+        # the reply.
         asks = daemon == OCFS2 and entry.event is Event.LOCK_ASKED
         if self._builder is not None and not asks:
             self._builder.mono = int(self.now * SECOND)
@@ -177,7 +180,7 @@ class Judged(InvariantWorld):
         announced = Counter(life for life, _ in {pair for t in tables for pair in t.begun.items() if pair[1].node})
         self.announced_twice |= {life for life, count in announced.items() if count > 1}
 
-    # the laws
+    # Invariants.
 
     def _judge_start(self, node: SimNode, fields: dict[str, Any]) -> None:
         self.tally.starts += 1
@@ -210,9 +213,9 @@ class Judged(InvariantWorld):
         for life, (since, ring) in self.fallen.items():
             if str(life) != name or not self.nodes[life.node].power or self.life(life.node) != life:
                 continue
-            # What the speaker has read counts, not where its engine is by now: it may still be told of an older ring.
-            # And who has come into this ring without a word is not known to be the life that it was: its engine was
-            # restarted, so NODEDOWN was said of it, and its daemon died before its statement.
+            # Use the ring that the sender has read, not its engine's current ring: it may still be processing an older
+            # one. A node that has entered this ring without sending a message is not known to be the same boot: its
+            # engine was restarted, which caused a NODEDOWN, and its daemon died before the state exchange.
             told = node.ocfs2.channel.ring if node.ocfs2 is not None else None
             spoke = node.ocfs2.last_ring.get(life.node) if node.ocfs2 is not None else None
             stayed = self.engine.engines[life.node].ring == ring == told == spoke
@@ -226,8 +229,8 @@ class Judged(InvariantWorld):
             raise Broken(f"law 2: n{node.number} links n{number}, which {wrong}")
         life = next((x for x in self.addresses if str(x) == name), None)
         if life in self.moved and fs not in self.nodes[number].kernel.regions:
-            # A leaves and takes its new address at once; B, which has not heard that yet, links it where it was.
-            # Should it be joining instead, `judge` sees to it as soon as both can write.
+            # A leaves and takes its new address at once. B does not know that yet, and links A at the old address. If A
+            # is joining instead, `judge` checks the address as soon as both can write.
             return
         if life is not None and standing.address != self.address_of(life):
             raise Broken(f"law 4: n{node.number} links n{number} at {standing.address}, not its life's address")
@@ -311,7 +314,7 @@ class Judged(InvariantWorld):
         self.judge()
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
-        """Invariant 6: a node that evicts another was told that it has quorum, and has it unless a new ring has formed.
+        """Invariant 6: a node that evicts another was told it has quorum, and has it unless a new ring has formed.
 
         A evicts B and C at once. Without B it has no quorum, but that is a new ring, which A cannot know of yet.
         """

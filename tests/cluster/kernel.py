@@ -1,8 +1,8 @@
-"""The kernel of one node as a value: its node tree, its links, and the flocks on the lock files.
+"""The kernel of one node as an immutable value: its node entries, its links, and the flocks on the lock files.
 
-Pure and hashable, so that transcripts, a simulation and an exhaustive search can share it. Every call gives the next
-kernel, or raises Refusal with the errno that configfs was measured to give. A flock belongs to an open file
-description: here a triple of file, mode and holder; a holder is whoever has the descriptor: a daemon, or a socket.
+It is pure and hashable, so that transcripts, simulation and exhaustive search can share it. Every call returns the next
+kernel, or raises Refusal with the errno that real configfs returns. A flock belongs to an open file description,
+modelled as file, mode and holder. The holder is the daemon or socket that has the descriptor.
 """
 
 from dataclasses import dataclass, replace
@@ -30,7 +30,7 @@ class Flock:
     Attributes:
         file: "service", or the number of a node as text.
         exclusive: LOCK_EX, else LOCK_SH.
-        holder: who has the descriptor.
+        holder: the owner of the descriptor.
     """
 
     file: str
@@ -47,7 +47,7 @@ class KernelModel:
         nodes: its node directories, by name.
         regions: its heartbeat regions.
         links: (region, node name).
-        pinned: names that something besides links holds.
+        pinned: names that are held by something other than links.
         flocks: all locks, sorted; one holder may have several of a kind.
     """
 
@@ -64,13 +64,13 @@ class KernelModel:
         return self.regions
 
     def create_cluster(self, cluster: str) -> "KernelModel":
-        """EEXIST; ENOSPC if another cluster exists."""
+        """Fails with EEXIST, or with ENOSPC if another cluster exists."""
         if self.cluster:
             raise Refusal(EEXIST if self.cluster == cluster else ENOSPC)
         return replace(self, cluster=cluster)
 
     def remove_cluster(self, cluster: str) -> "KernelModel":
-        """ENOENT; ENOTEMPTY."""
+        """Fails with ENOENT or ENOTEMPTY."""
         if self.cluster != cluster:
             raise Refusal(ENOENT)
         if self.nodes or self.regions:
@@ -86,13 +86,13 @@ class KernelModel:
         return tuple(sorted(region for region, n in self.links if n == name))
 
     def make_bare_node(self, name: str) -> "KernelModel":
-        """Only mkdir, as by a daemon that is killed right after it."""
+        """Only mkdir, as done by a daemon that is killed right after it."""
         if self.node(name):
             raise Refusal(EEXIST)
         return replace(self, nodes=tuple(sorted((*self.nodes, NodeEntry(name, 0, UNSET, 0, False)))))
 
     def complete_node(self, identity: NodeIdentity, local: bool) -> "KernelModel":
-        """All attributes of a bare node. EEXIST: number or ip:port is another's. EBUSY: another node is local."""
+        """Set the attributes of a bare node. EEXIST: its number or ip:port is in use. EBUSY: another node is local."""
         node = self.node(identity.name)
         if node is None:
             raise Refusal(ENOENT)
@@ -107,11 +107,11 @@ class KernelModel:
         return replace(self, nodes=tuple(sorted((*others, full))))
 
     def make_node(self, identity: NodeIdentity, local: bool) -> "KernelModel":
-        """Mkdir and attributes, or neither."""
+        """Create the directory and set its attributes, or do neither."""
         return self.make_bare_node(identity.name).complete_node(identity, local)
 
     def remove_node(self, name: str) -> "KernelModel":
-        """ENOENT; EBUSY while a link or something else pins it, and for the local node while a region exists."""
+        """Fails with ENOENT, or with EBUSY if the node is pinned, or is local while a region exists."""
         node = self.node(name)
         if node is None:
             raise Refusal(ENOENT)
@@ -120,13 +120,13 @@ class KernelModel:
         return replace(self, nodes=tuple(n for n in self.nodes if n is not node))
 
     def create_region(self, region: str) -> "KernelModel":
-        """EEXIST."""
+        """Fails with EEXIST."""
         if region in self.regions:
             raise Refusal(EEXIST)
         return replace(self, regions=self.regions | {region})
 
     def remove_region(self, region: str) -> "KernelModel":
-        """ENOENT; ENOTEMPTY while it links a node."""
+        """Fails with ENOENT, or with ENOTEMPTY while the region links a node."""
         if region not in self.regions:
             raise Refusal(ENOENT)
         if any(r == region for r, _ in self.links):
@@ -134,7 +134,7 @@ class KernelModel:
         return replace(self, regions=self.regions - {region})
 
     def link(self, region: str, name: str) -> "KernelModel":
-        """ENOENT without region or node; EEXIST."""
+        """Fails with ENOENT if the region or node is missing, or with EEXIST."""
         if region not in self.regions or self.node(name) is None:
             raise Refusal(ENOENT)
         if (region, name) in self.links:
@@ -142,13 +142,13 @@ class KernelModel:
         return replace(self, links=self.links | {(region, name)})
 
     def unlink(self, region: str, name: str) -> "KernelModel":
-        """ENOENT."""
+        """Fails with ENOENT."""
         if (region, name) not in self.links:
             raise Refusal(ENOENT)
         return replace(self, links=self.links - {(region, name)})
 
     def flock(self, file: str, exclusive: bool, holder: str) -> "KernelModel | None":
-        """Open the file and lock it, never waiting; None where the system call says EAGAIN."""
+        """Open the file and lock it without waiting. Return None where the system call fails with EAGAIN."""
         if any(f.file == file and (exclusive or f.exclusive) for f in self.flocks):
             return None
         return replace(self, flocks=tuple(sorted((*self.flocks, Flock(file, exclusive, holder)))))
@@ -158,7 +158,7 @@ class KernelModel:
         return Flock(file, exclusive, holder) in self.flocks
 
     def close(self, file: str, exclusive: bool, holder: str) -> "KernelModel":
-        """Close one descriptor. EINVAL: the holder has none."""
+        """Close one descriptor. Fails with EINVAL if the holder has none."""
         gone = Flock(file, exclusive, holder)
         if gone not in self.flocks:
             raise Refusal(EINVAL)
@@ -166,10 +166,10 @@ class KernelModel:
         return replace(self, flocks=self.flocks[:at] + self.flocks[at + 1 :])
 
     def hand_over(self, file: str, holder: str, to: str) -> "KernelModel":
-        """A shared descriptor goes to another holder: into a socket, or out of it."""
+        """Pass a shared descriptor to another holder: into a socket, or out of it."""
         without = self.close(file, False, holder)
         return replace(without, flocks=tuple(sorted((*without.flocks, Flock(file, False, to)))))
 
     def close_all(self, holder: str) -> "KernelModel":
-        """The holder is gone, and its descriptors with it."""
+        """Close all descriptors of a holder that has ended."""
         return replace(self, flocks=tuple(f for f in self.flocks if f.holder != holder))

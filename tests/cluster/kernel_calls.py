@@ -69,7 +69,7 @@ def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[Ker
                 *(f"{m} is mounted" for m in sorted(mounts)),
             )
             return k, told.UsersFound(uses)
-    raise AssertionError(f"this is not for the hands: {action}")
+    raise AssertionError(f"not a kernel action: {action}")
 
 
 __all__ = ["CALLS", "execute"]

@@ -94,7 +94,7 @@ class SimNode:
     paused: set[str] = field(default_factory=set)
     o2cb_inbox: list[o2ev.ControllerEvent] = field(default_factory=list)
     connection: int = 0
-    """Between the daemons. Below 0: o2cb_controld has died, and ocfs2_controld has not read its end yet."""
+    """The connection between the daemons. Negative: o2cb_controld has died, and ocfs2_controld has not read EOF yet."""
     to_o2cb: deque[ordering.OrderingMessage] = field(default_factory=deque)
     to_ocfs2: deque[tuple[ordering.OrderingMessage, int | None]] = field(default_factory=deque)
     clients: dict[int, Client] = field(default_factory=dict)
@@ -107,7 +107,7 @@ class SimNode:
         """The current boot id."""
         return f"boot{self.boots}"
 
-    # what the laws look at
+    # What the invariant checks read.
 
     @property
     def life(self) -> Life | None:
@@ -124,7 +124,7 @@ class SimNode:
         return any(points and uuid(name) == fs for name, points in self.mounts.items())
 
     def linked(self, fs: str) -> dict[int, str]:
-        """The numbers that it links there, each with the address that it has for it."""
+        """The node numbers that it links in this filesystem, each with the address in its kernel."""
         names = {name for region, name in self.kernel.links if region == fs}
         return {n.number: n.address for n in self.kernel.nodes if n.name in names}
 
@@ -194,7 +194,7 @@ class Machines:
     def fact(self, node: int, kind: Kernel | Engine | Process | Mounts, /, **fields: object) -> None:
         """Hook for events that the invariant checkers need; does nothing here."""
 
-    # power and processes
+    # Power and processes.
 
     def power_on(self, number: int, *, singleton: bool = False) -> None:
         """Boot a node: its engine and both daemons."""
@@ -301,14 +301,14 @@ class Machines:
         return [found]
 
     def blocks(self, number: int) -> bytes:
-        """The handshake blocks of a node's daemon, of whatever version that is."""
+        """The handshake blocks of a node's daemon, for the version that it runs."""
         locks = self.lock_protocols.get(number, "")
         ours = decode(standard(self.ports.get(number, PORT), PROGRAM, locks).blocks())
         version = self.versions.get(number)
         return blocks_of(ours if version is None else ours | dict.fromkeys((PROTOCOL, GROUP), bytes(version)))
 
     def kill_o2cb(self, number: int) -> None:
-        """Kill -9: what it sent stays readable, its descriptors are closed."""
+        """SIGKILL: what it has sent stays readable, and its descriptors are closed."""
         node = self.nodes[number]
         node.o2cb = None
         self.fact(number, Process.KILLED, daemon=O2CB)
@@ -320,7 +320,7 @@ class Machines:
         self.engine.process_died(number, O2CB)
 
     def kill_ocfs2(self, number: int) -> None:
-        """Kill -9: its descriptors are closed, also those it had not read; its clients see the end."""
+        """SIGKILL: its descriptors are closed, including those still in its socket, and its clients see EOF."""
         node = self.nodes[number]
         if node.ocfs2 is not None:
             node.handover = handover.leave(node.ocfs2) if self.hands_over else NO_HANDOVER
@@ -362,7 +362,7 @@ class Machines:
         self.pids += 1
         return self.pids
 
-    # clients
+    # Clients.
 
     def client(self, number: int, fs: str, *, service: str = "ocfs2", hold: bool = False) -> int:
         """A client connects and sends MOUNT. With `hold` it does nothing after its STATUS."""
@@ -378,7 +378,7 @@ class Machines:
         return connection
 
     def umount(self, number: int, fs: str, *, silent: bool = False, service: str = "ocfs2") -> None:
-        """Unmount: the mount goes, then UNMOUNT is sent, unless the client is one that forgets it."""
+        """Remove the mount and then send UNMOUNT, unless the client is one that omits it."""
         node = self.nodes[number]
         if service == "ocfs2":
             for point in node.mounts.pop(fs, ()):
@@ -444,7 +444,7 @@ class Machines:
     def _mount_table(self, node: SimNode) -> ocev.MountsRead:
         return ocev.MountsRead(FrozenMap({uuid(fs): tuple(p) for fs, p in node.mounts.items() if p}))
 
-    # minds
+    # Controllers.
 
     def o2cb(self, number: int, event: o2ev.ControllerEvent) -> None:
         """One step of o2cb_controld."""
@@ -469,7 +469,7 @@ class Machines:
             node.ocfs2_inbox.extend(events)
         if OCFS2 in node.paused:
             return
-        # A node that has been switched off in the midst of it is another one by now.
+        # If the node was powered off during this step, its object has been replaced.
         while self.nodes[number] is node and (state := node.ocfs2) and (node.ocfs2_inbox or node.ocfs2_todo):
             if not node.ocfs2_todo:
                 taken, node.ocfs2_inbox = node.ocfs2_inbox, []
@@ -493,7 +493,7 @@ class Machines:
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         """Hook for a daemon's log entries; does nothing here."""
 
-    # what their shells do
+    # Executing their actions.
 
     def _o2cb_act(self, node: SimNode) -> None:
         raise NotImplementedError

@@ -104,7 +104,7 @@ class ManualCluster(World):
         if node.number == 1:
             self.done.append(action)
         if isinstance(action, do.Answer):
-            assert action.code >= 0, f"upstream's clients take {action.code} for another error"
+            assert action.code >= 0, f"upstream's clients misread the negative code {action.code}"
             assert action.text, "a STATUS without text is an I/O error for upstream's clients"
         super()._ocfs2_act(node)
 

@@ -1,4 +1,4 @@
-"""A world that fences by SCSI reservations, and the checks of invariant 23.
+"""A simulated cluster that fences by SCSI reservations, and the checks of invariant 23.
 
 The target of a fence keeps running, and may fence back. The rules are the product's (libo2cb/fence/scsi/rules.py); only
 the disks and the loops around the rules are modelled. Two more things can happen by themselves:
@@ -6,8 +6,8 @@ the disks and the loops around the rules are modelled. Two more things can happe
     ("agent", N, I)     the fence call I, of node N, takes its next step: read the disks, remove one key, or return
     ("poll", N)         the daemon of node N reads the disks, and registers, reserves or reports
 
-A life that can write to no disk is put into `lied`, which excuses it from the other invariants. So invariant 11 checks
-here that no recovery starts while the lost node can still write.
+A boot that cannot write to any disk is added to `lied`, which exempts it from the other invariants. Invariant 11
+therefore checks here that no recovery starts while the failed node can still write.
 """
 
 from collections.abc import Iterable
@@ -43,15 +43,15 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class San:
-    """The shared disks, and what the nodes have to do with them. A node's key is its number.
+    """The shared disks, and each node's state concerning them. A node's key is its number.
 
     Attributes:
         disks: as a read shows them.
         own: each node's record of this boot.
-        reported: what each daemon was told last.
+        reported: the last events reported to each daemon.
         calls: the fence calls that are running.
         wiped: the storage has lost its reservations at some time.
-        overdue: a daemon has given up waiting for its fence call, and has sent its statement.
+        overdue: a daemon has stopped waiting for its fence call, and has sent its state exchange message.
     """
 
     disks: tuple[rules.Reading, ...]
@@ -67,7 +67,7 @@ def blank(luns):
 
 
 class Reservations(InvariantWorld):
-    """A mixin, to be listed before a world with invariant checks."""
+    """A mixin, to be listed before a cluster class with invariant checks."""
 
     san = blank(1)
 
@@ -77,7 +77,7 @@ class Reservations(InvariantWorld):
     def uses_reservations(self, _number):
         return True
 
-    # the disks
+    # The disks.
 
     def can_write(self, number):
         return any(not disk.reserved or number in disk.keys for disk in self.san.disks)
@@ -99,10 +99,10 @@ class Reservations(InvariantWorld):
         return view.cluster(self.nodes[number].ocfs2, keys, {n: Announcement(n) for n in keys}, now=self.now)
 
     def wipe(self):
-        """The storage restarts, and forgets all keys and reservations."""
+        """The storage restarts, and loses all keys and reservations."""
         self._change(disks=blank(len(self.san.disks)).disks, wiped=True)
 
-    # what can happen
+    # Choices.
 
     def choices(self) -> list[Choice]:
         found = [("agent", str(call.caller), str(i)) for i, call in enumerate(self.san.calls) if self._runs(call)]
@@ -128,7 +128,7 @@ class Reservations(InvariantWorld):
             case _:
                 super().do(choice)
 
-    # unfencing
+    # Unfencing.
 
     def _has_news(self, number):
         step, events = self._look(number)
@@ -171,7 +171,7 @@ class Reservations(InvariantWorld):
         self._write(names, lambda disk: replace(disk, keys=disk.keys | {number}))
         self._keep_record(number, rules.registered(own, self.san.disks))
 
-    # fence calls
+    # Fence calls.
 
     def _fence_called(self, number, target):
         self._change(calls=(*self.san.calls, Call(number, target)))
@@ -205,7 +205,7 @@ class Reservations(InvariantWorld):
             self._write({name}, lambda disk: replace(disk, keys=disk.keys - {key}))
 
     def end_call(self, index, proof=told.Proof.NOTHING, text="the agent has timed out"):
-        """A fence call returns; by default it is cut short, wherever it is."""
+        """A fence call returns; by default it is aborted at its current step."""
         call = self.san.calls[index]
         self._put_call(index)
         if call.target:
@@ -213,7 +213,7 @@ class Reservations(InvariantWorld):
             self._fence_returned(call.caller, call.target)
             self.ocfs2(call.caller, told.FenceDone(call.target, proof, text))
 
-    # power and processes
+    # Power and processes.
 
     def _found(self, node: SimNode) -> list[told.Event]:
         return [*([STARTING] if self.uses_reservations(node.number) else []), *super()._found(node)]
@@ -231,7 +231,7 @@ class Reservations(InvariantWorld):
         self._change(calls=calls, own=san.own.without(number), reported=san.reported.without(number))
         super().power_off(number, unreceived=unreceived)
 
-    # invariant 23
+    # Invariant 23.
 
     def knows_it_is_fenced(self, number):
         return any(isinstance(event, told.SelfFenced) for event in self.san.reported.get(number, ()))

@@ -60,7 +60,7 @@ class World(Executors):
         return [c for c in found if not self._is_held(c)] if self.held else found
 
     def _choices_of_kernels(self) -> list[Choice]:
-        """With links a kernel does nothing by itself."""
+        """With the links driver, a kernel does nothing by itself."""
         return []
 
     def _is_held(self, choice: Choice) -> bool:
@@ -173,7 +173,7 @@ class World(Executors):
             self._decoded[payload] = envelope
         return envelope
 
-    # time
+    # Time.
 
     def settle(self, limit: int = 20_000) -> None:
         """Perform the first choice until none is left, without advancing time."""
@@ -197,7 +197,7 @@ class World(Executors):
         return found
 
     def wait(self, seconds: float) -> None:
-        """Let time pass, with everything that it brings."""
+        """Advance time, and perform everything that becomes due."""
         end = self.now + seconds
         self.settle()
         while True:
@@ -212,7 +212,7 @@ class World(Executors):
         self.settle()
 
     def tick(self) -> None:
-        """Tell every daemon that time has passed."""
+        """Send a tick to every daemon."""
         for number, node in self.nodes.items():
             if node.o2cb is not None and O2CB not in node.paused:
                 self.o2cb(number, o2ev.Tick())

@@ -1,10 +1,10 @@
-"""Who notices which edit: `python -m tests.mutation [--only NAME ...] [--list] [--short] [--seeds A B] [--jobs N]`.
+"""Run the mutation tests: `python -m tests.mutation [--only NAME ...] [--list] [--short] [--seeds A B] [--jobs N]`.
 
-First the unedited tree must pass the same stories, unit tests and seeds. Then each edit of the catalog is made in a
-copy; the table says who caught it first. An edit whose trial comes to no end, or does not run, is undecided: that
-counts as nothing. `--short` is the form for every day: few seeds, and who noticed an edit last is asked first.
-`--by simulation` asks seeds alone, and judges nobody. Ends with 1 when an edit is undecided, or caught by nobody and
-not argued for in the catalog.
+First the unmodified tree must pass the same transcripts, unit tests and seeds. Then each mutation of the catalog is
+applied to a copy, and the table shows which test caught it first. A mutation whose trial times out or cannot start is
+undecided, and does not count as caught. `--short` is for daily use: it runs few seeds, and starts with the test that
+caught the mutation last time. `--by simulation` runs only seeds, and does not treat survivors as failures. The exit
+status is 1 if a mutation is undecided, or survives without a justification in the catalog.
 """
 
 import argparse
@@ -21,7 +21,7 @@ NOTICED_FILE = Path(__file__).with_name("noticed.py")
 
 
 def judged(mutation: Mutation, finding: Finding, excused: set[str], *, whole: bool) -> tuple[str, str]:
-    """Which kind of outcome this is, and how it reads."""
+    """Return the kind of outcome, and its text for the table."""
     match finding.verdict:
         case Verdict.CAUGHT:
             return "caught", finding.by
@@ -36,7 +36,7 @@ def judged(mutation: Mutation, finding: Finding, excused: set[str], *, whole: bo
 
 
 def write(found: dict[str, str]) -> None:
-    """Remember who noticed."""
+    """Record which test caught each mutation."""
     head = NOTICED_FILE.read_text().partition("NOTICED:")[0]
     noticed = NOTICED | {name: by.partition(":")[0] for name, by in found.items()}
     lines = "".join(f'    "{m.name}": "{noticed[m.name]}",\n' for m in MUTATIONS if m.name in noticed)
@@ -44,7 +44,7 @@ def write(found: dict[str, str]) -> None:
 
 
 def main() -> int:
-    """The command."""
+    """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutation", description=__doc__)
     parser.add_argument("--only", nargs="+", metavar="NAME", help="these edits")
     parser.add_argument("--list", action="store_true", help="name the edits, and try none")

@@ -1,4 +1,4 @@
-"""The edits against the rules that keep fencing right while the cluster is changed: each removes one."""
+"""Mutations that each remove one rule that keeps fencing correct while the cluster is reconfigured."""
 
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import COORDINATOR, CROSSING, RECONCILE, RECONCILE_GROUP, RULES, STORAGE

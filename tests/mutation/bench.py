@@ -1,4 +1,4 @@
-"""Makes each edit in a copy of the tree, and asks who notices."""
+"""Applies each mutation to a copy of the tree, and finds the test that catches it."""
 
 import os
 import shutil
@@ -25,25 +25,25 @@ ROOT = Path(__file__).parents[2]
 PACKAGES = ("libo2cb", "protocol", "o2cb_controld", "ocfs2_controld")
 TESTS = ("invariants", "cluster", "simulation", "transcripts", "mutation", "unit", "kernel", "support")
 LIMIT = 240
-"""Seconds of work for one trial; on a busy machine it may take longer."""
+"""CPU seconds for one trial; on a busy machine it may take longer by the clock."""
 PATIENCE = 20
-"""Times as long a trial may take by the clock, where it waits or the machine is busy."""
+"""The wall-clock limit of a trial, as a multiple of its CPU limit."""
 SEEDS = (0, 100)
-"""First seed of the full form, and one beyond its last."""
+"""The half-open range of seeds for a full run."""
 SHORT_SEEDS = (0, 25)
-"""The same of the short form: for such edits only as nobody notices who noticed them last."""
+"""The range for a short run, used only if the test that caught a mutation last time misses it."""
 
 
 class CatalogError(ValueError):
-    """The text that a mutation replaces is not there, or more than once."""
+    """The text that a mutation replaces is missing, or occurs more than once."""
 
 
 class Verdict(Enum):
-    """What came of one trial."""
+    """The result of one trial."""
 
     CAUGHT = "caught"
     MISSED = "missed"
-    UNDECIDED = "undecided"  # it came to no end, or did not run: neither noticed nor passed over
+    UNDECIDED = "undecided"  # timed out or could not start: neither caught nor missed
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +51,8 @@ class Finding:
     """The outcome of a trial.
 
     Attributes:
-        verdict: noticed or not.
-        by: who noticed; or why it is undecided.
+        verdict: whether the mutation was caught.
+        by: the test that caught it, or why it is undecided.
     """
 
     verdict: Verdict
@@ -64,11 +64,11 @@ class Trial:
     """What to run.
 
     Attributes:
-        seeds: first seed, and one beyond the last.
-        steps: of each seed.
-        stories: whether transcripts and unit tests are asked before the seeds.
-        hints: whether who noticed an edit last is asked first.
-        limit: seconds of work after which a trial is undecided.
+        seeds: the half-open range of seeds.
+        steps: steps for each seed.
+        stories: whether transcripts and unit tests run before the seeds.
+        hints: whether to start with the test that caught the mutation last time.
+        limit: CPU seconds after which a trial is undecided.
     """
 
     seeds: tuple[int, int] = SEEDS
@@ -79,10 +79,10 @@ class Trial:
 
 
 def applied(mutation: Mutation, text: str) -> str:
-    """The text of the mutation's file with its edit.
+    """Return the text of the file with the mutation applied.
 
     Raises:
-        CatalogError: the text to be replaced does not stand there exactly once.
+        CatalogError: the text to be replaced does not occur exactly once.
     """
     count = text.count(mutation.old)
     if count != 1:
@@ -92,7 +92,7 @@ def applied(mutation: Mutation, text: str) -> str:
 
 @contextmanager
 def tree() -> Iterator[Path]:
-    """A copy of the minds and of the tests that judge them."""
+    """A temporary copy of the controllers and of their tests."""
     with tempfile.TemporaryDirectory(prefix="mutation-") as name:
         copy = Path(name)
         skip = shutil.ignore_patterns("__pycache__")
@@ -107,13 +107,13 @@ def tree() -> Iterator[Path]:
 
 
 def tried(copy: Path, mutation: Mutation | None, trial: Trial) -> Finding:
-    """Who notices this edit in this copy; for None, what is not clean in the unedited tree. The copy is as before then.
+    """Run a trial with this mutation, or on the unmodified tree for None. The copy is restored afterwards.
 
     Raises:
-        CatalogError: the mutation does not fit the tree.
+        CatalogError: the mutation does not apply to the tree.
     """
     if mutation is None:
-        # What counts against an edit must pass without it: also the seeds and tests that are only somebody's hint.
+        # Every test that may catch a mutation must pass without it, including the seeds and tests that are only hints.
         return _run(copy, trial, O2CB, sorted(set(NOTICED.values())) if trial.hints else [], every=True)
     path = copy / mutation.file
     before = path.read_text()
@@ -126,16 +126,16 @@ def tried(copy: Path, mutation: Mutation | None, trial: Trial) -> Finding:
 
 
 def _write(path: Path, text: str) -> None:
-    """Bytecode is kept from trial to trial. Python would take it for good after an edit of the same size and second."""
+    """Write a file and remove its bytecode, which Python would reuse after an edit with the same size and mtime."""
     path.write_text(text)
     Path(cache_from_source(str(path))).unlink(missing_ok=True)
 
 
 def tried_all(mutations: Sequence[Mutation], trial: Trial, jobs: int) -> Iterator[tuple[Mutation, Finding]]:
-    """Try edits, several at a time, each in a copy of its own; in the order given.
+    """Try mutations in parallel, each in its own copy, and yield the results in the given order.
 
     Raises:
-        CatalogError: a mutation does not fit the tree.
+        CatalogError: a mutation does not apply to the tree.
     """
     with ExitStack() as stack:
         copies: SimpleQueue[Path] = SimpleQueue()
@@ -155,7 +155,7 @@ def tried_all(mutations: Sequence[Mutation], trial: Trial, jobs: int) -> Iterato
 
 def _run(copy: Path, trial: Trial, mind: str, hints: Sequence[str], *, every: bool = False) -> Finding:
     limit = trial.limit * (4 if every else 1)
-    # From the first import on: an edit may be in what is run then.
+    # The limit applies from the first import, because a mutation may be in code that runs at import time.
     command = ["prlimit", f"--cpu={limit}", sys.executable, "-m", "tests.mutation.trial"]
     command += ["--steps", str(trial.steps)]
     command += ["--seeds", *map(str, trial.seeds), "--mind", mind]

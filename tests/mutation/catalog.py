@@ -1,4 +1,4 @@
-"""The edits: textual, each in one place of a mind, each against a law or a rule of the design."""
+"""The catalog of mutations: each is one text replacement in a controller that breaks an invariant or a design rule."""
 
 from tests.mutation.administration import OF_ADMINISTRATION
 from tests.mutation.dlm import OF_DLM
@@ -39,7 +39,7 @@ def _m(name: str, against: str, file: str, old: str, new: str) -> Mutation:
 
 
 ARGUED: dict[str, str] = {}
-"""Edits that nobody notices, each with the reason why it is no hole."""
+"""Mutations that no test catches, each with the reason why that is not a gap."""
 
 MUTATIONS: tuple[Mutation, ...] = (
     _m(

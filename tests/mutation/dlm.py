@@ -1,4 +1,4 @@
-"""The edits against the rules of the driver dlm."""
+"""Mutations that break the rules of the dlm driver."""
 
 from tests.mutation.edit import Mutation
 

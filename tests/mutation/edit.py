@@ -1,18 +1,18 @@
-"""What an edit is."""
+"""The definition of a mutation."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Mutation:
-    """One edit.
+    """One text replacement in the source.
 
     Attributes:
-        name: what is forgotten, in a few words joined by hyphens.
-        against: the law or the rule that it breaks.
-        file: of the tree.
-        old: the text that is there, once.
-        new: what takes its place.
+        name: the mistake, in a few words joined by hyphens.
+        against: the invariant or rule that it breaks.
+        file: the path in the tree.
+        old: the text to replace, which occurs exactly once.
+        new: the replacement.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""The edits against the rules of fencing: each removes one."""
+"""Mutations that each remove one rule of fencing."""
 
 from tests.mutation.edit import Mutation
 

@@ -1,4 +1,4 @@
-"""The edits, who judges them, and the short form: every edit, by whom noticed it last."""
+"""Tests of the mutation catalog and its runner, and the short run of the mutations."""
 
 from dataclasses import replace
 
@@ -22,22 +22,22 @@ from tests.mutation.dlm import OF_DLM
 from tests.mutation.noticed import NOTICED
 
 LAWS = {*range(1, 22), 23, 24}
-"""What applies now and a mind can break."""
+"""The current invariants that a controller can violate."""
 
 
-def test_each_edit_fits_the_tree() -> None:
+def test_each_mutation_applies_to_the_tree() -> None:
     for m in MUTATIONS:
         text = applied(m, (ROOT / m.file).read_text())
         compile(text, m.file, "exec")
 
 
-def test_names_are_unique_and_each_law_is_attacked() -> None:
+def test_names_are_unique_and_each_invariant_has_a_mutation() -> None:
     names = [m.name for m in MUTATIONS]
     assert len(set(names)) == len(names)
     assert {int(m.against.split()[1].strip(",")) for m in MUTATIONS if m.against.startswith("law")} >= LAWS
 
 
-def test_each_rule_of_the_driver_dlm_is_attacked() -> None:
+def test_each_rule_of_the_dlm_driver_has_a_mutation() -> None:
     assert {m.against.partition("rule ")[2] for m in OF_DLM} >= {
         *("pin", "stopped", "fence", "all", "forget", "again", "anew", "late", "named", "back"),
         *("barrier", "asked", "started", "ring", "renew", "linked", "life", "missing", "relock", "joined"),
@@ -45,27 +45,29 @@ def test_each_rule_of_the_driver_dlm_is_attacked() -> None:
     }
 
 
-def test_an_edit_that_does_not_fit_is_named() -> None:
+def test_a_mutation_that_does_not_apply_is_reported() -> None:
     with pytest.raises(CatalogError, match="stands 0 times"):
         applied(replace(MUTATIONS[0], old="no such text"), "some text")
 
 
-def test_an_outcome_reads_as_what_it_is() -> None:
+def test_outcomes_are_classified_correctly() -> None:
     m = MUTATIONS[0]
     excused = {m.name}
     missed, late = Finding(Verdict.MISSED), Finding(Verdict.UNDECIDED, "no end within 240 s of work")
     assert judged(m, Finding(Verdict.CAUGHT, "seed 3: Broken"), set(), whole=True) == ("caught", "seed 3: Broken")
     assert judged(m, missed, set(), whole=True)[0] == "survived"
     assert judged(m, missed, excused, whole=True)[0] == "argued"
-    assert judged(m, missed, excused, whole=False)[0] == "not noticed", "seeds alone say nothing of an argument"
-    assert judged(m, late, excused, whole=True)[0] == "undecided", "what comes to no end was not caught"
+    assert judged(m, missed, excused, whole=False)[0] == "not noticed", (
+        "a run of seeds alone cannot confirm a justification"
+    )
+    assert judged(m, late, excused, whole=True)[0] == "undecided", "a trial that times out does not count as caught"
 
 
-def test_what_comes_to_no_end_and_what_does_not_run_are_undecided() -> None:
+def test_a_trial_that_times_out_or_cannot_start_is_undecided() -> None:
     settings = "ocfs2_controld/core/settings.py"
     edit = Mutation("an edit", "nothing", settings, "", "")
     with tree() as copy:
-        old = (copy / settings).read_text().splitlines()[0]  # of the docstring, which may be longer
+        old = (copy / settings).read_text().splitlines()[0]  # the first line of the docstring
         for new, why in (("while True: pass", "no end within 2 s of work"), ("import no_such", "it does not run: ")):
             finding = tried(copy, replace(edit, old=f"{old}\n", new=f"{new}\n{old}\n"), Trial((0, 0), limit=2))
             assert finding.verdict is Verdict.UNDECIDED
@@ -73,7 +75,7 @@ def test_what_comes_to_no_end_and_what_does_not_run_are_undecided() -> None:
 
 
 @pytest.mark.slow
-def test_who_noticed_an_edit_last_notices_it_again() -> None:
+def test_the_test_that_caught_a_mutation_last_time_still_catches_it() -> None:
     with tree() as copy:
         for edit in [each for each in MUTATIONS if each.name in NOTICED][::20]:
             found = tried(copy, edit, Trial(SHORT_SEEDS))
@@ -82,16 +84,16 @@ def test_who_noticed_an_edit_last_notices_it_again() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("every", [8, pytest.param(1, marks=pytest.mark.apart)])
-def test_somebody_notices_each_edit(every: int) -> None:
-    """CI tries a sample. The form with many seeds is `python -m tests.mutation`."""
+def test_each_mutation_is_caught(every: int) -> None:
+    """CI tries a sample. For the full run with many seeds, use `python -m tests.mutation`."""
     trial = Trial(SHORT_SEEDS)
     with tree() as copy:
         clean = tried(copy, None, trial)
-    assert clean.verdict is Verdict.MISSED, f"the unedited tree is not clean: {clean.by}"
+    assert clean.verdict is Verdict.MISSED, f"the unmodified tree fails: {clean.by}"
     excused = set(ARGUED)
     kinds = {m.name: judged(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS[::every], trial, jobs=2)}
     assert {name: text for name, (kind, text) in kinds.items() if kind not in {"caught", "argued"}} == {}
 
 
-def test_each_argument_is_for_an_edit() -> None:
+def test_each_justification_belongs_to_a_mutation() -> None:
     assert set(ARGUED) <= {m.name for m in MUTATIONS}

@@ -1,4 +1,4 @@
-"""Run in a copy of the tree: ask one witness after the other until something notices. Prints who did.
+"""Runs in a copy of the tree: tries one witness (a test) after another, and prints the first that fails.
 
 python -m tests.mutation.trial [--first WITNESS ...] [--seeds A B] [--steps N] [--without-stories] [--mind NAME]
 
@@ -33,11 +33,11 @@ UNITS = (
     "ocfs2_controld/fence/test_administration",
     "test_ancestor_bugs",
 )
-"""Unit tests of the minds that take a second or two each."""
+"""Unit tests of the controllers that take a second or two each."""
 
 
 def _stories(mind: str) -> Iterator[str]:
-    """The stories' names. Those about this mind are told first."""
+    """The names of the transcripts, starting with those about this controller."""
     about_nodes = sorted(ordering_world.STORIES.glob("*.txt"))
     told = [f"transcript {p.parent.name}/{p.stem}" for p in about_nodes]
     rules = sorted(cluster_world.files(), key=lambda p: (not p.stem.startswith("rule"), p))
@@ -47,7 +47,7 @@ def _stories(mind: str) -> Iterator[str]:
 
 
 def _story(name: str) -> str:
-    """What the world of a story says of it; empty when it goes as written."""
+    """Run a transcript. Return its failure, or an empty string if it passes."""
     path = Path(cluster_world.HERE, name).with_suffix(".txt")
     retell = ordering_world.retell if path.parent == ordering_world.STORIES else cluster_world.retell
     text = path.read_text()
@@ -75,7 +75,7 @@ def _seed(kind: type[Run], seed: int, steps: int) -> str:
 
 
 def ask(witness: str, steps: int) -> str:
-    """What one witness says; empty when it notices nothing.
+    """Run one witness. Return its failure, or an empty string if it passes.
 
     Raises:
         ValueError: there is no such witness.
@@ -95,7 +95,7 @@ def ask(witness: str, steps: int) -> str:
 
 
 def main() -> int:
-    """The command."""
+    """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutation.trial")
     parser.add_argument("--first", nargs="+", default=(), metavar="WITNESS", help="asked before all others")
     parser.add_argument("--seeds", type=int, nargs=2, default=(0, 100), metavar=("A", "B"))

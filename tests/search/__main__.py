@@ -1,8 +1,8 @@
-"""Search small worlds to the end: `python -m tests.search [WORLD ...] [--states MAX] [--seconds S] [--all] [--list]`.
+"""Search small models exhaustively: `python -m tests.search [WORLD ...] [--states MAX] [--seconds S] [--all] [--list]`.
 
-Without a name the worlds of the short form are searched; with --all each of them. A law that is broken, or a state
-without a way to rest, is told as a story, and the exit status is 1. A world that was cut off is no failure, but it is
-said: only its laws were judged, and its way to rest was not.
+Without a name the quick models are searched; with --all, every model. A violated invariant, or a state from which no
+stable state is reachable, is printed as a trace, and the exit status is 1. A search that hits a limit is reported but
+is not a failure: its invariants were checked, but not its liveness.
 """
 
 import argparse
@@ -15,7 +15,7 @@ from tests.search.scenes import OPEN, SCENES, SHORT
 
 
 def show(result: Result) -> None:
-    """One line for a world, and the story of each finding."""
+    """Print one line for a model, and the trace of each finding."""
     extent = "to the end" if result.closed else "CUT OFF"
     rate = result.states / max(result.seconds, 1e-9)
     print(
@@ -30,7 +30,7 @@ def show(result: Result) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command."""
+    """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.search", description=__doc__)
     parser.add_argument("world", nargs="*", choices=[*SCENES, []], metavar="WORLD", help="which worlds")
     parser.add_argument("--states", type=int, default=1_000_000, help="states of a world, at most")
@@ -45,7 +45,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 0
     end, states, broken = time.monotonic() + options.seconds, 0, 0
     for i, name in enumerate(names):
-        # What has an end is searched first, and to it. The others share what is left.
+        # Models that can be finished are searched first, and completely. The others share the remaining time.
         shared = sum(other in OPEN for other in names[i:]) if name in OPEN else 1
         result = search(SCENES[name], options.states, (end - time.monotonic()) / shared)
         states += result.states

@@ -1,4 +1,4 @@
-"""Minds that are broken on purpose, by the edits of tests/mutation, for as long as a test lasts."""
+"""Applies mutations from tests/mutation to the controllers for the duration of a test."""
 
 import ast
 import importlib
@@ -14,10 +14,10 @@ _USERS = ("libo2cb", "o2cb_controld", "ocfs2_controld", "tests")
 
 
 def break_minds(monkeypatch: pytest.MonkeyPatch, names: Sequence[str]) -> None:
-    """Make these edits, each of which has to be inside of a function.
+    """Apply these mutations, each of which must lie inside a function.
 
     Raises:
-        LookupError: there is no such edit, or its text is not in one function.
+        LookupError: there is no such mutation, or its text is not inside one function.
     """
     edits: dict[str, list[tuple[str, str]]] = {}
     for name in names:

@@ -1,19 +1,19 @@
-"""Values in canonical form: equal where the future is equal, and each kept once.
+"""Interned values in canonical form: two values are equal if they lead to the same future behaviour.
 
-A *part* is one immutable value of a world: a field of a mind's state, an event in a queue, a kernel. Its *template* is
-the value with holes where names stood that mean nothing but "the same as there" or "asked before that": nonces and
-the names of changes, ids of connections and of lock requests. The key of a world is its templates and, for the holes,
-the names by their order: of first appearance, or of size where the mind compares ids.
+A *part* is one immutable value of the model: a field of a controller's state, a queued event, a kernel. Its *template*
+is the value with holes in place of the names that matter only for their equality or order: nonces, the names of
+membership changes, and the ids of connections and lock requests. The key of a state consists of its templates and the
+rank of each name: by first appearance, or by size where the controller compares ids.
 
-Left out of the key, and why that is sound:
+These are left out of the key, for the following reasons:
 
-- moments, pauses, texts for people, counters and the processes of clients: the search keeps time at 0, each timer
-  fires as a choice of its own, no mind decides by a text, and a client that ends is told by its connection;
-- counters that only make fresh names (`count`, `next_request`): a name that is fresh is fresh under any other name;
-- the engine's count of messages (`heard`, `place`): where the world loses no last message all of it, else but for the
-  order; the next count (`spoken`) always, for it is above all others.
+- timestamps, delays, human-readable texts, counters and client processes: the search keeps time at 0, each timer fires
+  as a separate choice, no controller branches on a text, and the end of a client is seen on its connection;
+- counters that only generate fresh names (`count`, `next_request`): any fresh name is as good as another;
+- the engine's message counts (`heard`, `place`): entirely if the model loses no final messages, and otherwise all but
+  their order; and always the next count (`spoken`), because it is larger than all others.
 
-What is left out stays in the world itself: a state is continued with the very values of the history that found it.
+What is left out of the key stays in the state: the search continues with the values of the path that found it.
 """
 
 from collections.abc import Callable, Hashable, Iterable
@@ -31,7 +31,7 @@ Encoder = Callable[[Any, Names], Any]
 
 CHANGE, CONNECTION, REQUEST, FRESH, PLACE = "change", "connection", "request", "fresh", "place"
 IGNORED = -1
-"""The number of a part that does not count."""
+"""The number of a part that is left out of the key."""
 _HOLES = {
     "change": CHANGE,
     "nonce": CHANGE,
@@ -43,7 +43,7 @@ _HOLES = {
     "place": PLACE,
     "heard": PLACE,
 }
-"""Fields that hold a name. START's `count` is none: START names are compared."""
+"""Fields that hold a name. START's `count` is not one of them, because START names are compared."""
 _KEYED = {("Locks", "pending"): REQUEST, ("State", "sessions"): CONNECTION, ("State", "peers"): CONNECTION}
 """Maps and sets whose keys are names."""
 _SKIPPED = {
@@ -80,12 +80,12 @@ class Part:
 
 
 class Piece:
-    """A large part of a world, which goes as a whole from state to state.
+    """A large part of a state, which is shared between states as a whole.
 
     Args:
-        canon: where its parts are kept.
-        parts: it, for the key.
-        saved: it, to go back to.
+        canon: the store of its parts.
+        parts: its parts, for the key.
+        saved: its values, for restoring it.
     """
 
     __slots__ = ("asked", "changes", "parts", "saved", "shape")
@@ -102,7 +102,7 @@ class Canon:
     """All parts of one search.
 
     Args:
-        places: whether the engine's count of messages matters.
+        places: whether the engine's message count matters.
     """
 
     def __init__(self, *, places: bool) -> None:
@@ -123,7 +123,7 @@ class Canon:
             self._encoders[plain] = _plain
 
     def part(self, value: Any, *, lasting: bool = False) -> Part:
-        """The part that a value is; equal values have one. Lasting: the caller keeps the value for ever."""
+        """Return the part for a value; equal values share one. With `lasting`, the caller keeps the value alive."""
         known = self._known.get(id(value))
         if known is not None:
             return known
@@ -134,13 +134,13 @@ class Canon:
         if part is None:
             part = Part(value, self.number(template), key[1])
             self._parts[key] = part
-            lasting = True  # the part keeps the value alive, so the id stays its own
+            lasting = True  # the part keeps the value alive, so its id is not reused
         if lasting:
             self._known[id(value)] = part
         return part
 
     def plain(self, value: Hashable) -> Part:
-        """The part that a small value is, or one of a few that come again and again."""
+        """Return the part for a value that is small, or is one of a few that recur often."""
         part = self._equal.get(value)
         if part is None:
             part = self._equal[value] = self.part(value)
@@ -154,13 +154,13 @@ class Canon:
         *,
         lasting: bool = False,
     ) -> Part:
-        """A value that is made of parts, as one part.
+        """Return one part for a value that consists of several parts.
 
         Args:
-            lasting: the caller keeps the value for ever.
+            lasting: the caller keeps the value alive.
             value: the value.
-            split: its parts.
-            join: the value again, of parts that may be other objects.
+            split: splits the value into its parts.
+            join: rebuilds the value from parts, which may be different objects.
         """
         known = self._known.get(id(value))
         if known is not None:
@@ -183,7 +183,7 @@ class Canon:
         return self._templates.setdefault(template, len(self._templates))
 
     def key(self, pieces: Iterable["Piece"]) -> tuple[int, ...]:
-        """The key of a world: a number for each of its pieces."""
+        """The key of a state: a number for each of its pieces."""
         changes: dict[Any, int] = {}
         asked: dict[str, set[Any]] = {}
         for piece in pieces:
@@ -243,7 +243,7 @@ class Canon:
         return self._remembering(record) if name in _REMEMBERED else record
 
     def _remembering(self, record: Encoder) -> Encoder:
-        """Encode each such object once: many queues hold it."""
+        """Encode each such object only once, because many queues hold it."""
 
         def remembered(value: Any, names: Names) -> Any:
             known = self._inner.get(id(value))
@@ -252,7 +252,7 @@ class Canon:
                 known = value, self.number(record(value, inner)), inner
                 if len(self._inner) > _MOST_REMEMBERED:
                     self._inner.clear()
-                self._inner[id(value)] = known  # which keeps it alive, so the id stays its own
+                self._inner[id(value)] = known  # this keeps it alive, so its id is not reused
             names.extend(known[2])
             return known[1]
 
@@ -273,7 +273,7 @@ class Canon:
         return ("map", *[(self._encode(k, names), self._encode(v, names)) for k, v in items])
 
     def _in_order(self, value: Any, names: Names) -> Any:
-        return self._tuple(value.values(), names)  # which have the names in their keys
+        return self._tuple(value.values(), names)  # the values also contain the names that are their keys
 
     def _set(self, value: Any, names: Names) -> Any:
         found = []

@@ -1,7 +1,7 @@
-"""The world that is searched, with the driver dlm.
+"""The searched model with the dlm driver.
 
-A mount asks for no admission unless the scene says so, and mounts and umounts come while the daemon is dead, too. Only
-on a careful node are the kernel's own steps and the reading of a uevent choices of their own.
+A mount requests admission only if the scene says so, and mounts and umounts also occur while the daemon is dead. The
+kernel's own steps and the reading of a uevent are separate choices only on a careful node.
 """
 
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ def _end_delay(local):
 
 
 class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
-    """The world of a scene on stock kernels."""
+    """The model of a scene on stock kernels."""
 
     filesystems = "FG"
 
@@ -52,7 +52,7 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
     def beside(self, saved: Any) -> None:
         self.truth, self.through = saved
 
-    # what can happen
+    # Choices.
 
     def _looks(self) -> Iterator[Choice]:
         yield from super()._looks()
@@ -110,7 +110,7 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
         self._let_kernels_go_on()
 
     def tidy(self) -> None:
-        self._let_kernels_go_on()  # also when the daemon was killed in the midst of the step
+        self._let_kernels_go_on()  # even if the daemon was killed during the step
         super().tidy()
 
     def _let_kernels_go_on(self) -> None:
@@ -124,11 +124,11 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
             raise Broken(f"law 5: n{node.number} resets itself, and was never cut off: {action.why}")
         super()._ocfs2_act(node)
         if isinstance(action, ocdo.CallKernel) and action.call is Call.STOP:
-            self.loud = loud  # `shown` has it
+            self.loud = loud  # `shown` covers it
             if self.begun and self._only_restarts and self.scene.parked and not self.scene.prelude:
                 raise Broken(f"law 5: n{node.number} stops a lockspace for the restart of a daemon")
 
-    # where o2cb_controld is left out
+    # Nodes without o2cb_controld.
 
     def _directory(self, identity: NodeIdentity) -> NodeIdentity:
         return replace(identity, name=str(identity.number))
@@ -146,18 +146,21 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
                 super()._hear_ordering(node, message)
 
     def _renew(self, node: SimNode, number: int) -> None:
-        """Make an entry anew, unless it is linked. Whoever then relies on a new one is found out by the laws."""
+        """Recreate a node entry unless it is linked.
+
+        The invariants catch code that relies on a new entry in that case.
+        """
         if not node.kernel.linked(str(number)):
             self.loud, identity = True, node.standing(number).identity
             self._removing(node, number)
             node.kernel = node.kernel.remove_node(identity.name).make_node(identity, local=False)
 
-    # rest
+    # Stable states.
 
     def at_rest(self) -> bool:
-        """Law 20: no event waits, with quorum or without. With it, every program has returned.
+        """Invariant 20: no uevent is pending, with or without quorum. With quorum, every program has returned.
 
-        Law 24: after clean shutdowns alone, the volumes run even without quorum.
+        Invariant 24: if all shutdowns were clean, the volumes run even without quorum.
         """
         for n, node in self.nodes.items():
             if node.kernel.programs and (node.kernel.dlm.owed or self.engine.engines[n].quorate):

@@ -1,4 +1,4 @@
-"""The search: breadth first from a scene's first state, until nothing new comes, then backwards from rest."""
+"""The search: breadth first from a scene's initial state, then backwards from the stable states to check liveness."""
 
 import contextlib
 import gc
@@ -24,7 +24,7 @@ from tests.search.world import SearchWorld
 
 @dataclass(frozen=True)
 class Finding:
-    """A law that does not hold, or a state without a way to rest, and how one comes there."""
+    """A violated invariant, or a state that cannot reach a stable state, and the path to it."""
 
     law: str
     path: tuple[Option, ...]
@@ -35,13 +35,13 @@ class Result:
     """What a search found.
 
     Attributes:
-        scene: the world.
-        states: how many.
-        steps: how many transitions.
-        closed: nothing was cut off: all states of this world were seen.
-        seconds: of this process's time that it took.
-        findings: one for each law.
-        rests: keys of the states of rest.
+        scene: the searched configuration.
+        states: the number of states.
+        steps: the number of transitions.
+        closed: no limit was hit, so all states were visited.
+        seconds: the CPU time used.
+        findings: one for each violated invariant.
+        rests: the keys of the stable states.
     """
 
     scene: Scene
@@ -55,13 +55,13 @@ class Result:
 
 
 def search(scene: Scene, most: int = 1_000_000, seconds: float = 1e9, *, first_only: bool = False) -> Result:
-    """Search a world.
+    """Search the states of a scene.
 
     Args:
-        scene: the world.
-        most: states, at most.
-        seconds: stop after that.
-        first_only: end at the first law that is broken.
+        scene: the configuration to search.
+        most: the maximum number of states.
+        seconds: the time limit.
+        first_only: stop at the first violation.
     """
     return _Search(scene, most, seconds, first_only).go()
 
@@ -88,7 +88,7 @@ class _Search:
         self.closed = True
 
     def go(self) -> Result:
-        """All of it, without the collector of cycles: nothing here has any, and it would look at all states again."""
+        """Search with the cycle collector off: there are no cycles, and it would scan all states repeatedly."""
         collects = gc.isenabled()
         gc.disable()
         try:
@@ -128,7 +128,7 @@ class _Search:
         )
 
     def _expand(self, saved: Saved) -> Iterator[Option]:
-        """Make each step from a state in turn; the world is then after the step."""
+        """Take each step from a state in turn, and yield with the model in the resulting state."""
         world = self.world
         self.states.load(saved)
         every = list(world.options())
@@ -137,7 +137,7 @@ class _Search:
         for option in options:
             if self.make.take(saved, option):
                 yield option
-            # Where one step stands for all, its daemon may as well be killed before it, or after.
+            # Where one step represents all others, its daemon may equally be killed before or after it.
             for calls in count(1) if len(options) == len(every) and option in fusable else ():
                 fused = Option(("killed", str(calls), *option.choice), False, option.spends)
                 if not self.make.take(saved, fused):
@@ -145,7 +145,7 @@ class _Search:
                 yield fused
 
     def _arrive(self, index: int, option: Option) -> int | None:
-        """Number the state that the world is in; None if it is broken, or one too many."""
+        """Number the current state. Return None if it violates an invariant or exceeds the limit."""
         bad = self.make.bad
         if bad is not None:
             self.make.forgive()
@@ -185,7 +185,7 @@ class _Search:
         return tuple(reversed(found))
 
     def _live(self) -> None:
-        """From every state a path to rest by progress alone, else the first that has none."""
+        """Check that every state reaches a stable state without a further fault, and report the first that does not."""
         back: list[list[int]] = [[] for _ in self.rest]
         for a, b in zip(self.tail, self.head, strict=True):
             back[b].append(a)
@@ -202,12 +202,12 @@ class _Search:
             self.laws[law] = Finding(law, self._path(stuck[0]))
 
 
-# The same breach by other nodes, or with other names, is no news.
+# The same violation with other nodes or names is a duplicate.
 _NO_DIGITS = str.maketrans("", "", "0123456789")
 
 
 def _ending(world: SearchWorld) -> tuple[object, ...]:
-    """What a state of rest looks like to somebody who only sees machines."""
+    """The externally visible part of a stable state: the machines, without the daemons' internals."""
     return tuple(
         (n.power, n.boots, n.kernel.regions, n.kernel.links, tuple(n.mounts), world.engine.engines[n.number].members)
         for n in world.nodes.values()
@@ -215,7 +215,7 @@ def _ending(world: SearchWorld) -> tuple[object, ...]:
 
 
 def story(scene: Scene, finding: Finding) -> Iterator[str]:
-    """A finding told step by step, with what the daemons did."""
+    """The trace of a finding, step by step, with the daemons' actions."""
     world = world_of(scene)
     lines: list[str] = []
     world.tell = lines.append

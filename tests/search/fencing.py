@@ -1,4 +1,4 @@
-"""The searched world with what only fencing brings: operators, corosync's restart, and SCSI reservations."""
+"""The searched model with the events specific to fencing: operators, corosync restarts, and SCSI reservations."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -77,7 +77,7 @@ class OperatorWorld(DlmSearchWorld):
 
 
 class ReservationsWorld(Reservations, OperatorWorld):
-    """The same with fencing by reservations."""
+    """The same model, with fencing by SCSI reservations."""
 
     def __init__(self, scene: Scene) -> None:
         self.san = blank(scene.luns)
@@ -115,7 +115,7 @@ class ReservationsWorld(Reservations, OperatorWorld):
         self._let_kernels_go_on()
 
     def _register(self, number, names):
-        """A node whose fence was undone by the storage's restart has no excuse once it has a key again."""
+        """A node whose fence was undone by a storage restart is no longer exempt once it has a key again."""
         self.lied.discard(self.life(number))
         super()._register(number, names)
 
@@ -124,7 +124,7 @@ class ReservationsWorld(Reservations, OperatorWorld):
 
 
 def world_of(scene: Scene) -> SearchWorld:
-    """In its first state."""
+    """Return the model of a scene, in its initial state."""
     if scene.luns:
         return ReservationsWorld(scene)
     return OperatorWorld(scene) if scene.dlm else SearchWorld(scene)

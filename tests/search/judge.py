@@ -1,7 +1,6 @@
-"""The laws as they are judged in a search: those of tests/cluster/invariants.py, and what one state shows by itself.
+"""The invariant checks of a search: those of tests/cluster/invariants.py, and those that need only one state.
 
-A search goes back and forth between states, so nothing here may remember a history but what is part of the state, and
-that is as little as will do (`forget`).
+A search moves back and forth between states, so any history must be part of the state, and is kept minimal (`forget`).
 """
 
 from collections.abc import Callable
@@ -18,7 +17,7 @@ FS = "F"
 
 
 class JudgedWorld(InvariantWorld):
-    """The judged world, with what must hold in a state."""
+    """The simulated cluster with the checks that apply to each state."""
 
     filesystems = FS
 
@@ -27,7 +26,7 @@ class JudgedWorld(InvariantWorld):
         super().power_on(number, singleton=singleton)
 
     def forget(self, may_be_asked: Callable[[Life], bool]) -> None:
-        """Forget lives that are over, and STARTs that nobody may ask for any more."""
+        """Drop boots that have ended, and STARTs that can no longer be referred to."""
         living = {x.life for x in self.nodes.values()}
         self.recovered = {x for x in self.recovered if x[2] in living}
         self.made = {x: s for x, s in self.made.items() if x[0] in living and may_be_asked(x[0])}
@@ -44,7 +43,7 @@ class JudgedWorld(InvariantWorld):
         super()._judge_eviction(node, target)
 
     def judge(self) -> None:
-        """What must hold in a state."""
+        """Check the invariants of the current state."""
         super().judge()
         self._judge_tables()
         for node in self.nodes.values():
@@ -53,7 +52,7 @@ class JudgedWorld(InvariantWorld):
                 self._judge_link(node, region, name)
 
     def _judge_running(self, node: SimNode) -> None:
-        """Law 6: a daemon that was told of a loss, or of lost quorum, has stopped what it concerns."""
+        """Invariant 6: a daemon that was notified of a failure or of lost quorum has stopped the affected groups."""
         state = node.ocfs2
         if state is None or node.ocfs2_todo or node.ocfs2_inbox:
             return
@@ -72,7 +71,7 @@ class JudgedWorld(InvariantWorld):
             raise Broken(f"law 4: n{node.number} links {life} at {standing.address}, not at {self.addresses[life]}")
 
     def _judge_tables(self) -> None:
-        """Equal tables after equal changes and equal words."""
+        """Nodes that have received the same membership changes and messages have equal tables."""
         seen: dict[tuple[object, ...], tuple[int, Any]] = {}
         for n, node in self.nodes.items():
             state, port = node.ocfs2, self.engine.ports.get(Key(n, OCFS2, Stream.CHANNEL))

@@ -1,12 +1,12 @@
-"""The nodes of the world that is searched: tests/simulation's, with what a search does otherwise.
+"""The nodes of the searched model. They differ from those of tests/simulation as follows.
 
-- Time stands at 0, and a pause before something is looked at again may end at any moment.
-- Envelopes travel as values; their bytes are tests/unit's business.
-- On a node that is not *full*, o2cb_controld is left out: the nodes stand by themselves, and each lock is granted at
-  once. QUEUED and WAITING, which only inform, are left out everywhere.
-- On a *careful* node the kernel and the channel see one call after the other, mkdir and attributes apart, with the
-  other daemon's calls between any two of them. Elsewhere a step is done in one go, and a daemon that is killed is
-  killed after any number of the calls of that step (`fuse`), which for everybody else is the same.
+- Time stays at 0, and the delay before a retry may end at any moment.
+- Envelopes are passed as values; tests/unit covers their encoding.
+- A node that is not *full* has no o2cb_controld: node entries exist by themselves, and each lock is granted at once.
+  QUEUED and WAITING are only informational, and are omitted on all nodes.
+- On a *careful* node, calls to the kernel and the CPG group happen one at a time, with mkdir separate from the
+  attributes, and the other daemon's calls may come between any two. On other nodes a step is atomic, but a daemon can
+  be killed after any number of the step's calls (`fuse`), which looks the same to the other nodes.
 """
 
 import contextlib
@@ -37,7 +37,7 @@ from tests.search.words import Said, living
 
 
 class Killed(Exception):
-    """The fuse has burnt down: the daemon is dead."""
+    """The daemon was killed, after the number of calls given by `fuse`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,21 +52,21 @@ _QUIET = (
     *(Log, ocdo.Ready, ocdo.WatchProcess, ocdo.KeepRefs, ocdo.SendOrdering, ocdo.KeepLock, ocdo.DropLock),
     *(o2do.Ready, o2do.NotReady, o2do.WakeAt, o2do.SendMessage),
 )
-"""Actions that nobody else can see, or that go into a queue that dies with their daemon."""
+"""Actions that no other party can observe, or that go into a queue that is lost with their daemon."""
 
 
 class Machines(JudgedWorld):
     """The nodes of a scene.
 
     Attributes:
-        begun: the first state is reached: careful nodes are careful from here on.
+        begun: the initial state has been reached; careful nodes act call by call from here on.
         fuse: after how many calls the daemon of node `doomed` is killed.
-        audible: in the last step ocfs2_controlds have said something that can count with somebody.
-        loud: they have done something else that can be seen from outside.
-        runs: how many ocfs2_controlds each node has had.
-        lasting: states of minds that are kept for ever, by their ids.
-        said: what was said, kept for ever: by envelope and view.
-        uttered: what ocfs2_controlds have said in the last step.
+        audible: in the last step an ocfs2_controld sent a message that can affect some node.
+        loud: in the last step one did something else that is externally visible.
+        runs: how often ocfs2_controld has been started on each node.
+        lasting: controller states that are kept alive, by their ids.
+        said: all sent messages, kept alive, by envelope and view.
+        uttered: the messages that ocfs2_controld sent in the last step.
     """
 
     def __init__(self, scene: Scene) -> None:
@@ -106,7 +106,7 @@ class Machines(JudgedWorld):
         node.connection = self.connections = self.connections + 1
 
     def _directory(self, identity: NodeIdentity) -> NodeIdentity:
-        """A node as the kernel calls it."""
+        """The node as it is named in the kernel."""
         return identity
 
     def start_ocfs2(self, number: int) -> None:
@@ -120,7 +120,7 @@ class Machines(JudgedWorld):
         self.fences = [f for f in self.fences if f[0] != number]
 
     def kill_o2cb(self, number: int) -> None:
-        # The end of a connection waits to be read, also when a new o2cb_controld is up before.
+        # The EOF of the old connection is still to be read, even if a new o2cb_controld is already running.
         self.nodes[number].connection = -abs(self.nodes[number].connection)
         super().kill_o2cb(number)
 
@@ -128,8 +128,8 @@ class Machines(JudgedWorld):
         self.fences = [f for f in self.fences if f[0] != number]
         super().kill_ocfs2(number)
 
-    # A mind is a pure function, and a search asks it the same again and again: each answer is kept, with the question,
-    # whose objects so keep their ids.
+    # A controller is a pure function, and a search calls it with the same arguments many times. Each result is cached
+    # together with its arguments, which keeps their ids from being reused.
 
     def _o2cb_step(self, state: O2State, event: o2ev.ControllerEvent) -> tuple[O2State, Sequence[o2do.Action]]:
         key = id(state), event
@@ -150,7 +150,7 @@ class Machines(JudgedWorld):
         return known[0], known[1]
 
     def _waits(self, node: SimNode, action: Any) -> bool:
-        """What nobody else can see is done at once also on a careful node."""
+        """Actions that no other party can observe are performed at once, even on a careful node."""
         return self.begun and node.number in self.scene.careful and not isinstance(action, _QUIET)
 
     def _burn(self, node: SimNode) -> None:
@@ -168,7 +168,7 @@ class Machines(JudgedWorld):
         match action:
             case ocdo.Multicast(envelope):
                 node.ocfs2_todo.popleft()
-                with contextlib.suppress(ModelError):  # its engine's channel is gone, and the word with it
+                with contextlib.suppress(ModelError):  # its engine's CPG group is gone, and the message is lost
                     said = self._say(node, envelope)
                     self.engine.send(node.number, OCFS2, said)  # type: ignore[arg-type]  # no bytes
                     self.uttered += (said,)
@@ -186,13 +186,13 @@ class Machines(JudgedWorld):
         if isinstance(first, Statement | Expel):
             view: View | None = first.view
         elif isinstance(first, Goodbye):
-            view = None  # it counts in any view
+            view = None  # valid in any view
         else:
             view = node.ocfs2.view if node.ocfs2 is not None else None
         return self.said.setdefault((id(envelope), view), Said(envelope, view))
 
     def _is_heard(self, node: SimNode) -> bool:
-        """Whether what this node has just said can count with anybody."""
+        """Whether the message that this node has just sent can affect any node."""
         ring = self.engine.engines[node.number].ring
         for key, port in self.engine.ports.items():
             if key.stream is not Stream.CHANNEL or self.engine.engines[key.node].ring != ring:
@@ -205,7 +205,7 @@ class Machines(JudgedWorld):
         return False
 
     def bury(self) -> None:
-        """Have each node pass over what was said in another view than it is in: nothing may come of that (law 7)."""
+        """Deliver each node's messages from other views, and check that they have no effect (invariant 7)."""
         for key in [k for k, p in self.engine.ports.items() if k.stream is Stream.CHANNEL and p.queue]:
             node = self.nodes[key.node]
             while (state := node.ocfs2) is not None and not node.ocfs2_todo and not node.ocfs2_inbox:
@@ -237,13 +237,16 @@ class Machines(JudgedWorld):
             self._grant(node, message)
 
     def _grant(self, node: SimNode, message: ordering.Lock) -> None:
-        """A lock, at once, without an o2cb_controld: a node that has moved is made anew when nothing links it."""
+        """Grant a lock at once, without o2cb_controld.
+
+        The entry of a node that has moved is recreated if it is unlinked.
+        """
         identity, standing = message.identity, node.kernel.node(message.identity.name)
         if standing is not None and standing.address != identity.address and not node.kernel.linked(identity.name):
             node.kernel = node.kernel.remove_node(identity.name).make_node(identity, identity.number == node.number)
         granted = node.kernel.flock(str(identity.number), False, "socket")
         if granted is None:
-            raise AssertionError(f"nobody but ocfs2_controld locks here: {identity}")
+            raise AssertionError(f"only ocfs2_controld takes locks here: {identity}")
         node.kernel = granted
         node.to_ocfs2.append((ordering.Locked(message.request), identity.number))
 

@@ -1,31 +1,31 @@
-"""Which steps of a state stand for all: partial-order reduction (`Scene.reduced`).
+"""Partial-order reduction (`Scene.reduced`): finds the steps of a state that represent all of its steps.
 
-Nothing here relies on a rule of the minds: each time the steps in question are made, in both orders where that matters,
-by the minds that are searched. test_search.py compares the states of rest with and without.
+Nothing here assumes a property of the controllers. The steps in question are always executed by the controllers under
+test, in both orders where that matters. test_search.py compares the stable states with and without the reduction.
 
-**Words that count for nobody** (`words.py`) are left out of the key, and to say one is to be silent.
+**Stale messages** (`words.py`) are left out of the key, and sending one counts as silent.
 
-**What is silent goes first.** The next event on the channel of an ocfs2_controld is *silent* where taking it changes
-neither kernel nor client nor fence, nor what others will read, nor what a law looks at from another node (whether a
-filesystem runs here, and by which START). Then this step is made, and nothing else is tried in that state, provided
-that it commutes with whatever this node itself may do or be told before:
+**Silent steps go first.** The next CPG event of an ocfs2_controld is *silent* if handling it changes no kernel, client
+or fence, nothing that other nodes will read, and nothing that an invariant compares across nodes (whether a filesystem
+runs here, and with which START). That step is then the only one tried in the state, provided that it commutes with
+everything that this node could do or receive first:
 
-- its own clients, timers and fences that could come in between: both orders are tried, and must come to the same state;
-- what waits for it on the membership, event by event, and after that any one membership that a change of the network
-  might bring: both orders must leave the node the same, with the same words said.
+- its own clients, timers and fences: both orders are tried, and must lead to the same state;
+- each of its queued membership events, and after those any one membership that a network change could cause: both
+  orders must leave the node in the same state, having sent the same messages.
 
-With what other nodes do it commutes, for that only adds to the ends of queues; with the death of its node or daemon,
-for what was read dies with the reader. Where a world loses last messages the message must be the reader's own, since
-else who has read it decides whether others will ever get it. Each such step takes from a queue, so none is put off for
-ever.
+The step commutes with the steps of other nodes, because they only append to queues. It commutes with the death of its
+node or daemon, because what was read is lost with the reader. If the model can lose a node's final messages, the
+message must be the reader's own; otherwise reading it would determine whether other nodes ever receive it. Each such
+step shortens a queue, so no other step is postponed forever.
 
-**Who lags behind catches up one by one.** Often several nodes have not read yet of the last view, each with the rest of
-an older view before it, while nobody can do anything but read: nothing is left that could change the network. Until all
-have stated themselves in that view nobody says a word that counts, but for those statements, whose order among each
-other does not matter. So what each of them does until then depends on its own two queues alone, and the lowest goes
-first. Each must be *calm*: along each order of its two streams it changes no kernel, answers no client, starts nothing
-(that is what laws judge against other nodes), and moves nothing but its own running groups to a stop. Each order is
-tried, by the minds; where one of the nodes is not calm, nothing is left out.
+**Lagging nodes catch up one at a time.** Often several nodes have not yet read the latest view, each with events of an
+older view queued before it, while only reading is possible and the network can no longer change. Until all have sent
+their state exchange message for that view, no other message has any effect, and the order of the state exchange
+messages does not matter. What each node does until then depends only on its own two queues, so the lowest node goes
+first. Each node must be *calm*: in every interleaving of its two queues it changes no kernel, answers no client, starts
+nothing (invariants compare starts across nodes), and only stops its own running groups. Every interleaving is executed
+by the controllers. If any node is not calm, no step is omitted.
 """
 
 from typing import TYPE_CHECKING
@@ -44,27 +44,27 @@ if TYPE_CHECKING:
 
 _CHANNEL, _MEMBERSHIP = (OCFS2, Stream.CHANNEL), (OCFS2, Stream.MEMBERSHIP)
 _BESIDE = frozenset(("deliver", "off", "cut", "heal", "kill c", "kill o"))
-"""What is looked at by itself, adds to queues alone, or takes a daemon with all that it has read."""
+"""Choices that are checked separately, only append to queues, or kill a daemon with everything that it has read."""
 
 
 class Reduction:
-    """What need not be tried.
+    """Decides which steps need not be tried.
 
     Args:
-        scene: the world's.
-        steps: of the search.
+        scene: the searched configuration.
+        steps: the step executor of the search.
     """
 
     def __init__(self, scene: Scene, steps: Steps) -> None:
         self._scene, self._steps = scene, steps
         self._world, self._states, self._canon = steps.world, steps.states, steps.canon
-        # Answers are kept by the ids of what they depend on, and what these are of is kept alive.
+        # Results are cached by the ids of their inputs, which are kept alive.
         self._overtaking: dict[Hashable, bool] = {}
         self._calm: dict[Hashable, bool] = {}
         self._kept: list[object] = []
 
     def enough(self, saved: Saved, options: list[Option]) -> list[Option]:
-        """Steps of a state that stand for all of them; all, where there are no such."""
+        """Return the steps that represent all steps of a state; all of them if no reduction applies."""
         if len(options) == 1:
             return options
         silent = self._silent(saved, options)
@@ -72,7 +72,7 @@ class Reduction:
             return [silent]
         return self._of_one_behind(saved, options) or options
 
-    # what is silent
+    # Silent steps.
 
     def _silent(self, saved: Saved, options: list[Option]) -> Option | None:
         for option in options:
@@ -82,9 +82,9 @@ class Reduction:
             n = option.choice[1]
             own = [o for o in options if o.choice[1] == n and o.choice[0] not in _BESIDE]
             if any(o.choice[0] == "down" for o in own):
-                continue  # what a daemon says as it exits depends on what it has read
+                continue  # what a daemon sends as it exits depends on what it has read
             if self._world.waits(int(n)):
-                own.append(Option(("deadline", n), False))  # which a cut of the network may bring
+                own.append(Option(("deadline", n), False))  # a network partition may cause this
             if (
                 self._is_silent(saved, option)
                 and all(self._commute(saved, option, o) for o in own)
@@ -94,7 +94,7 @@ class Reduction:
         return None
 
     def _may_be_first(self, option: Option) -> bool:
-        """Whether it makes no difference to others that this event has been read here."""
+        """Whether reading this event here has no effect on other nodes."""
         n = int(option.choice[1])
         event = self._world.engine.ports[Key(n, *_CHANNEL)].queue[0].event
         foreign = isinstance(event, Delivered) and event.sender.node != n
@@ -109,12 +109,12 @@ class Reduction:
         return not world.loud and not world.audible and world.shown(n) == before
 
     def _commute(self, saved: Saved, one: Option, other: Option) -> bool:
-        """Whether two steps come to the same state in either order."""
+        """Whether two steps lead to the same state in either order."""
         first, second = self._after(saved, one, other), self._after(saved, other, one)
         return first is not None and first == second
 
     def _after(self, saved: Saved, one: Option, other: Option) -> tuple[int, ...] | None:
-        """The state after two steps; None if the second is not to be had after the first, or a law does not hold."""
+        """The state after two steps; None if the second is impossible after the first, or an invariant is violated."""
         if not self._steps.well(saved, one):
             return None
         if other.spends and other not in set(self._world.options()):
@@ -127,7 +127,7 @@ class Reduction:
         return self._canon.key(self._states.save())
 
     def _overtakes(self, saved: Saved, option: Option) -> bool:
-        """Whether a step commutes with all that this node may be told of the membership before it."""
+        """Whether a step commutes with every membership event that this node could receive before it."""
         self._states.load(saved)
         n, ports = int(option.choice[1]), self._world.engine.ports
         event = ports[Key(n, *_CHANNEL)].queue[0].event
@@ -155,13 +155,13 @@ class Reduction:
         return True
 
     def _swap(self, saved: Saved, one: Option, other: Option) -> bool:
-        """Whether two steps of a node leave it in the same state in either order, and say the same to others."""
+        """Whether two steps of a node leave it in the same state in either order, and send the same messages."""
         one_first, said, then = self._both(saved, one, other)
         other_first, before, after = self._both(saved, other, one)
         return one_first is not None and (one_first, said, then) == (other_first, after, before)
 
     def _both(self, saved: Saved, one: Option, other: Option) -> tuple[object, list[Part], list[Part]]:
-        """What two steps make of a node, and what is said in each; None if they cannot be made."""
+        """The node's state after two steps, and the messages sent in each; None if the steps are impossible."""
         said: list[list[Part]] = []
         for i, option in enumerate((one, other)):
             try:
@@ -174,10 +174,10 @@ class Reduction:
         node = self._states.node(self._states.save(), int(one.choice[1]))
         return self._canon.key([node]), said[0], said[1]
 
-    # who lags behind
+    # Lagging nodes.
 
     def _of_one_behind(self, saved: Saved, options: list[Option]) -> list[Option]:
-        """The steps of one node that has not read of the last view yet, where they stand for all."""
+        """The steps of one node that has not read the latest view, if they represent all steps."""
         if self._scene.full or any(o.choice[0] != "deliver" for o in options):
             return []
         self._states.load(saved)
@@ -188,7 +188,7 @@ class Reduction:
         return [o for o in options if o.choice[1] == str(behind[0])]
 
     def _is_calm(self, saved: Saved, number: int) -> bool:
-        """Whether a node only stops, and says no more than its statement, until it has read of the last view."""
+        """Whether a node only stops groups and sends its state exchange message until it has read the latest view."""
         self._states.load(saved)
         ports = [self._world.engine.ports[Key(number, OCFS2, x)] for x in Stream]
         key = (id(self._states.node(saved, number)), *[id(port) for port in ports])

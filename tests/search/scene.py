@@ -1,4 +1,4 @@
-"""What a small world is: who is in it, what may happen to it, and how often."""
+"""The configuration of a small model: its nodes, and which events may occur how often."""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -7,28 +7,28 @@ from tests.cluster.world import Choice
 
 
 class Budget(NamedTuple):
-    """How often each may happen.
+    """How often each event may occur.
 
     Attributes:
         off: a node loses power.
         back: it boots again.
-        move: it has another address then.
+        move: it has a new address after the boot.
         kill_o: o2cb_controld is killed.
         kill_c: ocfs2_controld is killed.
         mount: a client sends MOUNT.
         umount: it unmounts.
-        cut: a node is cut off; the network heals whenever it likes.
-        deadline: a waiting MOUNT is given up.
+        cut: a node is partitioned; the network may heal at any time.
+        deadline: a waiting MOUNT times out.
         client: a client whose MOUNT waits dies.
-        grace: a daemon is away, or owes an answer, for longer than the grace time.
-        unreceived: a node that goes takes the last messages that only it has read with it.
-        lie: an operator acknowledges a fence, and the node is on all the same.
-        fail: a fencing device fails; it is tried again after its pause.
-        late: who has to go has not gone within its seconds, and is evicted by the engine; that starts again later.
+        grace: a daemon is down or unresponsive for longer than the grace time.
+        unreceived: a failing node's last messages, which only it has read, are lost.
+        lie: an operator acknowledges a fence although the node is running.
+        fail: a fence device fails; it is retried after its delay.
+        late: a node that must leave has not left in time, and is evicted by the engine; its engine restarts later.
         lower: an operator lowers the expected votes on a node without quorum.
         request: an operator asks for a fence.
-        stop: a node's engine is stopped in order, and starts again before the others have waited long.
-        wipe: the storage forgets its reservations; operators then do what status advises.
+        stop: a node's engine is stopped cleanly, and restarts before the others have waited long.
+        wipe: the storage loses its reservations; operators then do what status advises.
         down: a node without a filesystem is shut down cleanly.
     """
 
@@ -54,38 +54,38 @@ class Budget(NamedTuple):
     down: int = 0
 
     def spend(self, name: str) -> "Budget":
-        """One less of it."""
+        """Return the budget with one use of this event deducted."""
         return self._replace(**{name: getattr(self, name) - 1})
 
 
 @dataclass(frozen=True)
 class Scene:
-    """A small world.
+    """The configuration of a small model.
 
     Attributes:
-        name: what the command line calls it.
-        about: one line.
+        name: its name on the command line.
+        about: a one-line description.
         size: number of nodes, all up.
         budget: what may happen.
-        mounted: who has the filesystem at first.
+        mounted: the nodes that have the filesystem mounted initially.
         full: nodes with a real o2cb_controld.
         careful: nodes whose daemons act call by call.
-        quick: nodes that do at once whatever they can.
+        quick: nodes that perform every possible step at once.
         fast_network: every message and membership event is delivered before anything else happens.
-        victims: nodes to which faults and clients come; all unless said.
-        killed: nodes whose daemons are killed; the victims unless said.
-        parted: who is cut off together; each victim by itself unless said.
-        prelude: what happens before the search begins, with all that follows from it at once,
-        held: but for this; as tests/simulation names it.
-        two_node: with two nodes, one is a quorum once it has seen both.
+        victims: the nodes that get faults and clients; by default all.
+        killed: the nodes whose daemons are killed; by default the victims.
+        parted: the nodes that are partitioned off together; by default each victim alone.
+        prelude: events that run to completion before the search begins.
+        held: choices that are held back during the prelude, named as in tests/simulation.
+        two_node: with two nodes, one has quorum alone once it has seen both.
         reduced: partial-order reduction (explore.py).
-        dlm: with that driver, as all that follows.
+        dlm: use the dlm driver, which the following fields require.
         parked: a service manager keeps the monitor.
         admitted: a mount asks for admission.
-        second: who has a second filesystem, G, at first.
+        second: the nodes that have a second filesystem, G, mounted initially.
         withdrawing: every unmount is a withdraw of GFS2.
-        wanted: the filesystem of the mounts that come.
-        luns: so many shared disks, fenced by reservations; 0 for fencing by power.
+        wanted: the filesystem that new mounts use.
+        luns: the number of shared disks, fenced by reservations; 0 for fencing by power.
         one_log: the membership is that of the O2CB engine.
     """
 
@@ -119,9 +119,9 @@ class Option(NamedTuple):
     """Something that can happen next.
 
     Attributes:
-        choice: what.
-        progress: it happens sooner or later, without a fault.
-        spends: which budget.
+        choice: the event.
+        progress: it happens eventually, without a fault.
+        spends: the budget that it uses.
     """
 
     choice: Choice

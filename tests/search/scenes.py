@@ -1,10 +1,10 @@
-"""The worlds that are searched.
+"""The searched configurations.
 
-`ordering-*`: one node under test with its two real daemons, call by call; the others' daemons are real minds that do at
-once what they can, and play the part of the channel's other end. They die, come back, join and leave in any order.
-`group-*`: each node's ocfs2_controld is under test, o2cb_controld grants at once: its part is in the ordering worlds.
-`dlm-*`: each of these with the driver dlm, and worlds that only this driver has.
-`fencing-*`: lowered votes, fences on request, corosync's restart, and SCSI reservations; with the driver dlm.
+`ordering-*`: one node is under test with both real daemons, call by call. The other nodes run real controllers that
+perform every step at once; they die, return, join and leave in any order. `group-*`: each node's ocfs2_controld is
+under test, and locks are granted at once, because the ordering scenes cover o2cb_controld. `dlm-*`: each of these with
+the dlm driver, and scenes specific to that driver. `fencing-*`: lowered votes, fences on request, corosync restarts and
+SCSI reservations, with the dlm driver.
 """
 
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ def _ordering(
     name: str, about: str, budget: Budget, *, nodes: int = 2, mounted: tuple[int, ...] = (1, 2), **more: Any
 ) -> Scene:
     others = tuple(range(2, nodes + 1))
-    # Clients and faults of the world come to the others, deaths of daemons to the node under test.
+    # Clients and faults go to the other nodes; only the daemons of the node under test are killed.
     return Scene(
         f"ordering-{name}",
         about,
@@ -242,7 +242,7 @@ GROUPS = (
 )
 
 _PAIR: Mapping[str, Any] = {"two_node": True, "victims": (2,), "killed": (1,), "quick": frozenset((2,))}
-"""n1 is under test; n2, to which clients and faults come, does at once what it can."""
+"""n1 is under test. n2 gets the clients and faults, and performs every step at once."""
 
 _SHUT_DOWN = (("down", "4"), ("down", "3"))
 
@@ -347,20 +347,20 @@ DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GRO
 
 
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
-    # The reduction's argument covers neither shared disks, nor lowered votes, nor a restart of corosync. With it a
-    # finding is real, but a clean result is no proof. So the worlds that finish without it do not use it.
+    # The argument for the reduction does not cover shared disks, lowered votes or a restart of corosync. With the
+    # reduction a finding is real, but a clean result is not a proof, so scenes that finish without it do not use it.
     reduced = name not in ("duel", "now", "now-storage") and not more.get("fast_network")
     return Scene(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=reduced, **more)
 
 
 def _duel(name: str, about: str, budget: Budget, luns: int = 1, **more: Any) -> Scene:
-    """Two nodes are cut apart, and each has just begun its fence call. The network heals whenever it likes."""
+    """Two nodes are partitioned, and each has just begun its fence call. The network may heal at any time."""
     return _fencing(name, about, 2, budget, (1, 2), luns=luns, two_node=True, **_APART, **more)
 
 
 _APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
 _N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
-# These worlds are about the order of commands to the disks. `duel` has all orders of messages, without a further fault.
+# These scenes cover the order of commands to the disks. `duel` covers all orders of messages, without a further fault.
 _FAST: Mapping[str, Any] = {"fast_network": True}
 _N3: Mapping[str, Any] = {"victims": (3,), "quick": frozenset((2,))}
 FENCING = (
@@ -397,7 +397,7 @@ FENCING = (
 
 
 def _o2cb(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
-    # The reduction does not know that a cut takes a node's engine away.
+    # The reduction does not account for a partition stopping a node's engine.
     return Scene(f"o2cb-{name}", about, size, budget, mounted, dlm=True, one_log=True, reduced=not budget.cut, **more)
 
 
@@ -432,7 +432,7 @@ _OPEN = (
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
 OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return")
-"""What was never searched to its end: after all others, with the time that these leave."""
+"""Scenes that have never been searched completely. They run last, in the remaining time."""
 _LONGEST = (
     *("group3-cut-leave", "ordering-return-mount", "group3-return"),
     *("dlm-group3-cut-leave", "dlm-ordering-both-killed", "dlm-ordering-return", "dlm-group3-return"),
@@ -469,8 +469,8 @@ SHORT = (
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )
-"""Each is searched to the end in a few seconds."""
+"""Each is searched completely in a few seconds."""
 LONGER = tuple(
     name for s in DLM if (name := s.name) not in (*SHORT, *OPEN) and name[4:] in (*SHORT, *(x.name for x in _ONLY_DLM))
 )
-"""With the driver dlm: the others of these, and its own worlds."""
+"""The remaining quick scenes with the dlm driver, and the scenes specific to that driver."""

@@ -1,7 +1,7 @@
-"""States of the world: saved as immutable values, gone back to, and cut into parts for their key.
+"""States of the model: saved as immutable values, restored, and split into parts for their key.
 
-Most steps change one node. So a state is a few shared *pieces*, each an object of its own with its share of the key:
-one a node, one for the engine, one for the rest; going back and forth touches only those that differ.
+Most steps change one node. A state therefore consists of a few shared *pieces*, each with its own share of the key: one
+for each node, one for the engine, and one for the rest. Switching states touches only the pieces that differ.
 """
 
 from collections import deque
@@ -25,8 +25,8 @@ class States:
     """The states of one search.
 
     Args:
-        world: the world that is in one of them.
-        canon: of the search.
+        world: the model, which is in one of these states.
+        canon: the search's store of parts.
     """
 
     def __init__(self, world: SearchWorld, canon: Canon) -> None:
@@ -40,7 +40,7 @@ class States:
         self._fields = [f.name for f in fields(OcState) if f.name not in _LEFT_OUT]
 
     def load(self, saved: Saved) -> None:
-        """Go back to a saved state: to the pieces that the world is not at."""
+        """Restore a saved state, loading only the pieces that differ."""
         world, at = self._world, self._at
         for i, x in enumerate(world.nodes.values()):
             if at[i] is not saved[i]:
@@ -65,7 +65,7 @@ class States:
         self._from, self._at = saved, _NOWHERE
 
     def save(self) -> Saved:
-        """All that may change. Of equal values one object is kept."""
+        """Save everything that can change. Equal values share one object."""
         found, at = [], []
         for i, (n, node) in enumerate(self._world.nodes.items()):
             piece: Piece | None = self._from[i] if self._from else None
@@ -164,7 +164,7 @@ class States:
             if not isinstance(event, Delivered):
                 found.append(self._canon.plain(queued))
                 continue
-            # What was said is kept for ever; to hash it would take long.
+            # Sent messages are kept alive, so their ids are used; hashing them would be slow.
             key = event.sender, id(event.payload), queued.ring, queued.place
             part = self._told.get(key)
             if part is None:
@@ -194,7 +194,7 @@ def _same(now: dict[Any, Any], saved: tuple[tuple[Any, Any], ...]) -> bool:
 
 
 def _is_at(x: SimNode, saved: tuple[Any, ...]) -> bool:
-    """Whether a node is as it was saved: the values are the same objects, and what can be changed in place is equal."""
+    """Whether a node equals its saved state: immutable values are the same objects, and mutable ones are equal."""
     power, boots, kernel, mounts, o2cb, ocfs2, o2todo, octodo, inbox, pid, connection, to_o2cb, to_ocfs2 = saved[:13]
     return (
         x.ocfs2 is ocfs2

@@ -1,4 +1,4 @@
-"""Single steps of a world, from a saved state."""
+"""Executes single steps of the model from a saved state."""
 
 from tests.search.canon import Canon
 from tests.search.fencing import world_of
@@ -8,17 +8,17 @@ from tests.search.states import Saved, States
 
 
 class Steps:
-    """The world of a scene, made to go from any of its states.
+    """The model of a scene, which can take a step from any of its states.
 
     Args:
-        scene: the world's.
+        scene: the searched configuration.
 
     Attributes:
-        world: it, in the state in which the last step has left it.
-        canon: of this search.
-        states: of this search.
+        world: the model, in the state after the last step.
+        canon: the search's store of parts.
+        states: the search's states.
         count: steps so far.
-        bad: the law that the last step has broken, until it is taken away.
+        bad: the invariant that the last step violated, until it is cleared.
     """
 
     def __init__(self, scene: Scene) -> None:
@@ -29,12 +29,12 @@ class Steps:
         self.bad: str | None = None
 
     def take(self, saved: Saved, option: Option) -> bool:
-        """Let something happen in a state; whether it could. A law that it breaks is kept in `bad`."""
+        """Take a step from a saved state, and return whether it was possible. A violation is stored in `bad`."""
         self.states.load(saved)
         return self.go_on(option)
 
     def go_on(self, option: Option) -> bool:
-        """The same in the state that the world is in."""
+        """Take a step from the current state."""
         self.count += 1
         try:
             return self.world.take(option)
@@ -43,12 +43,12 @@ class Steps:
             return True
 
     def well(self, saved: Saved, *options: Option) -> bool:
-        """Let these happen one after the other; whether all could, and no law was broken."""
+        """Take these steps in order, and return whether all were possible and violated no invariant."""
         self.states.load(saved)
         return all(self.go_on(option) and self.forgive() for option in options)
 
     def forgive(self) -> bool:
-        """Forget what the last step has broken; whether there was nothing."""
+        """Clear the violation of the last step, and return whether there was none."""
         bad, self.bad = self.bad, None
         return bad is None
 

@@ -1,4 +1,4 @@
-"""Small worlds searched to the end with the real minds; `python -m tests.search --all` for the larger ones."""
+"""Exhaustive searches of small models with the real controllers. For larger ones: `python -m tests.search --all`."""
 
 from dataclasses import replace
 from typing import Any
@@ -25,7 +25,7 @@ def told(scene: Scene, findings: list[Finding]) -> str:
 
 
 @pytest.mark.parametrize("name", [*SHORT, *(pytest.param(name, marks=pytest.mark.long) for name in LONGER)])
-def test_no_state_of_a_small_world_breaks_a_law_and_each_has_a_way_to_rest(name: str) -> None:
+def test_every_state_of_a_small_model_satisfies_the_invariants_and_can_reach_a_stable_state(name: str) -> None:
     scene = SCENES[name]
     result = search(scene, 50_000)
     assert not result.findings, told(scene, result.findings)
@@ -42,7 +42,7 @@ def test_no_state_of_a_small_world_breaks_a_law_and_each_has_a_way_to_rest(name:
         *(pytest.param(name, marks=pytest.mark.slow) for name in ("group2-grace", "group2-return")),
     ],
 )
-def test_the_reduction_loses_no_state_of_rest(name: str) -> None:
+def test_the_reduction_loses_no_stable_state(name: str) -> None:
     scene = SCENES[name]
     whole = search(replace(scene, reduced=False), 50_000)
     reduced = search(scene, 50_000)
@@ -63,7 +63,7 @@ def test_two_searches_find_the_same_states() -> None:
 
 @pytest.mark.apart
 @pytest.mark.parametrize("name", [scene.name for scene in FENCING])
-def test_every_fencing_world_is_searched_to_its_end(name: str) -> None:
+def test_every_fencing_scene_is_searched_completely(name: str) -> None:
     scene = SCENES[name]
     result = search(scene)
     assert not result.findings, told(scene, result.findings)
@@ -71,13 +71,13 @@ def test_every_fencing_world_is_searched_to_its_end(name: str) -> None:
 
 
 @pytest.mark.apart
-def test_every_world_as_far_as_four_minutes_go(capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_scene_violates_an_invariant_within_four_minutes_of_search(capsys: pytest.CaptureFixture[str]) -> None:
     code, said = main(["--all", "--seconds", "240"]), capsys.readouterr().out
     assert code == 0, said
     assert f"{len(SCENES)} worlds" in said
 
 
-def test_a_search_that_is_cut_off_says_so() -> None:
+def test_a_search_that_hits_its_limit_is_marked_incomplete() -> None:
     result = search(SCENES["group2-death"], 50)
     assert not result.closed
     assert result.states == 50
@@ -104,7 +104,7 @@ def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
     assert "law 6" in _first("group3-cut-one-side")
 
 
-def test_a_removal_that_does_not_look_at_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_removal_that_ignores_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     real = changes.dispatch
 
     def blind(s: Any, number: int, cue: changes.Input, *cause: Any) -> None:
@@ -136,15 +136,13 @@ FOUND, FRESH, RESTART, ALONE = (
         pytest.param(["zero-for-an-elder-start"], "group3-unanswered", "law 10", marks=pytest.mark.slow),
     ],
 )
-def test_a_rule_that_is_dropped_is_found(
-    edits: list[str], world: str, law: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_removed_rule_is_found(edits: list[str], world: str, law: str, monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, edits)
     assert law in _first(world)
 
 
-def test_one_word_of_a_restarted_daemon_has_all_start_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where its kernel does not run the group any more. It says so, and no other rule is needed."""
+def test_one_message_of_a_restarted_daemon_restarts_the_group_on_all_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its kernel no longer runs the group. It reports that, and no other rule is needed."""
     break_minds(monkeypatch, [FOUND, FRESH, RESTART])
     scene = SCENES["group2-c-killed"]
     result = search(scene, 5000)
@@ -152,13 +150,13 @@ def test_one_word_of_a_restarted_daemon_has_all_start_again(monkeypatch: pytest.
     assert not result.findings, told(scene, result.findings)
 
 
-def test_an_edit_that_is_in_no_function_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_mutation_outside_a_function_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(LookupError, match="in no function"):
         break_minds(monkeypatch, ["a-failed-fence-is-a-fence"])
 
 
-def test_who_has_to_go_is_put_out_by_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Time passes there, a little: else the world would show nothing of it."""
+def test_a_node_that_does_not_leave_in_time_is_evicted_by_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Some time must pass in this scene, or the eviction would never occur."""
     evicted: list[int] = []
     real = SearchWorld.evict
 
@@ -174,8 +172,8 @@ def test_who_has_to_go_is_put_out_by_the_engine(monkeypatch: pytest.MonkeyPatch)
 
 
 def _first(name: str) -> str:
-    """The story of the first law that is broken."""
+    """The trace of the first violation."""
     scene = SCENES[name]
     result = search(scene, 50_000, first_only=True)
-    assert result.findings, f"{result.states} states, and nothing found"
+    assert result.findings, f"no violation found in {result.states} states"
     return told(scene, result.findings[:1])

@@ -1,9 +1,9 @@
-"""Words that come to nothing: said in another view than that in which they are read (rules `view` and `tag`).
+"""Stale messages: those sent in a different view than the one in which they are read (rules `view` and `tag`).
 
-A leaves. B says that it has started, and does not know yet that A has left; when C reads that, it has read of A's end,
-for that stands before it in C's queue. So C passes it over. Such a word makes no difference to anybody's future, so it
-does not count in the key of a state, and to say one is to say nothing. That C does pass it over is not believed: when
-it comes to be read, C's mind is asked (`Machines.bury`).
+A leaves. B announces that it has started, not knowing yet that A has left. When C reads that message it has already
+read of A's departure, which precedes it in C's queue, so C ignores it. Such a message cannot affect any node, so it is
+left out of the state's key, and sending it counts as silent. That C ignores it is verified, not assumed: the message is
+still delivered to C's controller (`Machines.bury`).
 """
 
 from collections.abc import Iterator
@@ -17,11 +17,11 @@ from protocol.identity import Ring
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """An envelope on the channel.
+    """An envelope sent to the CPG group.
 
     Attributes:
-        envelope: it.
-        view: the view that it answers, or that its change was of.
+        envelope: the envelope.
+        view: the view that it answers, or that its membership change belongs to.
     """
 
     envelope: Envelope
@@ -29,7 +29,7 @@ class Said:
 
 
 def living(queue: tuple[QueuedEvent, ...], *, expulsions: bool) -> Iterator[bool]:
-    """Whether each event of a queue of the channel can count, by the events of that queue alone.
+    """Whether each event in a CPG queue can have an effect, judging only by the events in that queue.
 
     Args:
         queue: the queue.

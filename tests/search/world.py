@@ -1,8 +1,8 @@
-"""What can happen in the world that is searched, what it does, and what rest is.
+"""The choices of the searched model, their effects, and the definition of a stable state.
 
-A timer fires by a choice that moves this one timer to now: *deadline* of a waiting MOUNT, *grace* of a daemon that is
-away or owes an answer, *late* for a node that has to go. A *quick* node reads and does at once whatever it can: its
-daemons are the real minds, but no interleaving of theirs is searched.
+A timer fires by a choice that moves only this timer to the present: *deadline* for a waiting MOUNT, *grace* for a
+daemon that is down or unresponsive, *late* for a node that must leave. A *quick* node performs every possible step at
+once: it runs the real controllers, but their interleavings are not searched.
 """
 
 from collections.abc import Callable, Iterator
@@ -37,11 +37,11 @@ def _retry_now(local):
 
 
 class SearchWorld(Machines):
-    """The world of a scene, from its first state on.
+    """The model of a scene, starting from its initial state.
 
     Attributes:
-        budget: what is left of it.
-        beside: what else belongs to a state; hashable.
+        budget: the remaining budget.
+        beside: any other hashable data that belongs to a state.
     """
 
     beside: object = None
@@ -62,7 +62,7 @@ class SearchWorld(Machines):
                 self.client(n, fs)
                 self.run_down()
         for options in [o for o in self.options() if o.progress]:
-            raise AssertionError(f"the first state is not at rest: {options}")
+            raise AssertionError(f"the initial state is not stable: {options}")
         self.begun, self.held = True, set(scene.held)
         for choice in scene.prelude:
             self.take(Option(choice))
@@ -71,7 +71,7 @@ class SearchWorld(Machines):
         self.budget = scene.budget
 
     def run_down(self) -> None:
-        """Whatever can happen without a fault, first things first; what is held may be looked for again for ever."""
+        """Perform all fault-free steps in order, except the retries of held steps, which would never end."""
         for _ in range(5000):
             skipped = ("look o", "look c", "heal") if self.held else ()
             found = next((o for o in self.options() if o.progress and o.choice[0] not in skipped), None)
@@ -79,12 +79,12 @@ class SearchWorld(Machines):
                 return
             self.take(found)
             self.judge()
-        raise AssertionError("the first state is not at rest")
+        raise AssertionError("the initial state is not stable")
 
-    # what can happen
+    # Choices.
 
     def options(self) -> Iterator[Option]:
-        """All of it; while a quick node has something to do, that alone."""
+        """All possible steps; only those of a quick node while it has any."""
         mine = [Option(c) for c in self.choices()] + [Option(c) for c in self._looks()]
         quick = next((o for o in mine if self._comes_first(o.choice)), None)
         if quick is not None:
@@ -116,7 +116,7 @@ class SearchWorld(Machines):
         return int(choice[1]) in self.scene.quick or (self.scene.fast_network and choice[0] == "deliver")
 
     def _due(self, node: SimNode) -> bool:
-        """Whether a fence waits for nothing but time; time passes when nothing else happens."""
+        """Whether a fence waits only for time, which passes when nothing else can happen."""
         fences = node.ocfs2.fences.values() if node.ocfs2 is not None else ()
         return any(f.phase in (FencePhase.WAITING, FencePhase.FAILED) and f.due > 0 for f in fences)
 
@@ -125,7 +125,7 @@ class SearchWorld(Machines):
         return [c for c in super().choices() if int(c[1]) in full or c[0] not in {"connect", "disconnect"}]
 
     def _looks(self) -> Iterator[Choice]:
-        """Pauses that may end now."""
+        """Retry delays that may end now."""
         for n, node in self.nodes.items():
             if node.o2cb is not None and not node.o2cb_todo:
                 held = any(s.blocked for s in node.o2cb.slots.values())
@@ -181,7 +181,7 @@ class SearchWorld(Machines):
             yield Option(("grace", me), False, "grace")
 
     def fusable(self, choice: Choice) -> bool:
-        """Whether this moves a daemon that can be killed in the midst of it."""
+        """Whether this choice is a step of a daemon that can be killed during it."""
         n = int(choice[1])
         if not self.budget.kill_c or n in self.scene.careful or (self.scene.killed and n not in self.scene.killed):
             return False
@@ -190,12 +190,12 @@ class SearchWorld(Machines):
         return choice[0] in {"ocfs2 reads", "mount", "umount", "start c", "look c"}
 
     def shown(self, number: int) -> list[tuple[str, bool, object]]:
-        """What the laws look at from other nodes, of the mind of this one."""
+        """The part of this node's controller state that invariants compare across nodes."""
         state = self.nodes[number].ocfs2
         return [(fs, x.running, x.started) for fs, x in state.locals.items()] if state is not None else []
 
     def waits(self, number: int) -> bool:
-        """Whether a MOUNT waits on a node, where quorum may be lost."""
+        """Whether a MOUNT waits on a node that may lose quorum."""
         state = self.nodes[number].ocfs2
         waits = state is not None and any(x.usage is Usage.JOINING for x in state.locals.values())
         return waits and not self._is_quorum(self._least)
@@ -204,12 +204,12 @@ class SearchWorld(Machines):
         return 2 * size > len(self.nodes) or self.engine.two_node or self.scene.one_log
 
     def is_behind(self, number: int) -> bool:
-        """Whether a node has not read yet of the last view of its channel."""
+        """Whether a node has not yet read the latest view of its CPG group."""
         port = self.engine.ports.get(Key(number, OCFS2, Stream.CHANNEL))
         return port is not None and any(not isinstance(q.event, Delivered) for q in port.queue)
 
     def may_be_told(self, number: int) -> Iterator[Members]:
-        """Memberships that a node may be told of next, whatever happens."""
+        """All membership events that a node could receive next."""
         engine, last = self.engine.engines[number], self.nodes[number].ocfs2
         if last is None or engine.ring is None or not self._moves:
             return
@@ -223,19 +223,19 @@ class SearchWorld(Machines):
                 yield Members(ring, quorate, members, joined, left)
 
     def whisper(self, number: int, event: Members) -> None:
-        """Let a node be told of a membership."""
+        """Queue a membership event for a node."""
         key = Key(number, OCFS2, Stream.MEMBERSHIP)
         port = self.engine.ports[key]
         self.engine.ports[key] = replace(port, queue=(*port.queue, QueuedEvent(event)))
 
     def take(self, option: Option) -> bool:
-        """Let it happen.
+        """Take the step.
 
         Returns:
-            Whether it could: a fuse may be longer than the step that it was set for.
+            Whether it was possible: a `fuse` may be longer than the step that it was set for.
 
         Raises:
-            Broken: a law does not hold at one of its deeds. What must hold in a state is `judge`'s.
+            Broken: one of its actions violates an invariant. `judge` checks the resulting state.
         """
         choice = option.choice
         if option.spends:
@@ -334,13 +334,13 @@ class SearchWorld(Machines):
                 self._ocfs2_reads(node)
 
     def _lie(self, index: int) -> None:
-        """Somebody says that a node is off, who has not looked."""
+        """An operator acknowledges a fence without checking that the node is off."""
         actor, target = self.fences.pop(index)
         self.lied.add(self.life(target))
         self.ocfs2(actor, ocev.FenceDone(target, ocev.Proof.OFF, "an operator says so"))
 
     def _late(self, number: int) -> None:
-        """Who has to go has had its time."""
+        """Expire the time limit of the nodes that must leave."""
         state = self.nodes[number].ocfs2
         assert state is not None
         evictions = {n: replace(each, due=0.0) for n, each in state.evictions.items()}
@@ -353,7 +353,7 @@ class SearchWorld(Machines):
                 self.client_dies(number, connection)
 
     def _expire(self, number: int, expire: Callable[[Local], Local]) -> None:
-        """Move one timer of each filesystem that has it set to now."""
+        """Move one timer to the present in each filesystem where it is set."""
         state = self.nodes[number].ocfs2
         assert state is not None
         changed = {fs: expire(x) for fs, x in state.locals.items()}
@@ -375,13 +375,13 @@ class SearchWorld(Machines):
             self.nodes[number].ocfs2 = replace(after, channel=replace(after.channel, since=0.0))
 
     def tidy(self) -> None:
-        """Put away what has no future."""
+        """Discard what can no longer have an effect."""
         if self.scene.reduced:
             self.bury()
         self.forget(self._may_be_asked)
 
     def _may_be_asked(self, life: Life) -> bool:
-        """Whether some FINISH may still ask for this life's START."""
+        """Whether some FINISH may still refer to this boot's START."""
         node = self.nodes[life.node]
         if self.life(life.node) != life:
             return False
@@ -390,10 +390,10 @@ class SearchWorld(Machines):
         tables = [n.ocfs2.table for n in self.nodes.values() if n.ocfs2 is not None]
         return any(life in g.members for t in tables if t is not None for g in t.groups.values())
 
-    # rest
+    # Stable states.
 
     def at_rest(self) -> bool:
-        """Nothing goes on, and in each quorate part tree, links, mounts, locks and tables agree."""
+        """Whether all is idle, and nodes, links, mounts, locks and tables agree in each quorate partition."""
         if self.fences or self.engine.pending():
             return False
         for n, node in self.nodes.items():

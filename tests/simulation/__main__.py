@@ -9,8 +9,8 @@
     python -m tests.simulation --driver administration  failures amid administration, with every fence method
     python -m tests.simulation --driver o2cb          stock kernels on the membership of the O2CB engine
 
-A seed gives the same story each time, byte for byte. A run that breaks a law is named by its seed, and shown; --shrink
-leaves out what is not needed for it.
+A seed always produces the same trace, byte for byte. A run that violates an invariant is printed with its seed;
+--shrink removes the events that the violation does not need.
 """
 
 import argparse
@@ -38,7 +38,7 @@ RUNS = {
 
 
 def replay(run: Run, *, shrink: bool) -> int:
-    """Print one run as a story; a run that fails is made short first if that is wished."""
+    """Print the trace of one run; with --shrink, a failing run is minimized first."""
     failure = failure_of(run)
     shown = shrunk(run, failure) if failure is not None and shrink else run
     print("\n".join(shown.story))
@@ -54,7 +54,7 @@ def replay(run: Run, *, shrink: bool) -> int:
 
 
 def many(kind: type[Run], first: int, last: int | None, steps: int, hours: float, *, verbose: bool) -> int:
-    """Try seeds, and name those that break a law."""
+    """Try seeds, and print those that violate an invariant."""
     broken, coverage, end = 0, Coverage(), time.monotonic() + hours * HOUR
     with watched(coverage):
         for seed in itertools.count(first):
@@ -75,7 +75,7 @@ def many(kind: type[Run], first: int, last: int | None, steps: int, hours: float
 
 
 def main() -> int:
-    """The command."""
+    """Run the command."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.simulation", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

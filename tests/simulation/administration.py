@@ -1,7 +1,7 @@
 """Seeded runs that mix failures with what administrators do, with every fence method and the default time-outs.
 
-A run has a few episodes. Each begins with a cluster at rest, lets up to four things happen within seconds or even
-steps of each other, and then has an operator repair what is broken. The checks are in cluster/healthy_nodes.py.
+A run has a few episodes. Each begins with a stable cluster, lets up to four events happen within seconds or even steps
+of each other, and then has an operator repair what is broken. The checks are in cluster/healthy_nodes.py.
 """
 
 import random
@@ -82,7 +82,7 @@ class Administration(StorageFaults):
         self.world.engine.heal()
 
     def on_freeze(self, n, declared_off, seconds):
-        """A virtual machine is paused, and an operator may take it for off. Its peer's o2cb_controld is restarting."""
+        """A virtual machine is paused, and an operator may declare it off. Its peer's o2cb_controld is restarting."""
         w = self.world
         peers = [other for other in w.configured if other != n and self._up(other)]
         if not self._up(n) or not peers:
@@ -145,7 +145,7 @@ class Administration(StorageFaults):
         return True
 
     def on_set_up_reservations(self, pauses):
-        """On all nodes at once, under mounts."""
+        """Set up reservations on all nodes at once, with volumes mounted."""
         w = self.world
         if not self._is_whole() or w.hosts[w.configured[0]].method is Method.SCSI:
             return False
@@ -155,7 +155,7 @@ class Administration(StorageFaults):
         return True
 
     def on_remove_node(self, n):
-        """It may have failed, be cut off, or still run."""
+        """The node may have failed, be partitioned, or still run."""
         w = self.world
         if n not in w.configured or len(w.configured) < 3 or not self._is_whole(besides=n):
             return False
@@ -175,7 +175,7 @@ class Administration(StorageFaults):
         return True
 
     def on_repair(self):
-        """The operator mends the network, does what status asks for, and mounts again."""
+        """The operator repairs the network, does what status asks for, and mounts again."""
         w = self.world
         self.on_seconds(CALL_SECONDS)
         self.on_heal()

@@ -1,4 +1,4 @@
-"""What runs have been through: the pairs of every table, and which fault met a group in which phase."""
+"""The coverage of runs: the entries of each transition table, and which fault hit a group in which phase."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,7 +18,7 @@ from protocol.group import Phase
 from tests.cluster.judged import Tally
 
 TABLES: tuple[Table[Any, Any, Any], ...] = (PHASES, USAGE, SESSIONS, FENCING, NODE, REQUEST, SHUTDOWN)
-"""Every table of both minds."""
+"""All transition tables of both controllers."""
 
 
 @dataclass
@@ -26,8 +26,8 @@ class Coverage:
     """Totals over many runs.
 
     Attributes:
-        pairs: (table, state, event) that some run has asked its table for.
-        met: (fault, phase of a group in somebody's table when it came).
+        pairs: the (table, state, event) entries that some run has looked up.
+        met: (fault, the phase of a group in some node's table when the fault occurred).
     """
 
     runs: int = 0
@@ -55,15 +55,15 @@ class Coverage:
         self.met |= tally.met
 
     def of(self, table: Table[Any, Any, Any]) -> int:
-        """How many pairs of this table were asked for."""
+        """How many entries of this table were looked up."""
         return sum(1 for name, _, _ in self.pairs if name == table.name)
 
     def unmet(self, table: Table[Any, Any, Any]) -> list[str]:
-        """The pairs of this table that no run has come to."""
+        """The entries of this table that no run has reached."""
         return [f"{s.name} {e.name}" for s, e, _ in table if (table.name, s.name, e.name) not in self.pairs]
 
     def report(self) -> str:
-        """For people."""
+        """A human-readable summary."""
         lines = [
             f"{self.runs} runs, {self.steps} steps, {self.seconds:.0f} s of simulated time",
             f"{sum(self.faults.values())} faults of {len(self.faults)} kinds",
@@ -76,7 +76,7 @@ class Coverage:
 
 @contextmanager
 def watched(coverage: Coverage) -> Iterator[None]:
-    """While this lasts, each question to any table is noted."""
+    """Record every lookup in a transition table while the context is active."""
     look = Table.__getitem__
     pairs = coverage.pairs
 

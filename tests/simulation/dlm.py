@@ -1,4 +1,4 @@
-"""A seeded run with the driver dlm: all that befalls other drivers, and what only a stock kernel brings."""
+"""A seeded run with the dlm driver: the faults of the other drivers, and those specific to a stock kernel."""
 
 from errno import ENOMEM
 
@@ -14,7 +14,7 @@ from tests.simulation.plots import WALKS
 
 
 class DlmFaults(Faults):
-    """The faults of a world with fs/dlm."""
+    """The faults of a cluster with fs/dlm."""
 
     world: DlmJudged
 
@@ -32,7 +32,7 @@ class DlmFaults(Faults):
         return self.world.read_all(n)
 
     def on_kill_in_link(self, n: int) -> bool:
-        """ocfs2_controld is killed between the mkdir of a link and its number."""
+        """ocfs2_controld is killed between creating a link's directory and writing its node id."""
         node = self._node(n)
         call = node.ocfs2_todo[0] if node.ocfs2_todo else None
         if not isinstance(call, CallKernel) or call.call is not Call.LINK:
@@ -43,7 +43,7 @@ class DlmFaults(Faults):
 
 
 class DlmRun(Run):
-    """One seeded run. It is not recorded: the judges of a record read a sandbox's journal of fs/dlm."""
+    """One seeded run. It is not recorded, because the checkers of a recording need a sandbox's journal of fs/dlm."""
 
     kind, faults_kind = DlmJudged, DlmFaults
 
@@ -69,7 +69,7 @@ class DlmRun(Run):
     def fault(self, name: str, *args: object) -> bool:
         if name == "mount" and self.chance(self.unadmitted):
             name, args = "join", args[:2]
-        elif name == "refuse" and args[1] == "REMOVE_REGION":  # which is no call here
+        elif name == "refuse" and args[1] == "REMOVE_REGION":  # this driver has no such call
             args = (args[0], "START", "", ENOMEM)
         elif name == "client dies" and self.chance(0.5):
             name, args = "kill mount", (self.somebody(), self.random.choice(self.filesystems))
@@ -79,7 +79,7 @@ class DlmRun(Run):
         super().prologue()
         self.walk(2000)
 
-    # plots
+    # Episodes.
 
     def _a_member_dies(self) -> int:
         inside = self.here(self.random.choice(self.filesystems), mounted=True)
@@ -91,7 +91,7 @@ class DlmRun(Run):
         return n
 
     def between_calls(self) -> None:
-        """A join, a leave or a recovery is followed through some calls to one kernel; then daemons are killed."""
+        """Advance a join, a leave or a recovery by a few kernel calls on one node, and then kill daemons."""
         r, nodes = self.random, self.world.nodes
         if self.chance(0.5):
             self.begin_change(r.choice(self.filesystems))
@@ -113,7 +113,7 @@ class DlmRun(Run):
             self.fault("start", *each)
 
     def comeback(self) -> None:
-        """A member dies, and its next life mounts while the others have not forgotten the last."""
+        """A member dies, and its next boot mounts before the others have removed the previous one."""
         self.lag()
         n = self._a_member_dies()
         self.until(lambda: False, self.random.choice(WALKS))
@@ -124,7 +124,7 @@ class DlmRun(Run):
         self.random.choice((self.respawn, self.burst, self.lag))()
 
     def again(self) -> None:
-        """A node leaves, or its join runs out of time, and it mounts again at once."""
+        """A node leaves or its join times out, and it mounts again at once."""
         fs = self.random.choice(self.filesystems)
         self.begin_change(fs)
         self.lag()

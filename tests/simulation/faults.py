@@ -1,7 +1,7 @@
-"""What may befall a cluster besides what it does by itself: each fault by its name and its arguments.
+"""The faults that can be injected into a cluster, each identified by a name and arguments.
 
-A fault is a decision that can be written down, read again, and left out. One that makes no sense at its moment (a node
-without power cannot lose it) does nothing and says so, so that any part of a list of decisions is a list of decisions.
+A fault is a decision that can be recorded, replayed or omitted. One that does not apply at its moment (a node without
+power cannot lose it) does nothing and returns False, so any subset of a list of decisions is valid.
 """
 
 from collections.abc import Callable
@@ -19,11 +19,11 @@ Decision = tuple[object, ...]
 
 
 class Faults:
-    """The faults of one world.
+    """The faults of one simulated cluster.
 
     Args:
-        world: the world.
-        tell: told each fault that takes place.
+        world: the cluster.
+        tell: called with each fault that is injected.
     """
 
     def __init__(self, world: Judged, tell: Callable[[str], None]) -> None:
@@ -40,7 +40,7 @@ class Faults:
         return sorted(self._known)
 
     def apply(self, name: str, *args: object) -> bool:
-        """Let a fault happen; whether it could."""
+        """Inject a fault, and return whether it applied."""
         w = self.world
         tables = [n.ocfs2.table for n in w.nodes.values() if n.ocfs2 is not None and n.ocfs2.table is not None]
         self.tell(f"-- {' '.join([name, *map(_shown, args)])}")
@@ -58,7 +58,7 @@ class Faults:
     def _runs(self, n: int, *states: Activity) -> bool:
         return self._node(n).power and self.world.engine.engines[n].state in states
 
-    # clients
+    # Clients.
 
     def on_mount(self, n: int, fs: str, hold: bool) -> bool:
         node = self._node(n)
@@ -68,7 +68,7 @@ class Faults:
         return True
 
     def on_client_dies(self, n: int, which: int, mounts: bool) -> bool:
-        """A client dies; one that has been answered may have mounted before, and told nobody."""
+        """A client dies. If it had its reply, it may have mounted without reporting that."""
         w, node = self.world, self._node(n)
         if not node.clients:
             return False
@@ -87,7 +87,7 @@ class Faults:
         return True
 
     def on_stranger(self, n: int, fs: str, what: int) -> bool:
-        """Somebody who is not root asks; law 14."""
+        """A client that is not root sends a request (invariant 14)."""
         w, node = self.world, self._node(n)
         if node.ocfs2 is None or OCFS2 in node.paused or node.ocfs2_todo:
             return False
@@ -113,7 +113,7 @@ class Faults:
         return True
 
     def on_garbage(self, n: int) -> bool:
-        """A client sends what cannot be read; law 13."""
+        """A client sends a record that cannot be parsed (invariant 13)."""
         w, node = self.world, self._node(n)
         if node.ocfs2 is None:
             return False
@@ -123,10 +123,10 @@ class Faults:
         w.ocfs2(n, told.ClientOpened(w.connections, peer), told.BadClientRequest(w.connections, EINVAL, "no such word"))
         return True
 
-    # fences
+    # Fences.
 
     def on_fence(self, which: int) -> bool:
-        """A fencing device has seen the node off; some never do."""
+        """A fence device confirms that the node is off; some devices never do."""
         w = self.world
         able = [i for i, (_, target) in enumerate(w.fences) if target not in self.never]
         if not able:
@@ -143,12 +143,12 @@ class Faults:
         return True
 
     def on_fence_never(self, n: int) -> bool:
-        """The device of this node answers nobody any more."""
+        """This node's fence device stops responding."""
         self.never.add(n)
         return True
 
     def on_lie(self, which: int) -> bool:
-        """An operator says that a node is off, and it is not."""
+        """An operator declares a node off although it is running."""
         w = self.world
         if not w.fences:
             return False
@@ -156,7 +156,7 @@ class Faults:
         return True
 
     def on_acknowledge(self, n: int, target: int, honest: bool) -> bool:
-        """An operator switches a node off and says so to a daemon; one who is not honest only says so."""
+        """An operator powers a node off and acknowledges the fence; without `honest`, the node keeps running."""
         w, node = self.world, self._node(n)
         if node.ocfs2 is None or n == target:
             return False
@@ -180,9 +180,9 @@ class Faults:
         return self.world.lower_votes(n)
 
     def help_out(self, n: int) -> None:
-        """What an operator has to do on a running node when all trouble has ended; here nothing."""
+        """Hook for what an operator must do on a running node after all faults have ended; does nothing here."""
 
-    # power and processes
+    # Power and processes.
 
     def on_power_off(self, n: int, unreceived: tuple[int, ...]) -> bool:
         if not self._node(n).power:
@@ -199,7 +199,7 @@ class Faults:
         return True
 
     def on_readdress(self, n: int, address: str) -> bool:
-        """The configuration is read again, whatever the node is in the midst of."""
+        """The configuration is reloaded, whatever the node is doing."""
         self.world.readdress(n, address)
         return True
 
@@ -233,7 +233,7 @@ class Faults:
         return True
 
     def on_signal(self, n: int, daemon: str, name: str) -> bool:
-        """A signal asks a daemon to end, and is refused while a group is live; law 15."""
+        """A signal asks a daemon to exit, which it refuses while a group is active (invariant 15)."""
         node = self._node(n)
         if (node.o2cb if daemon == O2CB else node.ocfs2) is None:
             return False
@@ -243,7 +243,7 @@ class Faults:
             self.world.ocfs2(n, told.SignalReceived(name))
         return True
 
-    # network and engine
+    # Network and engine.
 
     def on_cut(self, side: tuple[int, ...], unreceived: tuple[int, ...]) -> bool:
         if not 0 < len(side) < len(self.world.nodes):
@@ -270,7 +270,7 @@ class Faults:
         return True
 
     def on_engine_asks(self, n: int) -> bool:
-        """Somebody wants to stop the engine: it asks its listeners, and stops if none says no; law 15."""
+        """The engine is asked to stop: it asks its listeners, and stops unless one refuses (invariant 15)."""
         w = self.world
         if not self._runs(n, Activity.UP):
             return False
@@ -305,10 +305,10 @@ class Faults:
         self.world.engine.resume(n, singleton=singleton)
         return True
 
-    # the kernel
+    # The kernel.
 
     def on_refuse(self, n: int, call: str, name: str, errno: int) -> bool:
-        """The kernel refuses a call from now on: EBUSY from somebody else's pin, ENOMEM, EIO."""
+        """The kernel refuses a call from now on: EBUSY because of a foreign reference, ENOMEM or EIO."""
         node = self._node(n)
         if not node.power:
             return False
@@ -316,7 +316,7 @@ class Faults:
         return True
 
     def on_obey(self, n: int) -> bool:
-        """The kernel refuses no more."""
+        """The kernel stops refusing calls."""
         node = self._node(n)
         if not node.refusals:
             return False
@@ -324,7 +324,7 @@ class Faults:
         return True
 
     def on_busy(self, n: int, fs: str) -> bool:
-        """Somebody holds the device: `umount -l`, another namespace."""
+        """The device is still in use, after `umount -l` or in another namespace."""
         if not self._node(n).mounts.get(fs):
             return False
         self._node(n).busy.add(fs)

@@ -1,4 +1,4 @@
-"""Seeded runs with the driver dlm that add to all other faults those of fencing: of operators, and of the storage."""
+"""Seeded runs with the dlm driver that add the faults of fencing: those of operators and of the storage."""
 
 from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.dlm.judged import DlmJudged
@@ -19,14 +19,14 @@ class OperatorRun(DlmRun):
 
 
 class ReservationsJudged(Reservations, DlmJudged):
-    """The judged world. Two nodes always have two_node, so that both fence."""
+    """The checked cluster. Two nodes always have two_node, so that both fence."""
 
     def __init__(self, size, **options):
         super().__init__(size, **options | {"fencing": FencingKind.COMMAND, "two_node": size == 2})
 
 
 class StorageFaults(DlmFaults):
-    """The faults of a world with reservations."""
+    """The faults of a cluster with reservations."""
 
     world: ReservationsJudged
 
@@ -59,7 +59,7 @@ class StorageFaults(DlmFaults):
 
 
 class ReservationsRun(OperatorRun):
-    """The same with fencing by SCSI reservations."""
+    """One seeded run with fencing by SCSI reservations."""
 
     kind, faults_kind = ReservationsJudged, StorageFaults
 
@@ -71,7 +71,7 @@ class ReservationsRun(OperatorRun):
         self.plots += [ReservationsRun.duel] * 8 + [ReservationsRun.lost_reservations] * 2
 
     def duel(self):
-        """A partition heals in the midst of the fences, whose agents are slow, time out, or lose their daemon."""
+        """A partition heals during the fences, whose agents are slow, time out, or lose their daemon."""
         r, w = self.random, self.world
         for node in self.here("F", mounted=False):
             self.fault("mount", node.number, "F", False)
@@ -93,7 +93,7 @@ class ReservationsRun(OperatorRun):
         self.walk(r.choice((32, 100)))
 
     def lost_reservations(self):
-        """The storage forgets all keys, around the time of a failure."""
+        """The storage loses all keys, around the time of a failure."""
         self.random.choice((self.recovery, self.lag))()
         self.fault("storage restarts")
         self.burst()

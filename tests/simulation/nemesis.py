@@ -1,9 +1,9 @@
-"""A seeded scheduler over a whole cluster: what happens next, which faults come when, what must hold all the while.
+"""A seeded scheduler for a whole cluster: it picks each step, injects faults, and checks the invariants.
 
-A seed is a history: every choice comes from random.Random(seed), and each is written down as a decision, so that a run
-can be repeated with some of them left out (shrink.py). The scheduler does not wait for rare things to meet by chance. A
-run is made of episodes (plots.py), each after one kind of trouble: a join or a leave is set going, followed into a
-phase, and hit there, while chosen streams lag behind. Then it is got over, or not quite.
+The seed determines the run: every choice comes from random.Random(seed), and is recorded as a decision, so that a run
+can be replayed with some decisions omitted (shrink.py). The scheduler does not wait for rare events to coincide by
+chance. A run consists of episodes (plots.py), each aimed at one kind of failure: a join or leave is started, advanced
+to some phase and hit there, while chosen event streams are delayed. The cluster then recovers, fully or partly.
 """
 
 import random
@@ -20,19 +20,19 @@ from tests.simulation.faults import Decision, Faults
 from tests.simulation.plots import Plotter
 
 STEPS = 180
-"""Steps of a run until all trouble ends, unless said."""
+"""The default number of steps after which no more faults are injected."""
 MOST = 200_000
-"""Steps within which all must have come to rest."""
+"""The number of steps within which the cluster must become stable."""
 
 
 class Run(Plotter):
     """One seeded run.
 
     Args:
-        seed: all that happens follows from it.
-        size: number of nodes; the seed says unless given.
-        steps: after how many steps all trouble ends.
-        recorded: whether the judges of tests/invariants hear it too.
+        seed: determines everything that happens.
+        size: number of nodes; by default drawn from the seed.
+        steps: after how many steps the faults end.
+        recorded: whether the checkers of tests/invariants also check the run.
     """
 
     kind, faults_kind = Judged, Faults
@@ -44,7 +44,7 @@ class Run(Plotter):
         self.decisions: list[Decision] = []
         self.story: list[str] = []
         drawn = r.choices(range(2, 9), (3, 8, 5, 3, 1, 1, 1))[0]
-        self.size = size or drawn  # drawn in any case: a replay, which gives it, draws the rest alike
+        self.size = size or drawn  # always drawn, so that a replay with a given size draws the same later values
         self.world = self.kind(
             self.size,
             recorded=recorded,
@@ -61,30 +61,30 @@ class Run(Plotter):
         self.faults = self.faults_kind(self.world, self.story.append)
         super().__init__(r)
 
-    # decisions
+    # Decisions.
 
     def do(self, choice: Choice) -> None:
-        """Let one thing happen that can happen."""
+        """Perform one of the possible choices."""
         self.decisions.append(("do", *choice))
         self.world.do(choice)
 
     def fault(self, name: str, *args: object) -> bool:
-        """Let a fault happen; whether it could."""
+        """Inject a fault, and return whether it applied."""
         self.decisions.append((name, *args))
         return self.faults.apply(name, *args)
 
     def pass_time(self, most: float = 1000.0) -> None:
-        """Let time pass until somebody wants to look, but not longer than this."""
+        """Advance time to the next timer, but by no more than this."""
         self.decisions.append(("time", most))
         pass_time(self.world, most)
 
-    # the run
+    # The run.
 
     def go(self) -> Tally:
-        """Run, heal everything, and come to rest.
+        """Run, repair everything, and let the cluster become stable.
 
         Raises:
-            Broken: a law does not hold.
+            Broken: an invariant is violated.
         """
         begin(self.world)
         self.prologue()
@@ -101,17 +101,17 @@ class Run(Plotter):
 
 
 def _old_ones(seed: int, size: int) -> dict[int, Version]:
-    """In a run of four some daemons speak group protocol 1.0 until they are started again: an update node by node."""
+    """In one run out of four, some daemons use group protocol 1.0 until they restart, as in a rolling update."""
     r = random.Random(f"versions of {seed}")  # noqa: S311 (a seed is a history)
     return {n: Version(1, 0) for n in range(1, size + 1) if r.random() < 0.6} if r.random() < 0.25 else {}
 
 
 class Replay:
-    """A run with given decisions: of another run, or some of them.
+    """A run that replays all or some of the decisions of another run.
 
     Args:
-        run: the run; its world's options are taken over.
-        decisions: what is to happen; what cannot happen is passed over.
+        run: the original run, whose cluster options are reused.
+        decisions: the decisions to replay; those that do not apply are skipped.
     """
 
     def __init__(self, run: Run, decisions: Iterable[Decision]) -> None:
@@ -123,14 +123,14 @@ class Replay:
         self.decisions: list[Decision] = []
 
     def go(self) -> Tally:
-        """Run what is given, heal everything, and come to rest.
+        """Replay the decisions, repair everything, and let the cluster become stable.
 
         Raises:
-            Broken: a law does not hold.
+            Broken: an invariant is violated.
         """
         begin(self.world)
         for decision in self.given:
-            self.decisions.append(decision)  # before: the last one may be what breaks a law
+            self.decisions.append(decision)  # record it first, because it may violate an invariant
             if not self._takes_place(decision):
                 self.decisions.pop()
         self.conclude(self)
@@ -151,7 +151,7 @@ class Replay:
 
 
 def begin(world: Judged) -> None:
-    """Every node is switched on, and the daemons get ready. All meet at once: to come one by one takes far longer."""
+    """Power on every node and let the daemons start. All join at once, because joining one by one takes far longer."""
     world.engine.cut([[n] for n in world.nodes])
     for n in world.nodes:
         world.power_on(n)
@@ -161,7 +161,7 @@ def begin(world: Judged) -> None:
 
 
 def pass_time(world: Judged, most: float) -> None:
-    """Let time pass until somebody wants to look, but not longer than this."""
+    """Advance time to the next timer, but by no more than this."""
     wake = min((x for x in world.wakes() if x > world.now), default=None)
     if wake is not None:
         world.now = min(wake, world.now + most)
@@ -171,7 +171,7 @@ def pass_time(world: Judged, most: float) -> None:
 
 
 def conclude(run: Run | Replay) -> None:
-    """End all trouble; then everything must come to rest, with trees, links, mounts and tables in agreement."""
+    """End all faults. The cluster must then become stable, with node entries, links, mounts and tables in agreement."""
     w = run.world
     r = random.Random(run.seed)  # noqa: S311 (a seed is a history; also one with decisions left out)
     run.story.append("-- all trouble ends")
@@ -182,7 +182,8 @@ def conclude(run: Run | Replay) -> None:
         for daemon in sorted(node.paused):
             w.go_on(n, daemon)
         if node.power and w.life(n) in w.moved:
-            # Law 1 keeps what is linked as it is: the change would wait until the node has left its filesystems.
+            # Invariant 1 keeps a linked entry unchanged, so the change would wait until the node has left its
+            # filesystems.
             own = [x.address for x in node.kernel.nodes if x.local]
             w.readdress(n, own[0] if own else w.engine.configured(n).address)
         if w.engine.engines[n].state is Activity.HUNG:
@@ -217,7 +218,7 @@ def _revive(run: Run | Replay, n: int) -> None:
 
 
 def settle(w: Judged, r: random.Random, seconds: float) -> None:
-    """Let this much time pass, and everything happen that can, in random order."""
+    """Advance time by this much, and perform all possible choices in random order."""
     end = w.now + seconds
     for _ in range(MOST):
         choices = w.choices()
@@ -238,7 +239,7 @@ def settle(w: Judged, r: random.Random, seconds: float) -> None:
 
 
 def at_rest(w: Judged) -> None:
-    """What must be so when nothing is wrong any more."""
+    """Check what must hold after all faults have been repaired."""
     everyone = {n.number for n in w.engine.nodes} & w.nodes.keys()
     tables = set()
     for n, node in sorted((n, w.nodes[n]) for n in everyone):
@@ -248,7 +249,7 @@ def at_rest(w: Judged) -> None:
         wanted = {x.number: x.address for x in w.engine.nodes if x.number in everyone}
         if standing != wanted:
             raise Broken(f"law 3: the tree of n{n} is {standing}, not {wanted}")
-        # An entry of fs/dlm that this run has not made is renewed at leisure; nobody waits for that.
+        # An fs/dlm entry that this daemon run did not create is recreated lazily; nothing waits for that.
         if (
             node.o2cb.slots.keys() - node.o2cb.difference().stale
             or node.o2cb.requests

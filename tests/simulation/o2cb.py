@@ -1,4 +1,4 @@
-"""Seeded runs of the daemons on the membership of the O2CB engine, with all faults of the driver dlm."""
+"""Seeded runs of the daemons on the membership of the O2CB engine, with all faults of the dlm driver."""
 
 from tests.cluster.one_log import OneLog
 from tests.cluster.world import CLUSTER

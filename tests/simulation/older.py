@@ -1,7 +1,8 @@
-"""The replicated table as older versions of the group protocol make it, out of the repository's own history.
+"""The replicated table as older versions of the group protocol compute it, loaded from the repository's history.
 
-Old and new daemons replicate one table, so both must make the same of the same words. The old functions are those of
-the commit that users run, loaded beside today's; what both exchange goes through the bytes of the channel.
+Old and new daemons replicate one table, so both must compute the same table from the same messages. The old functions
+come from the released commit and are loaded next to the current ones. Messages between them go through the wire
+encoding.
 """
 
 import importlib
@@ -21,7 +22,7 @@ from protocol.group import codec
 
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
-"""The commit. It speaks version 1.0."""
+"""The released commit that uses version 1.0."""
 RELEASES: Final = (USED, "0b6eca3", "aa10482", "35223fe")
 """A commit for each older minor version."""
 _PACKAGES: Final = ("libo2cb", "protocol", "ocfs2_controld")
@@ -34,14 +35,14 @@ _LATER_NAMES: Final = {
 
 
 class NoHistory(Exception):
-    """This is no clone of the repository, or only its last commits."""
+    """The checkout is not a clone of the repository, or is a shallow one."""
 
 
 def unpack(into: Path, commit: str = USED) -> None:
-    """Put the old daemons' source into a directory.
+    """Extract the old daemons' source into a directory.
 
     Raises:
-        NoHistory: it is not to be had.
+        NoHistory: the commit is not available.
     """
     packed = subprocess.run(
         ["git", "-C", str(ROOT), "archive", commit, *_PACKAGES, "o2cb_controld"], capture_output=True, check=False
@@ -53,7 +54,7 @@ def unpack(into: Path, commit: str = USED) -> None:
 
 
 def load(tree: Path) -> Mapping[str, ModuleType]:
-    """The modules of the old tree that make the table, and its handshake, by name. Today's stay as they are."""
+    """Import the old modules that compute the table and the handshake, by name, without replacing the current ones."""
 
     def ours() -> dict[str, ModuleType]:
         return {name: m for name, m in sys.modules.items() if name.partition(".")[0] in _PACKAGES}
@@ -80,13 +81,13 @@ def load(tree: Path) -> Mapping[str, ModuleType]:
 
 @dataclass(slots=True)
 class Compared:
-    """Today's functions, each held against the old one wherever an old daemon is in the change.
+    """The current functions, each compared with the old one whenever an old daemon is in the membership change.
 
     Attributes:
         old: the old modules.
-        new: today's `reconcile` and `apply`.
+        new: the current `reconcile` and `apply`.
         changes: how many changes were compared.
-        words: how many words.
+        words: how many messages were compared.
     """
 
     old: Mapping[str, ModuleType]
@@ -96,7 +97,7 @@ class Compared:
     words: int = 0
 
     def _read(self, word: group.Message) -> Any:
-        """What an old daemon reads when today's says this."""
+        """The message that an old daemon decodes when a current one sends this."""
         assembler, found = self.old["protocol.group"].Assembler(), None
         for piece in group.encode(group.Envelope("c", (word,)), 1):
             found = assembler.feed(piece)
@@ -108,7 +109,7 @@ class Compared:
         self.tables[id(new)] = new, old
 
     def reconcile(self, view: group.View, statements: Any, rules: Rules, alone: Alone) -> Any:
-        """A change, by both."""
+        """Compute a membership change with both versions, and compare the results."""
         outcome = self.new[0](view, statements, rules, alone)
         dlm = rules.replays_fenced
         if outcome.minor == self.old["protocol.group"].MINOR:
@@ -123,7 +124,7 @@ class Compared:
         return outcome
 
     def apply(self, table: Any, ring: Any, sender: Any, word: Any) -> Any:
-        """A word, by both."""
+        """Apply a message with both versions, and compare the results."""
         after = self.new[1](table, ring, sender, word)
         if id(table) in self.tables:
             identity = self.old["protocol.identity"]

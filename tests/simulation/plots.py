@@ -1,8 +1,8 @@
-"""Episodes of a run: what a nemesis aims at.
+"""The episodes of a run: the situations at which the fault injector aims.
 
-Each plot is after one kind of trouble, at places where the protocol is known to be delicate: a change of members in one
-of its phases, last words that only their speaker has heard, a daemon that is back before it was missed, two majorities
-one after the other. Who is hit, when, and which streams lag behind meanwhile, is drawn.
+Each episode aims at one situation in which the protocol is known to be delicate: a phase of a membership change, final
+messages that only their sender has received, a daemon that restarts before its absence is noticed, or two successive
+majorities. The victim, the moment and the delayed event streams are random.
 """
 
 import random
@@ -16,22 +16,22 @@ from tests.cluster.judged import O2CB, OCFS2, Judged
 from tests.cluster.world import Choice, SimNode, uuid
 
 PATIENCE = 150
-"""Steps for which a change is followed until it comes to the phase that is wanted."""
+"""The maximum number of steps to advance a membership change towards the wanted phase."""
 MOUNTED = 4
-"""Nodes on which a filesystem is mounted at first, at most."""
+"""The maximum number of nodes on which a filesystem is mounted initially."""
 STALLED = 30
-"""Times that time passes while a daemon stands still, at most."""
+"""The maximum number of time steps while a daemon is paused."""
 BURST = (1, 2, 2, 3, 3, 5)
 WALKS = (0, 0, 0, 1, 2, 4, 8, 16, 32)
 CLIENTS = ("mount", "umount", "client dies", "fence", "time")
-"""What every run knows."""
+"""The faults that every run uses."""
 SIGNALS = ("SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT")
 CALLS = ("mkdir", "rmdir", "LINK", "UNLINK", "MAKE_REGION", "REMOVE_REGION")
 ERRNOS = {"rmdir": (EBUSY, EBUSY, EIO), "mkdir": (ENOMEM, EIO)}
 
 
 class Plotter(ABC):
-    """Draws what befalls a world."""
+    """Draws the episodes and faults of a run."""
 
     world: Judged
     size: int
@@ -41,28 +41,28 @@ class Plotter(ABC):
         self.lagging: set[Choice] = set()
         self.filesystems = r.choice(("F", "F", "F", "FG"))
         self.off_addresses = 30
-        # Swarm: each run knows only some faults and plots, so that rare ones meet each other often in some runs.
+        # Swarm testing: each run uses only some faults and episodes, so that rare ones coincide often in some runs.
         self.kinds = [k for k in BLOWS if k in CLIENTS or r.random() < 0.5]
         self.plots = [p for p in PLOTS if r.random() < 0.6] or [Plotter.change]
         self.aim: int | None = None
 
     @abstractmethod
     def do(self, choice: Choice) -> None:
-        """Let one thing happen that can happen."""
+        """Perform one of the possible choices."""
 
     @abstractmethod
     def fault(self, name: str, *args: object) -> bool:
-        """Let a fault happen; whether it could."""
+        """Inject a fault, and return whether it applied."""
 
     @abstractmethod
     def pass_time(self, most: float = 1000.0) -> None:
-        """Let time pass until somebody wants to look, but not longer than this."""
+        """Advance time to the next timer, but by no more than this."""
 
     def chance(self, odds: float) -> bool:
         return self.random.random() < odds
 
     def somebody(self) -> int:
-        """A node: the one aimed at, as often as not."""
+        """A random node, with a bias towards the episode's target."""
         if self.aim is not None and self.chance(0.5):
             return self.aim
         return self.random.randint(1, self.size)
@@ -71,7 +71,7 @@ class Plotter(ABC):
         return tuple(n for n in range(1, self.size + 1) if self.chance(odds))
 
     def last_words(self, *mostly: int) -> tuple[int, ...]:
-        """Nodes whose last message nobody else receives."""
+        """The nodes whose last message no other node receives."""
         return tuple(n for n in range(1, self.size + 1) if self.chance(0.6 if n in mostly else 0.1))
 
     def address(self) -> str:
@@ -79,13 +79,13 @@ class Plotter(ABC):
         return f"10.0.0.{self.off_addresses}"
 
     def here(self, fs: str, *, mounted: bool) -> list[SimNode]:
-        """Nodes whose daemon runs and that have a filesystem mounted, or have not."""
+        """The nodes with a running daemon that have, or do not have, a filesystem mounted."""
         return [n for n in self.world.nodes.values() if n.ocfs2 is not None and bool(n.mounts.get(fs)) == mounted]
 
-    # walking
+    # Random steps.
 
     def walk(self, steps: int) -> None:
-        """Let some of what can happen happen, in any order; what lags comes last."""
+        """Perform some possible choices in random order; delayed ones come last."""
         for _ in range(steps):
             if not self.step():
                 return
@@ -100,7 +100,7 @@ class Plotter(ABC):
         return True
 
     def lag(self) -> None:
-        """Choose what lags behind in this episode: a stream, a node's streams, a service everywhere, a daemon."""
+        """Choose what is delayed in this episode: a stream, a node's streams, a service on all nodes, or a daemon."""
         r, nodes = self.random, [str(n) for n in range(1, self.size + 1)]
         n = str(self.somebody())
         match r.randrange(7):
@@ -121,7 +121,7 @@ class Plotter(ABC):
                 self.lagging = {("ocfs2 acts", n), ("ocfs2 reads", n)}
 
     def until(self, seen: Callable[[], bool], steps: int = PATIENCE) -> bool:
-        """Walk until something is so."""
+        """Perform random steps until the condition holds."""
         for _ in range(steps):
             if seen():
                 return True
@@ -130,7 +130,7 @@ class Plotter(ABC):
         return seen()
 
     def _on(self) -> bool:
-        """Nothing can happen: a fence, or time."""
+        """When no step is possible, complete a fence or advance time."""
         if self.world.fences and self.chance(0.7):
             return self.fault("fence", self.random.randrange(8))
         if self.chance(0.5):
@@ -144,10 +144,10 @@ class Plotter(ABC):
         groups = [s.table.groups.get(uuid(fs)) for s in states if s.table is not None]
         return {g.phase for g in groups if g is not None}
 
-    # the parts of a run
+    # The parts of a run.
 
     def prologue(self) -> None:
-        """A run mostly begins with a filesystem mounted on some nodes."""
+        """Most runs begin with a filesystem mounted on some nodes."""
         for fs in self.filesystems:
             some = self.random.sample(range(1, self.size + 1), self.random.randint(0, min(self.size, MOUNTED)))
             for n in some:
@@ -157,7 +157,7 @@ class Plotter(ABC):
             self.until(lambda: not self.world.choices())
 
     def episode(self) -> None:
-        """One plot, and its end: got over, or not quite."""
+        """Run one episode, followed by a full or partial recovery."""
         self.aim = None
         self.random.choice(self.plots)(self)
         self.lagging = set()
@@ -165,7 +165,7 @@ class Plotter(ABC):
             self.recover(self.random.choice((10, 40, 80, 120)))
 
     def recover(self, steps: int) -> None:
-        """Get over it: what is down comes back, what is fenced is fenced, time passes."""
+        """Recover: restart what is down, complete pending fences, and advance time."""
         for _ in range(steps):
             if self.step():
                 continue
@@ -178,7 +178,7 @@ class Plotter(ABC):
                 self.pass_time()
 
     def mend(self) -> bool:
-        """Bring back one thing that is down; whether there is any."""
+        """Repair one thing that is down, and return whether there was any."""
         w, found = self.world, list[tuple[object, ...]]()
         for n, node in w.nodes.items():
             state = w.engine.engines[n].state
@@ -203,18 +203,18 @@ class Plotter(ABC):
         return self.fault(str(name), *args)
 
     def blow(self) -> None:
-        """Let one fault happen, of those that this run knows."""
+        """Inject one of the faults that this run uses."""
         name = self.random.choice(self.kinds)
         BLOWS[name](self)
 
     def burst(self) -> None:
-        """Faults close together."""
+        """Inject several faults in quick succession."""
         for _ in range(self.random.choice(BURST)):
             self.blow()
             self.walk(self.random.choice(WALKS))
 
     def begin_change(self, fs: str) -> None:
-        """Set a join or a leave going, and aim at its node."""
+        """Start a join or a leave, and make its node the target."""
         out, inside = self.here(fs, mounted=False), self.here(fs, mounted=True)
         if out and (not inside or self.chance(0.6)):
             self.aim = self.random.choice(out).number
@@ -223,17 +223,17 @@ class Plotter(ABC):
             self.aim = self.random.choice(inside).number
             self.fault("umount", self.aim, fs, self.chance(0.2))
 
-    # plots
+    # Episodes.
 
     def storm(self) -> None:
-        """Anything."""
+        """Random faults at random moments."""
         for _ in range(self.random.randint(1, 4)):
             if self.chance(0.3):
                 self.lag()
             self.burst()
 
     def change(self) -> None:
-        """A join or a leave is followed into one of its phases, and hit there."""
+        """A join or a leave is advanced to one of its phases, and hit there."""
         fs = self.random.choice(self.filesystems)
         self.begin_change(fs)
         if self.chance(0.6):
@@ -248,7 +248,7 @@ class Plotter(ABC):
             self.begin_change(fs)
 
     def recovery(self) -> None:
-        """Somebody is lost; while the others recover, more happens."""
+        """A node fails, and more faults occur while the others recover."""
         fs = self.random.choice(self.filesystems)
         inside = self.here(fs, mounted=True)
         if inside:
@@ -265,13 +265,13 @@ class Plotter(ABC):
         self.burst()
 
     def last_word(self) -> None:
-        """A node hears itself before anybody else does, acts on it, and is gone with the message."""
+        """A node receives its own message before any other node, acts on it, and fails; the message is lost."""
         fs = self.random.choice(self.filesystems)
         self.begin_change(fs)
         n = self.aim or self.somebody()
         wanted = self.random.choice((Phase.LOCK, Phase.STOP, Phase.START, Phase.START, Phase.START))
         self.until(lambda: wanted in self.phase(fs), 60)
-        # The others answer first, then hear no more; it goes on alone with what it hears of itself.
+        # The others reply first and then receive nothing more; the node continues alone with its own messages.
         self.lagging = {("deliver", str(n), OCFS2, "channel")} if self.chance(0.7) else set()
         self.walk(self.random.choice((2, 4, 8, 16, 32)))
         others = [str(m) for m in range(1, self.size + 1) if m != n]
@@ -295,7 +295,7 @@ class Plotter(ABC):
         self.until(lambda: False, self.random.choice((10, 40)))
 
     def respawn(self) -> None:
-        """Daemons die and are back before they were missed."""
+        """Daemons die and restart before their absence is noticed."""
         fs = self.random.choice(self.filesystems)
         if self.chance(0.5):
             self.begin_change(fs)
@@ -312,7 +312,7 @@ class Plotter(ABC):
             self.walk(self.random.choice(WALKS))
 
     def reboot(self) -> None:
-        """Nodes are off and on again before they were missed, at another address or at the same."""
+        """Nodes reboot before their absence is noticed, with the same address or a new one."""
         fs = self.random.choice(self.filesystems)
         if self.chance(0.4):
             self.begin_change(fs)
@@ -329,7 +329,7 @@ class Plotter(ABC):
                 self.walk(self.random.choice(WALKS))
 
     def majorities(self) -> None:
-        """One majority after the other: who was in neither knows of nothing, and who was in the first is away."""
+        """Two successive majorities: a node that was in neither knows nothing, and those of the first are down."""
         fs, r = self.random.choice(self.filesystems), self.random
         if self.chance(0.5):
             for node in self.here(fs, mounted=True):
@@ -351,7 +351,7 @@ class Plotter(ABC):
                     self.fault("power on", n, "", False)
 
     def halves(self) -> None:
-        """Quorum goes and comes for some, and nobody is lost; or the ring changes again before it is known."""
+        """Some nodes lose and regain quorum without any failure, or the ring changes again before it is reported."""
         self.lag()
         for _ in range(self.random.randint(1, 3)):
             self.fault("cut", self.some(0.5), self.last_words())
@@ -361,7 +361,7 @@ class Plotter(ABC):
                 self.walk(self.random.choice(WALKS))
 
     def stall(self) -> None:
-        """A daemon stands still, and owes what the others wait for, until they go on without it."""
+        """A daemon hangs while the others wait for its reply, until they continue without it."""
         n, other = self.somebody(), self.somebody()
         self.fault("pause", n, OCFS2)
         if self.chance(0.5):
@@ -397,7 +397,7 @@ class Plotter(ABC):
             self.until(lambda: False, self.random.choice(WALKS))
 
     def squeeze(self) -> None:
-        """The kernel refuses while members change."""
+        """The kernel refuses calls during a membership change."""
         fs = self.random.choice(self.filesystems)
         for _ in range(self.random.randint(1, 2)):
             _refuse(self)

@@ -1,7 +1,7 @@
-"""Make a failing run short: leave decisions out as long as it fails in the same way.
+"""Minimizes a failing run by omitting decisions as long as it fails in the same way.
 
-Deterministic: the same run shrinks to the same decisions. First whole stretches, then halves of what is left, down to
-single decisions (Zeller's ddmin, without its complements); a decision that cannot take place any more is passed over.
+It is deterministic: the same run shrinks to the same decisions. It removes long stretches first, then halves of what is
+left, down to single decisions (Zeller's ddmin, without its complements). A decision that no longer applies is skipped.
 """
 
 from collections.abc import Callable, Sequence
@@ -11,17 +11,17 @@ from tests.simulation.faults import Decision
 from tests.simulation.nemesis import Replay, Run
 
 TRIES = 2000
-"""Replays at most."""
+"""The maximum number of replays."""
 
 
 def kind_of(failure: BaseException) -> str:
-    """What makes two failures the same: the law and the words, without nodes, numbers and names."""
+    """What identifies a failure: the invariant and its text, without nodes, numbers and names."""
     text = f"{type(failure).__name__}: {failure}"
     return "".join(c for c in text if not c.isdigit())[:60] if isinstance(failure, Broken) else type(failure).__name__
 
 
 def failure_of(run: Run | Replay) -> BaseException | None:
-    """How a run fails; None when it keeps all laws."""
+    """Return the failure of a run, or None if it satisfies all invariants."""
     try:
         run.go()
     except Exception as e:  # noqa: BLE001 (a mind that raises has failed, too)
@@ -50,15 +50,15 @@ def smaller(decisions: Sequence[Decision], fails: Callable[[Sequence[Decision]],
 
 
 def shrunk(run: Run, failure: BaseException, tries: int = TRIES) -> Replay:
-    """The shortest replay found that fails as this run did; it has been run, and its story can be read.
+    """Return the shortest replay found that fails as this run did. It has been run, so its trace is available.
 
     Args:
         run: a run that has failed.
-        failure: how.
-        tries: replays at most.
+        failure: its failure.
+        tries: the maximum number of replays.
 
     Raises:
-        AssertionError: the replay of all its decisions does not fail so: the run was not deterministic.
+        AssertionError: replaying all decisions does not reproduce the failure, so the run was not deterministic.
     """
     kind = kind_of(failure)
 

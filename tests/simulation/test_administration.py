@@ -12,7 +12,7 @@ def test_no_healthy_node_is_lost_and_no_writer_is_overlooked():
     assert failures(0, 16, kind=AdministrationRun) == []
 
 
-def test_a_removed_rule_is_found_by_chance(monkeypatch):
+def test_random_runs_find_a_removed_rule(monkeypatch):
     break_minds(monkeypatch, ["a-disk-is-reserved-beside-an-unseen-node"])
     assert any("has a mount and no key" in str(failure_of(AdministrationRun(seed))) for seed in range(37, 70))
 

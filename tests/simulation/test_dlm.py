@@ -1,4 +1,4 @@
-"""Whole clusters on stock kernels under the seeded scheduler; and each rule of fs/dlm, broken once."""
+"""Whole clusters on stock kernels under the seeded scheduler, and one violation of each rule of fs/dlm."""
 
 import pytest
 
@@ -21,7 +21,7 @@ STOP, START, ANSWER = (CallKernel(call, F) for call in (Call.STOP, Call.START, C
 LINK, UNLINK = (CallKernel(call, F, 2) for call in (Call.LINK, Call.UNLINK))
 
 
-def test_no_seed_breaks_a_law() -> None:
+def test_no_seed_violates_an_invariant() -> None:
     coverage = Coverage()
     for seed in range(20):
         coverage.add(DlmRun(seed).go())
@@ -35,17 +35,17 @@ def test_a_joiner_whose_address_is_changed_is_not_linked_at_the_new_one() -> Non
     assert world.nodes[1].ocfs2.present[3].identity.address == "10.0.0.13"
 
 
-def test_a_link_of_a_refused_join_is_not_forgotten_between_two_changes():
-    """The kernel refuses the lockspace's id and makes the link; the daemon hears of both together with a new view."""
+def test_the_link_of_a_refused_join_is_not_lost_between_two_membership_changes():
+    """The kernel refuses the lockspace's id but creates the link; both results arrive with a new view."""
     assert failure_of(DlmRun(4506)) is None
 
 
 @pytest.mark.long
-def test_no_seed_of_a_hundred_breaks_a_law() -> None:
+def test_a_hundred_seeds_violate_no_invariant() -> None:
     assert list(everywhere(10_000, 10_100, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
 
 
-def test_the_decisions_of_a_run_are_the_run() -> None:
+def test_replaying_the_decisions_reproduces_the_run() -> None:
     run = DlmRun(11)
     run.go()
     again = Replay(run, run.decisions)
@@ -53,13 +53,13 @@ def test_the_decisions_of_a_run_are_the_run() -> None:
     assert again.story == run.story
 
 
-def test_a_start_on_the_old_entry_is_found_by_chance(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_random_runs_find_a_start_on_an_old_node_entry(monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, ["start-on-the-old-entry"])
     assert any("old comms entry" in str(failure_of(DlmRun(seed))) for seed in range(40))
 
 
 def after(*lines: str) -> Told:
-    """F runs on n1 and n2; then these lines of a story."""
+    """Return the cluster after F runs on n1 and n2 and these transcript lines have been executed."""
     story = Story()
     for line in ("set driver dlm", "running 3 F n1 n2", *lines):
         story.command(line)
@@ -78,27 +78,27 @@ def after(*lines: str) -> Told:
         (("hold n1 kernel", "umount n1 F", "step n1 kernel"), (STOP,), "law 21: .* after an answered leave"),
     ],
 )
-def test_a_harmful_call_breaks_the_run(lines: tuple[str, ...], calls: tuple[CallKernel, ...], rule: str) -> None:
+def test_a_harmful_kernel_call_fails_the_run(lines: tuple[str, ...], calls: tuple[CallKernel, ...], rule: str) -> None:
     world = after(*lines)
     world.nodes[1].ocfs2_todo.extend(calls)
     with pytest.raises(Broken, match=rule):
         world.ocfs2(1)
 
 
-def test_no_entry_goes_under_a_running_lockspace() -> None:
+def test_removing_a_node_entry_under_a_running_lockspace_fails_the_run() -> None:
     world = after()
     with pytest.raises(Broken, match=r"law 1: .* while a running lockspace has it"):
         world._removing(world.nodes[1], 2)
 
 
-def test_the_local_entry_does_not_go_under_a_join() -> None:
+def test_removing_the_local_entry_during_a_join_fails_the_run() -> None:
     world = after("hold n3 uevent", "join n3 F")
     world.nodes[3].o2cb_todo.append(RemoveNode(3, "3"))
     with pytest.raises(Broken, match=r"law 21: .* local comms entry"):
         world.do(("o2cb acts", "3"))
 
 
-def test_who_comes_back_on_its_old_link_breaks_the_run() -> None:
+def test_rejoining_on_an_old_link_fails_the_run() -> None:
     world = after("pause n1 ocfs2", "umount n2 F", "join n2 F")
     for call in (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), LINK):
         world._carry_out(world.nodes[2], call)
@@ -106,7 +106,7 @@ def test_who_comes_back_on_its_old_link_breaks_the_run() -> None:
         world._carry_out(world.nodes[2], START)
 
 
-def test_an_event_that_is_never_answered_breaks_the_run() -> None:
+def test_an_unanswered_uevent_fails_the_run() -> None:
     world = after("hold n1 uevent", "umount n1 F")
     world._uevents(world.nodes[1])
     with pytest.raises(Broken, match="law 20: n1 leaves the leave of F waiting"):
@@ -115,7 +115,7 @@ def test_an_event_that_is_never_answered_breaks_the_run() -> None:
         world.finish()
 
 
-def test_a_join_that_waits_too_long_breaks_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_join_that_waits_too_long_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, ["a-join-waits-for-ever"])
     world = after("kill n1 o2cb", "join n3 F", "wait 91")
     with pytest.raises(Broken, match=r"law 20: .* past its time"):

@@ -1,4 +1,4 @@
-"""Seeded runs with the faults of fencing; and that chance finds a rule that is removed."""
+"""Seeded runs with the faults of fencing, and checks that random runs find a removed rule."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.simulation.many import everywhere
 from tests.simulation.shrink import failure_of
 
 
-def test_no_seed_with_reservations_breaks_a_law():
+def test_no_seed_with_reservations_violates_an_invariant():
     coverage, story = Coverage(), []
     for run in map(ReservationsRun, range(16)):
         coverage.add(run.go())
@@ -26,12 +26,12 @@ def test_no_seed_with_reservations_breaks_a_law():
         (ReservationsRun, "a-fenced-node-keeps-its-mount", "law 23"),
     ],
 )
-def test_a_rule_that_is_removed_is_found_by_chance(monkeypatch, kind, edit, law):
+def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, law):
     break_minds(monkeypatch, [edit])
     assert any(law in str(failure_of(kind(seed))) for seed in range(40))
 
 
 @pytest.mark.apart
 @pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun])
-def test_no_seed_of_a_thousand_breaks_a_law(kind):
+def test_a_thousand_seeds_violate_no_invariant(kind):
     assert list(everywhere(0, 1000, kind)) == []

@@ -1,4 +1,4 @@
-"""The daemons on the membership of the O2CB engine. tests/o2hb tries the engine itself."""
+"""The daemons on the membership of the O2CB engine. tests/o2hb tests the engine itself."""
 
 import pytest
 
@@ -19,12 +19,12 @@ LONGEST_STALL = 158.0
 """Seconds for which a partition blocks the log with O2CB's default timeouts, without the recovery."""
 
 
-def test_no_seed_breaks_a_law():
+def test_no_seed_violates_an_invariant():
     assert sum(O2cbRun(seed).go().steps for seed in range(2)) > 0
 
 
 @pytest.mark.apart
-def test_no_seed_of_a_thousand_breaks_a_law():
+def test_a_thousand_seeds_violate_no_invariant():
     assert list(everywhere(0, 1000, O2cbRun)) == []
 
 
@@ -55,7 +55,7 @@ def test_rule_10_a_stalled_log_costs_a_healthy_node_unless_the_grace_time_is_lon
 
 
 @pytest.mark.parametrize(("engine", "exits"), [('"o2cb", volume = "/srv/control"', True), ('"corosync"', False)])
-def test_rule_11_the_daemons_could_never_stop_if_the_control_volume_were_theirs(monkeypatch, engine, exits):
+def test_rule_11_the_daemons_could_never_stop_if_they_counted_the_control_volume(monkeypatch, engine, exits):
     """It cannot be unmounted while they run. The configuration decides only which mounts they see."""
     monkeypatch.setattr(mounts, "_read_table", lambda: b"9 1 8:1 / /srv/control rw - ocfs2 /dev/sda1 rw\n")
     seen = choose_mounts(parse(f'engine = {{ kind = {engine} }}\nkernel.driver = "dlm"')).mounts()

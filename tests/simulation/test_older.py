@@ -1,4 +1,4 @@
-"""Old and new daemons in one cluster make the same table of the same words."""
+"""Old and new daemons in one cluster compute the same table from the same messages."""
 
 from pathlib import Path
 
@@ -16,14 +16,14 @@ def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compa
     try:
         unpack(tmp_path, RELEASES[minor])
     except NoHistory as why:
-        pytest.skip(f"the old version is in the repository's history, which is not here: {why}")
+        pytest.skip(f"the old version needs the repository's history, which is not available: {why}")
     both = Compared(load(tmp_path), (views.reconcile, delivery.apply), {})
     monkeypatch.setattr(views, "reconcile", both.reconcile)
     monkeypatch.setattr(delivery, "apply", both.apply)
     return both
 
 
-def test_old_and_new_daemons_make_the_same_table(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_old_and_new_daemons_compute_the_same_table(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     both = beside(0, tmp_path, monkeypatch)
     runs = [run for run in map(Run, range(120)) if run.world.versions]
     for run in runs:
@@ -32,7 +32,9 @@ def test_old_and_new_daemons_make_the_same_table(tmp_path: Path, monkeypatch: py
     assert both.words > 1000
 
 
-def test_beside_a_daemon_of_1_1_its_rules_hold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_rules_of_version_1_1_apply_with_a_daemon_of_that_version(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     both = beside(1, tmp_path, monkeypatch)
     for run in map(Run, range(10)):
         run.world.versions = {1: Version(1, 1)}
@@ -52,7 +54,9 @@ def test_beside_a_daemon_of_1_1_its_rules_hold(tmp_path: Path, monkeypatch: pyte
         assert not story.world.nodes[1].power
 
 
-def test_beside_a_daemon_of_1_2_its_rules_hold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_rules_of_version_1_2_apply_with_a_daemon_of_that_version(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     both = beside(2, tmp_path, monkeypatch)
     for run in (*map(Run, range(3)), *map(DlmRun, range(5))):
         run.world.versions = {1: Version(1, 2)}
@@ -60,8 +64,8 @@ def test_beside_a_daemon_of_1_2_its_rules_hold(tmp_path: Path, monkeypatch: pyte
     assert both.changes > 20
 
 
-def test_beside_a_daemon_of_1_3_its_rules_hold(tmp_path, monkeypatch):
-    """Each scenario is one in which version 1.4 makes another table."""
+def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, monkeypatch):
+    """In each scenario, version 1.4 would compute a different table."""
     both = beside(3, tmp_path, monkeypatch)
     for lines in (
         "set two nodes; running 2 F n1 n2; engine n2 hang; kill n1 o2cb; lie n1 n2; engine n2 resume",

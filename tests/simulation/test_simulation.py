@@ -1,4 +1,4 @@
-"""Whole clusters under a seeded scheduler: short here, 2,000 seeds behind `long`."""
+"""Whole clusters under a seeded scheduler: a few seeds by default, and 2,000 with the `long` marker."""
 
 import pytest
 
@@ -19,18 +19,18 @@ FLOORS = {
     "One lock request": 2,
     "The shutdown of o2cb_controld": 7,
 }
-"""Pairs of each table that 50 runs must come to: somewhat below what was measured."""
+"""The number of entries of each table that 50 runs must reach, somewhat below what was measured."""
 
 
 @pytest.mark.parametrize("block", range(3))
-def test_no_seed_breaks_a_law(block: int) -> None:
+def test_no_seed_violates_an_invariant(block: int) -> None:
     coverage = Coverage()
     with watched(coverage):
         for seed in range(block * 50, block * 50 + 50):
             coverage.add(Run(seed).go())
     print(coverage.report())
     few = {t.name: coverage.of(t) for t in TABLES if coverage.of(t) < FLOORS[t.name]}
-    assert not few, f"a simulation in which nothing happens breaks no law either: {few}"
+    assert not few, f"the runs reach too few table entries to be meaningful: {few}"
     assert len(coverage.faults) >= 25
     assert len(coverage.met) >= 80
     assert coverage.starts > 150
@@ -44,22 +44,22 @@ def test_a_first_mount_whose_messages_were_lost_is_not_overlooked(seed):
     assert failure_of(Run(seed)) is None
 
 
-def test_a_node_that_had_unmounted_before_it_was_called_off_may_mount_again():
+def test_a_node_that_unmounted_before_it_was_declared_off_may_mount_again():
     assert failure_of(Run(7276)) is None
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("seeds", [120, pytest.param(2000, marks=pytest.mark.apart)])
-def test_no_seed_of_many_breaks_a_law(seeds: int) -> None:
+def test_many_seeds_violate_no_invariant(seeds: int) -> None:
     failed = list(everywhere(10_000, 10_000 + seeds))
-    assert failed == [], "look at one: python -m tests.simulation --seed N --shrink"
+    assert failed == [], "to inspect one: python -m tests.simulation --seed N --shrink"
 
 
-def test_a_group_that_stops_during_a_mount_says_what_it_waits_for() -> None:
+def test_a_group_that_stops_during_a_mount_reports_what_it_waits_for() -> None:
     assert failure_of(Run(11541)) is None
 
 
-def test_what_fails_on_another_processor_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_parallel_runs_pass_and_failing_seeds_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     assert list(everywhere(0, 4)) == []
     monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
     told = failures(0, 40)
@@ -67,7 +67,7 @@ def test_what_fails_on_another_processor_is_told(monkeypatch: pytest.MonkeyPatch
     assert all(line.startswith("seed ") and "law" in line for line in told)
 
 
-def test_a_seed_is_a_history() -> None:
+def test_the_same_seed_gives_the_same_run() -> None:
     runs = [Run(7), Run(7)]
     for run in runs:
         run.go()
@@ -88,7 +88,7 @@ def test_a_killed_daemon_keeps_no_lock_that_it_was_about_to_take() -> None:
     assert [f.file for f in node.kernel.flocks if not f.exclusive] == []
 
 
-def test_who_was_told_of_lost_quorum_has_nobody_put_out() -> None:
+def test_inquorate_node_evicts_nobody() -> None:
     world = Judged(3, careful=True)
     for number in world.nodes:
         world.power_on(number)
@@ -102,7 +102,7 @@ def test_who_was_told_of_lost_quorum_has_nobody_put_out() -> None:
         world.do(("ocfs2 acts", "1"))
 
 
-def test_the_decisions_of_a_run_are_the_run() -> None:
+def test_replaying_the_decisions_reproduces_the_run() -> None:
     run = Run(11)
     run.go()
     again = Replay(run, run.decisions)
@@ -110,14 +110,17 @@ def test_the_decisions_of_a_run_are_the_run() -> None:
     assert again.story == run.story
 
 
-def test_a_failing_run_is_made_short(monkeypatch: pytest.MonkeyPatch) -> None:
-    # The checks themselves: without the fencing condition a seed starts a group without a node that can write.
+def test_a_failing_run_is_minimized(monkeypatch: pytest.MonkeyPatch) -> None:
+    # This tests the checks: without the fencing condition, some seed starts a group without a node that can still
+    # write.
     monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
     tried = ((run, failure_of(run)) for run in map(Run, range(60)))
     run, failure = next((r, f) for r, f in tried if f is not None)
     short = shrunk(run, failure, tries=40)
     assert len(short.decisions) < len(run.decisions)
-    assert kind_of(failure) == kind_of(failure_of(Replay(run, short.decisions)) or AssertionError("it fails no more"))
+    assert kind_of(failure) == kind_of(
+        failure_of(Replay(run, short.decisions)) or AssertionError("the minimized run does not fail")
+    )
 
 
 def test_three_nodes_mount_and_one_dies() -> None:

@@ -1,4 +1,4 @@
-"""Two nodes are cut apart, and each has quorum. A device that was asked acts, also when who asked is off by then."""
+"""Two nodes are partitioned, and each has quorum. A fence device acts even if its caller has been powered off."""
 
 import random
 from dataclasses import replace
@@ -34,7 +34,7 @@ class TwoNodes(InvariantWorld):
         self.settle()
 
     def run(self, seconds):
-        """Everything in an order of chance; a device takes 3 to 12 s. Returns who is on."""
+        """Run all steps in random order; a device takes 3 to 12 s. Return the nodes that are on."""
         end = self.now + seconds
         while self.now < end:
             while found := self.choices():
@@ -50,7 +50,7 @@ class TwoNodes(InvariantWorld):
         return [number for number, node in self.nodes.items() if node.power]
 
     def cut(self):
-        """One of the two hears of it up to 2 s later."""
+        """Partition the nodes; one of them learns of it up to 2 s later."""
         self.held = {f"n{self.chance.choice((1, 2))} ocfs2_controld"}
         self.engine.cut([[1], [2]])
         self.run(self.chance.uniform(0, 2))
@@ -58,7 +58,7 @@ class TwoNodes(InvariantWorld):
 
 
 @pytest.mark.slow
-def test_exactly_one_survives_each_of_a_hundred_cuts():
+def test_exactly_one_node_survives_each_of_a_hundred_partitions():
     for seed in range(100):
         named, number = [("", 1), ("n2", 2), ("N2", 2), ("nobody", 1)][seed % 4]
         world = TwoNodes(seed, survivor=named)
@@ -68,7 +68,7 @@ def test_exactly_one_survives_each_of_a_hundred_cuts():
         assert world.nodes[number].ocfs2.local(uuid("F")).running, seed
 
 
-def test_without_the_delay_both_go_off():
+def test_without_the_delay_both_nodes_are_powered_off():
     world = TwoNodes(0, delay=0.0)
     world.mount()
     world.cut()
@@ -87,7 +87,7 @@ def test_a_survivor_that_dies_is_fenced_after_the_delay():
 
 
 @pytest.mark.parametrize("later", [1, 100])
-def test_one_survives_of_two_daemons_that_start_apart(later):
+def test_one_node_survives_if_the_daemons_start_while_partitioned(later):
     world = TwoNodes(0)
     for number in (1, 2):
         world.kill_ocfs2(number)

@@ -1,7 +1,7 @@
 """Checks invariants 5, 19, 20 and 21 with the dlm driver, at each kernel call and in each state.
 
-The model of fs/dlm raises where a real kernel would corrupt a volume, crash or hang. This module gives it what it
-cannot know: which nodes died with a filesystem mounted, and which can still write.
+The model of fs/dlm raises where a real kernel would corrupt a volume, crash or hang. This module supplies what the
+model cannot know: which nodes died with a filesystem mounted, and which can still write.
 """
 
 from collections.abc import Iterable
@@ -46,7 +46,7 @@ class Truth:
 
 
 class DlmInvariantWorld(InvariantWorld, DlmWorld):
-    """The world with invariant checks, on stock kernels."""
+    """The simulated cluster with invariant checks, on stock kernels."""
 
     def __init__(self, size: int, **options: Any) -> None:
         super().__init__(size, **options)
@@ -126,7 +126,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         if other.life in node.ocfs2.group(fs).members and (node.number, other.number) in self.truth.outlived:
             raise Broken(f"law 4: n{node.number} links n{other.number} on the entry of an older life")
 
-    # what becomes of a lockspace
+    # Lockspace life cycle.
 
     def _barrier(self, fs: str) -> Barrier:
         return self.truth.barriers.get(fs, _NOBODY)
@@ -161,10 +161,10 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         self.truth = replace(self.truth, dirty=frozenset(x for x in self.truth.dirty if x[:2] != (me, fs)))
         super()._ended(node, fs)
 
-    # what is otherwise with this driver
+    # Checks that differ with this driver.
 
     def _judge_mount(self, node: SimNode, name: str) -> None:
-        """An answer to MOUNT is only admission. Invariant 10 is judged when mount(2) has returned, in `judge`."""
+        """A reply to MOUNT is only admission. Invariant 10 is checked in `judge`, after mount(2) has returned."""
 
     def _judge_close(self, node: SimNode, number: int) -> None:
         """A lock is for one boot, and may be released once the next has joined. Member entries pin the node entry."""
@@ -175,7 +175,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
     def _is_recovered(self, life: Life, fs: str) -> bool:
         return self.nodes[life.node].life == life and (life.node, fs) in self.through
 
-    # states
+    # State checks.
 
     def judge(self) -> None:
         super().judge()
@@ -194,7 +194,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
                 raise Broken(f"law 5: n{node.number} takes links and running of {short(fs)} for {known}, not {real}")
 
     def _judge_event(self, node: SimNode) -> None:
-        """Invariant 20: a leave that was read is answered; a join is, or has a deadline."""
+        """Invariant 20: a leave that was read has been answered; a join has been answered or has a deadline."""
         event, join = ModelPort(node).waiting(), dlm_state(node.ocfs2).join
         if event is not None and not node.kernel.uevent and (join is None or event != (join.fs, Waits.JOIN)):
             raise Broken(f"law 20: n{node.number} leaves the {event[1].value} of {short(event[0])} waiting")

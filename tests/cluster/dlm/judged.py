@@ -1,4 +1,4 @@
-"""The checked world of simulation and transcripts, with the dlm driver."""
+"""The checked cluster of simulation and transcripts, with the dlm driver."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The kernel of a simulated node with fs/dlm: the sandbox's model of it, the flocks, and the programs inside."""
+"""The kernel of a simulated node with fs/dlm: the sandbox's model, the flocks, and the processes blocked in it."""
 
 from dataclasses import dataclass, replace
 from errno import ENOENT
@@ -66,7 +66,7 @@ class StockKernel(KernelModel):
         space = self.dlm.spaces.get(fs)
         return frozenset(m.number for m in space.members) if space else frozenset()
 
-    # What o2cb_controld calls: as libo2cb.kernel.dlm.node_tree does it, but without its guards.
+    # The calls of o2cb_controld, as in libo2cb.kernel.dlm.node_tree but without its guards.
 
     @property
     def used(self) -> frozenset[str]:
@@ -82,7 +82,7 @@ class StockKernel(KernelModel):
         return self
 
     def make_bare_node(self, name: str) -> "StockKernel":
-        """EEXIST."""
+        """Create only the directory. Fails with EEXIST."""
         KernelModel.make_bare_node(self, name)
         return self.having(self.dlm.make_comm(name))
 
@@ -95,7 +95,7 @@ class StockKernel(KernelModel):
         return self.having(dlm)
 
     def remove_node(self, name: str) -> "StockKernel":
-        """ENOENT. Nothing pins it."""
+        """Remove a node entry, which nothing pins. Fails with ENOENT."""
         if name not in self.dlm.comms:
             raise Refusal(ENOENT)
         return self.having(self.dlm.remove_comm(name))

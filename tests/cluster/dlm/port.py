@@ -68,7 +68,7 @@ class ModelPort:
             raise UnsafeCall("a node is unlinked from a lockspace that runs", None)
         if str(number) not in self.dlm.links.get(lockspace, EMPTY):
             raise KernelRefusal("rmdir", lockspace, ENOENT)
-        del recover  # DlmLawful judges it at the call
+        del recover  # the invariant checks see it at the call
         after = self.dlm.remove_link(lockspace, str(number))
         self.dlm = after if after.links[lockspace] else after.remove_links(lockspace)
 

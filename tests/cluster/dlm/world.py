@@ -1,4 +1,4 @@
-"""The world with the dlm driver: programs join and leave in the kernels, and ocfs2_controld answers the uevents.
+"""The simulated cluster with the dlm driver: programs join and leave in the kernels, and the daemon answers uevents.
 
 It adds two choices per node: ("kernel", N) advances the first program by one step, and ("uevent", N) lets the daemon
 read the pending uevent. The monitor device is held as in ocfs2_controld/drivers/dlm/monitor.py.
@@ -40,7 +40,7 @@ class DlmWorld(World):
     Attributes:
         unparked: nodes on which no service manager keeps the monitor.
         withdrawing: nodes on which every unmount is a withdraw of GFS2.
-        through: node and lockspace, where the kernels have finished a recovery with it: its mount(2) can return.
+        through: (node, lockspace) pairs whose recovery the kernels have finished, so that mount(2) can return.
     """
 
     driver = "dlm"
@@ -89,7 +89,7 @@ class DlmWorld(World):
         self.ocfs2(number, *(self._uevents(node) if node.kernel.uevent else ()))
         return True
 
-    # power and processes
+    # Power and processes.
 
     def power_off(self, number: int, *, unreceived: Iterable[int] = ()) -> None:
         for fs in self.nodes[number].kernel.dlm.spaces:
@@ -119,7 +119,7 @@ class DlmWorld(World):
             self.tell(f"n{node.number} kernel: nobody holds the monitor, {short(fs)} stops")
             self._stopped(node, fs)
 
-    # programs
+    # Programs.
 
     def join(self, number: int, fs: str) -> None:
         """A program calls mount(2), with admission or without."""
@@ -134,7 +134,7 @@ class DlmWorld(World):
         return after != before
 
     def mount_succeeds(self, number: int, connection: int, *, tell_daemon: bool = True) -> None:
-        """The client is admitted: whether mount(2) succeeds remains to be seen."""
+        """The client is admitted; its mount(2) may still fail."""
         client = self.nodes[number].clients[connection]
         client.hold = not tell_daemon
         self.join(number, client.fs)
@@ -214,7 +214,7 @@ class DlmWorld(World):
                 events.append(told.ClientRequest(connection, MountResult("ocfs2", uuid(name), errno, client.service)))
         self.ocfs2(node.number, *events)
 
-    # what becomes of a lockspace
+    # Lockspace life cycle.
 
     def _mounted(self, node: SimNode, name: str) -> None:
         node.mounts[name] = [f"/mnt/{name}"]
@@ -236,14 +236,14 @@ class DlmWorld(World):
         """A lockspace ended by a leave, by a refusal, or with its node."""
         self.through -= {(node.number, fs)}
 
-    # the shell of ocfs2_controld
+    # The event loop of ocfs2_controld.
 
     def _hands(self, node: SimNode) -> LockspaceCalls:
         port = ModelPort(node)
         return LockspaceCalls(port, port, PORT, _never)
 
     def _found(self, node: SimNode) -> list[told.Event]:
-        """Only the uevent tells a withdraw from an unmount, and a new daemon has missed it."""
+        """Only the uevent distinguishes a withdraw from an unmount, and a new daemon has missed it."""
         return [self._hands(node).found(), *(replace(event, clean=False) for event in self._uevents(node))]
 
     def _uevents(self, node: SimNode) -> list[told.Event]:
@@ -257,7 +257,7 @@ class DlmWorld(World):
         action = node.ocfs2_todo[0]
         if isinstance(action, ocdo.CallKernel):
             node.ocfs2_todo.popleft()
-            # What came of calls is told before all that has happened meanwhile.
+            # The results of kernel calls are delivered before any event that has arrived since.
             results = sum(isinstance(event, told.KernelDone) for event in node.ocfs2_inbox)
             node.ocfs2_inbox[results:results] = self._carry_out(node, action)
             return
@@ -267,7 +267,8 @@ class DlmWorld(World):
 
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[told.KernelDone]:
         if call.call is Call.REMOVE_REGION:
-            # No call of the kernel. The hands let it fail with the calls of its errand, which here come one by one.
+            # Not a kernel call. The executor fails it together with the other calls of its job, which here run one by
+            # one.
             errnos = (x.errno for x in node.ocfs2_inbox if isinstance(x, told.KernelDone) and x.fs == call.fs)
             return [told.KernelDone(call.call, call.fs, 0, max(errnos, default=0), "")]
         result = f"-{errno_names[call.number]}" if call.number else "0"
@@ -283,7 +284,7 @@ class DlmWorld(World):
         return done
 
     def _withdraw(self, node: SimNode) -> None:
-        """The daemon exits for good, and leaves no join waiting."""
+        """The daemon exits permanently, and leaves no join waiting."""
         port = ModelPort(node)
         if all(space.waits is Waits.JOIN and not space.links for space in port.lockspaces()):
             self._close_monitor(node)
@@ -296,4 +297,4 @@ def _in_mount(client: Client) -> bool:
 
 
 def _never(call: ocdo.CallKernel, refusal: KernelRefusal) -> None:
-    raise AssertionError(f"the hands would try {call} for ever: {refusal}")
+    raise AssertionError(f"the kernel executor would retry {call} forever: {refusal}")
