@@ -105,7 +105,7 @@ class _Timeline:
             unfinished = not lane.ended and phase is lane.phases[-1]
             took = "(unfinished)" if unfinished else duration(phase.seconds)
             name = self._name(phase.step)
-            self._bar(phase.start, phase.end, y, _COLOURS[phase.step], f"{name} {took}", name)
+            self._bar(phase.start, phase.end, y, _COLOURS[phase.step], f"{name}: {took}", name)
         if lane.fenced is not None:
             self._cross(self._x(lane.fenced), y + LANE_HEIGHT / 2)
 
@@ -138,7 +138,7 @@ class _Timeline:
         lanes, entries = self._incident.lanes, dict[str, str | None]()
         for step in Step:
             if spent := [seconds for lane in lanes if (seconds := seconds_in(lane, step)) is not None]:
-                entries[f"{self._name(step)} {duration(max(spent))}"] = _COLOURS[step][0]
+                entries[f"{self._name(step)}: {duration(max(spent))}"] = _COLOURS[step][0]
         entries |= self._marks
         if any(lane.fenced is not None for lane in lanes):
             entries["the fence is confirmed"] = None

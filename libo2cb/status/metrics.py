@@ -59,9 +59,12 @@ def _metric(name: str, description: str, samples: Samples, labels: str = "") -> 
 
 def _node(facts: Facts) -> Iterator[Metric]:
     reports = [report for report in (facts.o2cb, facts.ocfs2) if report]
-    worst = next((finding.verdict for finding in findings(facts)), Verdict.OK)
+    found = findings(facts)
+    worst = next((finding.verdict for finding in found), Verdict.OK)
     verdicts = {(verdict.lower(),): verdict is worst for verdict in Verdict}
     yield _metric("status", "1 for the verdict of ocfs2_ctl status, 0 for the others.", verdicts, "verdict")
+    yield _metric("findings", "Problems that status shows, by code.", Counter((x.code,) for x in found), "code")
+    yield _metric("needs_operator", "Whether somebody has to act.", any(x.needs_operator for x in found))
     yield _metric("config_valid", "Whether the daemons could start with controld.toml as it is.", not facts.mistakes)
     up = {(silent.daemon,): False for silent in facts.silent} | {(str(report.daemon),): True for report in reports}
     yield _metric("daemon_up", "Whether the daemon answers.", up, "daemon")

@@ -36,6 +36,7 @@ def test_already_off_counts_only_from_a_device_that_was_right_about_the_node(age
 
     assert not trial(tmp_path, table).ok
     plug(file, "on")
+    assert trial(tmp_path, table).caveat
     assert "a power failure of n2 needs fence ack" in trial(tmp_path, table).text
     plug(file, "off")
     assert "also reported that while the node was running" in fence(tmp_path, table).summary

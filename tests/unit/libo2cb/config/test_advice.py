@@ -70,3 +70,9 @@ def test_number_that_toml_would_reformat_is_reported_and_keeps_its_value():
         (10, "e", "10"),
     ]
     assert dict(parse(text).fencing.device[0].options)["key"] == "26"
+
+
+@pytest.mark.parametrize("method", ["sbd", "scsi"])
+def test_a_method_that_is_not_a_kind_names_its_setup(method):
+    with pytest.raises(ConfigError, match=f"ocfs2_ctl fence setup {method}"):
+        parse(f'[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\nkind = "{method}"\n')

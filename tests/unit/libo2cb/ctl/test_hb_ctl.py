@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from libo2cb.client.report import Unanswered, ask_report, server_uids
-from libo2cb.ctl import hb_ctl
+from libo2cb.ctl import hb_ctl, operands
 from libo2cb.ctl.__main__ import main
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 from libo2cb.status import screens
@@ -408,3 +408,9 @@ def test_an_id_that_two_machines_have_had_names_no_node(node, capsys):
     assert run(node, "--fenced", "n9", "--yes-i-am-sure") == 1
     assert "there is no node named n9" in capsys.readouterr().err
     assert not [message for message in node.seen if isinstance(message, client.Fenced)]
+
+
+@pytest.mark.parametrize(("typed", "meant"), [("backup", "/srv/bk"), ("94A94C12", "/srv/bk"), ("vg/lv", "vg/lv")])
+def test_a_command_that_needs_a_mount_point_takes_a_label(node, typed, meant):
+    node.tells(samples.healthy()).start()
+    assert operands.mount_point(common.configuration(str(node.config)), typed) == meant

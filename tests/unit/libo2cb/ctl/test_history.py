@@ -1,11 +1,13 @@
 """ocfs2_ctl history, on logs recorded in a sandbox and on scenarios written with the daemon's own log format.
 
-In the recording (tests/data/history) n3 loses power and comes back; then n2 is cut off and fenced.
+In the recording (tests/data/history) n3 loses power and comes back; then n2 is cut off and fenced. The volume's
+label was added to it afterwards.
 """
 
 import gzip
 import io
 import json
+import os
 import subprocess
 import sys
 import time
@@ -21,6 +23,7 @@ from libo2cb.ctl.__main__ import main
 from libo2cb.daemon.logs import human
 from libo2cb.history import logs, svg, text
 from libo2cb.history.incidents import EVENTS, incidents
+from tests import expected
 
 RECORDED = Path(__file__).parents[3] / "data" / "history"
 JOURNAL_REMOTE = Path("/lib/systemd/systemd-journal-remote")
@@ -287,10 +290,10 @@ def test_bars_are_to_scale():
     picture = ET.fromstring(svg.draw(incidents(entries)))  # noqa: S314 (our own output)
     bars = {bar[0].text: bar for bar in picture.iter(f"{SVG}rect") if len(bar)}
     detection, fence = (
-        float(bars[title].get("width")) for title in ("detection 6.60 s", "waits for the fence of n3 10.0 s")
+        float(bars[title].get("width")) for title in ("detection: 6.60 s", "waits for the fence of n3: 10.0 s")
     )
     assert detection / fence == pytest.approx(0.66, abs=0.001)
-    assert bars["unreachable"].get("y") != bars["waits for the fence of n3 10.0 s"].get("y")
+    assert bars["unreachable"].get("y") != bars["waits for the fence of n3: 10.0 s"].get("y")
 
 
 @pytest.mark.parametrize(
@@ -389,3 +392,10 @@ def test_the_legend_explains_every_mark(asked, state):
     assert bars.keys() & {"unreachable", "not fenced yet"} == {state}
     assert set(bars.values()) == {key.get("fill") for key in picture.iter(f"{SVG}rect") if not len(key)}
     assert [it.tag.removeprefix(SVG) for it in picture[-2:]] == ["path", "text"]
+
+
+def test_the_picture_in_the_readme_is_drawn_from_the_recording(tmp_path):
+    command = [sys.executable, "-m", "libo2cb.ctl", "history", "--last", "1", "--svg", tmp_path / "out.svg"]
+    subprocess.run([*command, *RECORDED.iterdir()], check=True, capture_output=True, env={**os.environ, "TZ": "UTC"})
+    assert "driver=dlm" in (RECORDED / "n1.log").read_text()
+    expected.check(RECORDED.parents[2] / "docs" / "recovery.svg", (tmp_path / "out.svg").read_text())

@@ -74,6 +74,8 @@ def test_metrics_show_a_volume_that_waits_for_fencing(node, capsys):
     for name, labels, expected in [
         ("status", {"verdict": "stopped"}, [1]),
         ("status", {"verdict": "ok"}, [0]),
+        ("findings", {"code": "fence_failed"}, [1]),
+        ("needs_operator", {}, [1]),
         ("daemon_up", {}, [1, 1]),
         ("quorate", {}, [1]),
         ("degraded", {}, [1]),
