@@ -27,7 +27,7 @@ from typing import Final, TypeAlias
 from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
-STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/migration.md describes under "Migrating keys"'
+STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/upgrading.md describes under "Migrating keys"'
 
 
 @frozen
