@@ -42,8 +42,8 @@ show tree
 """
 """The events of both runs. A line with "#" is a comment."""
 MEANING: Final = {
-    "law 1": "a removal is tried under a link",
-    "law 4": "a link is made to an address that the node's life does not have",
+    "invariant 1": "a removal is tried under a link",
+    "invariant 4": "a link is made to an address that the node's life does not have",
 }
 """The invariants that this scenario is expected to violate. Any other violation ends it."""
 NAIVE: Final = "Without the queue: one try, EBUSY, forgotten"
@@ -142,11 +142,11 @@ class OldWorld(Told):
                 self._write_down(broken)
 
     def _write_down(self, broken: Broken) -> None:
-        law = str(broken).partition(":")[0]
-        if law not in MEANING:
+        invariant = str(broken).partition(":")[0]
+        if invariant not in MEANING:
             raise broken
-        self.breaches.append(f"{law} ({MEANING[law]})")
-        self.lines.append(f"BROKEN: {self.breaches[-1]}")
+        self.breaches.append(f"{invariant} ({MEANING[invariant]})")
+        self.lines.append(f"VIOLATED: {self.breaches[-1]}")
 
 
 class OldStory(Story):
@@ -200,8 +200,8 @@ def text() -> str:
     parts: list[str] = []
     for title, story in ((NAIVE, OldStory()), (REAL, Story())):
         played = play(story)
-        laws = "; ".join(played.breaches) or "none"
-        parts += [f"== {title} ==", "", *played.lines, f"Laws found broken:  {laws}", ""]
+        invariants = "; ".join(played.breaches) or "none"
+        parts += [f"== {title} ==", "", *played.lines, f"Invariants violated:  {invariants}", ""]
     return "\n".join(parts)
 
 

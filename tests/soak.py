@@ -95,7 +95,7 @@ class Result:
         deeds: how often each action was performed.
         memory: by "node daemon", for those that ran throughout and have enough samples.
         leaks: a description of each difference in descriptors.
-        laws: the checkers' report; "" if no invariant was violated.
+        invariants: the checkers' report; "" if no invariant was violated.
         samples: all that was measured.
     """
 
@@ -103,12 +103,14 @@ class Result:
     deeds: dict[str, int]
     memory: dict[str, Memory]
     leaks: tuple[str, ...]
-    laws: str
+    invariants: str
     samples: tuple[Sample, ...]
 
     def kept(self) -> bool:
         """Whether all checks have passed."""
-        return bool(self.memory) and all(m.kept for m in self.memory.values()) and not self.leaks and not self.laws
+        return (
+            bool(self.memory) and all(m.kept for m in self.memory.values()) and not self.leaks and not self.invariants
+        )
 
     def text(self) -> str:
         """Format the result."""
@@ -123,7 +125,7 @@ class Result:
         if not self.memory:
             lines.append("memory: too few rests to say anything")
         lines += [f"descriptors: {leak}" for leak in self.leaks] or ["descriptors: exactly equal at rest"]
-        lines.append(self.laws or "0 laws broken")
+        lines.append(self.invariants or "0 invariants violated")
         return "\n".join(lines)
 
 
@@ -180,8 +182,8 @@ class Soak:
                 found = fifths(values[1:])
                 if found is not None:
                     memory[f"{name} {daemon}"] = found
-        laws = self._lab.breaches(at_rest=True)
-        return Result(self._rounds, dict(self._deeds), memory, leaks(self._samples), laws, tuple(self._samples))
+        invariants = self._lab.breaches(at_rest=True)
+        return Result(self._rounds, dict(self._deeds), memory, leaks(self._samples), invariants, tuple(self._samples))
 
     # A round.
 

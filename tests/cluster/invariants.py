@@ -80,16 +80,16 @@ class InvariantWorld(World):
         assert me is not None
         self.made[me, fs] = start
         if self._lacks_quorum(node) and (fields["lost"] or not self._only_drops_leavers(node, fs, members)):
-            raise Broken(f"law 6: n{node.number} starts {fs} without quorum")
+            raise Broken(f"invariant 6: n{node.number} starts {fs} without quorum")
         for other in predicates.left_out(self.nodes.values(), node, fs, members, self.lied):
-            raise Broken(f"law 11: n{node.number} starts {fs} without n{other.number}, which can write")
+            raise Broken(f"invariant 11: n{node.number} starts {fs} without n{other.number}, which can write")
         if node.writes(fs):
             self._judge_stops(node, fs, start)
         for life in members:
             by = predicates.recovered_by([y for x, f, y in self.recovered if (x, f) == (life, fs)], self.nodes.values())
             # With two_node, a node that was falsely declared off can fence its peer as well. Both are excused then.
             if by is not None and not {me, by} <= self.lied:
-                raise Broken(f"law 9: n{node.number} starts {fs} with {life}, which {by} has recovered")
+                raise Broken(f"invariant 9: n{node.number} starts {fs} with {life}, which {by} has recovered")
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
 
     def may_run_without_quorum(self, node: SimNode) -> bool:
@@ -108,7 +108,7 @@ class InvariantWorld(World):
             local, group = other.ocfs2.local(fs), other.ocfs2.group(fs)
             same, newer = local.started == start, local.started > start
             if local.running and predicates.runs_on(node, group.members, same=same, newer=newer):
-                raise Broken(f"law 6: n{node.number} starts {fs}, and n{other.number} has not stopped")
+                raise Broken(f"invariant 6: n{node.number} starts {fs}, and n{other.number} has not stopped")
 
     def _is_recovered(self, _life: Life, _fs: str) -> bool:
         """Whether a START that leaves a boot out is the recovery of that boot."""
@@ -117,7 +117,7 @@ class InvariantWorld(World):
     def _judge_finish(self, node: SimNode, fields: dict[str, Any]) -> None:
         fs, start, members = str(fields["fs"]), start_named(fields["start"]), lives(fields["members"])
         for other in predicates.owing(self.nodes.values(), members, lambda x: self._has_made(x, fs, start)):
-            raise Broken(f"law 7: n{node.number} finishes START {start}, which n{other.number} has not made")
+            raise Broken(f"invariant 7: n{node.number} finishes START {start}, which n{other.number} has not made")
 
     def _has_made(self, node: SimNode, fs: str, start: StartName) -> bool:
         """Whether a node has performed this START or a later one; only each boot's last is remembered."""
@@ -137,34 +137,36 @@ class InvariantWorld(World):
         if node.ocfs2 is not None and node.life is not None and not node.mounts.get(name):
             started, wanted = node.ocfs2.local(fs).started, node.ocfs2.group(fs).start
             if started != wanted or self.made.get((node.life, fs)) != started:
-                raise Broken(f"law 10: n{node.number} hears 0 and has made START {started}; the group has {wanted}")
+                raise Broken(
+                    f"invariant 10: n{node.number} hears 0 and has made START {started}; the group has {wanted}"
+                )
         for a, b in predicates.one_sided(node, fs, self.writers(name)):
-            raise Broken(f"law 10: n{node.number} hears 0, and n{a.number} does not link n{b.number}")
+            raise Broken(f"invariant 10: n{node.number} hears 0, and n{a.number} does not link n{b.number}")
 
     def _o2cb_act(self, node: SimNode) -> None:
         action = node.o2cb_todo[0]
         match action:
             case o2do.RemoveNode(_, name) if node.kernel.linked(name):
-                raise Broken(f"law 1: n{node.number} asks to remove {name} while it is linked")
+                raise Broken(f"invariant 1: n{node.number} asks to remove {name} while it is linked")
             case o2do.AnswerShutdown(allow=True) if node.in_use:
-                raise Broken(f"law 15: o2cb_controld of n{node.number} lets the engine go under a live mount")
+                raise Broken(f"invariant 15: o2cb_controld of n{node.number} lets the engine go under a live mount")
             case o2do.Exit() if node.in_use:
-                raise Broken(f"law 15: o2cb_controld of n{node.number} ends under a live mount")
+                raise Broken(f"invariant 15: o2cb_controld of n{node.number} ends under a live mount")
         super()._o2cb_act(node)
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]
         match action:
             case ocdo.AnswerShutdown(allow=True) if node.in_use:
-                raise Broken(f"law 15: ocfs2_controld of n{node.number} lets the engine go under a live mount")
+                raise Broken(f"invariant 15: ocfs2_controld of n{node.number} lets the engine go under a live mount")
             case ocdo.Exit(_, why) if node.in_use:
-                raise Broken(f"law 15: ocfs2_controld of n{node.number} ends under a live mount: {why}")
+                raise Broken(f"invariant 15: ocfs2_controld of n{node.number} ends under a live mount: {why}")
             case ocdo.CallKernel(call=Call.LINK, number=number):
                 wrong = predicates.unfit(node, node.standing(number))
                 if wrong:
-                    raise Broken(f"law 2: n{node.number} would link n{number}, which {wrong}")
+                    raise Broken(f"invariant 2: n{node.number} would link n{number}, which {wrong}")
                 if not node.kernel.holds(str(number), False, "ocfs2"):
-                    raise Broken(f"law 2: n{node.number} would link n{number} without its lock")
+                    raise Broken(f"invariant 2: n{node.number} would link n{number} without its lock")
             case ocdo.CloseLock(key):
                 self._judge_close(node, key[0])
             case ocdo.RunFence(life):
@@ -175,20 +177,20 @@ class InvariantWorld(World):
 
     def _judge_close(self, node: SimNode, number: int) -> None:
         if any(number in node.linked(uuid(fs)) for fs in self.filesystems):
-            raise Broken(f"law 1: n{node.number} closes the lock of n{number} before its last link is gone")
+            raise Broken(f"invariant 1: n{node.number} closes the lock of n{number} before its last link is gone")
 
     def _judge_fence(self, node: SimNode, life: Life) -> None:
         """Invariants 6 and 11: a fence needs quorum, and never hits a node's new boot."""
         if self._lacks_quorum(node):
-            raise Broken(f"law 6: n{node.number} fences without quorum")
+            raise Broken(f"invariant 6: n{node.number} fences without quorum")
         engine = self.engine.engines[node.number]
         lowered = engine.ring == node.ocfs2.channel.ring and not self.engine._quorate(engine.members)
         # With two_node only a daemon that has seen the votes being lowered can know.
         if lowered and not self.engine.two_node and not self._is_requested(node, life):
-            raise Broken(f"law 23: n{node.number} fences by itself, with quorum from lowered expected votes")
+            raise Broken(f"invariant 23: n{node.number} fences by itself, with quorum from lowered expected votes")
         present = node.ocfs2.present.get(life.node) if node.ocfs2 is not None else None
         if present is not None and present.life != life and self.nodes[life.node].power:
-            raise Broken(f"law 11: n{node.number} has n{life.node} switched off, whose new life it has heard")
+            raise Broken(f"invariant 11: n{node.number} has n{life.node} switched off, whose new life it has heard")
 
     def _is_requested(self, node: SimNode, life: Life) -> bool:
         """Whether an operator has asked for this fence."""
@@ -196,7 +198,7 @@ class InvariantWorld(World):
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
         if self._lacks_quorum(node):
-            raise Broken(f"law 6: n{node.number} has n{target} evicted without quorum")
+            raise Broken(f"invariant 6: n{node.number} has n{target} evicted without quorum")
 
     def _lacks_quorum(self, node: SimNode) -> bool:
         """Whether a node lacks quorum in the ring that its daemon knows; it cannot know of a later ring yet."""
@@ -211,11 +213,15 @@ class InvariantWorld(World):
             writers, fs = self.writers(name), uuid(name)
             for i, node in enumerate(writers):
                 for a, b in predicates.one_sided(node, fs, writers[i:]):
-                    raise Broken(f"laws 4, 10: n{a.number} and n{b.number} write to {name}, and the former has no link")
+                    raise Broken(
+                        f"invariants 4, 10: n{a.number} and n{b.number} write to {name}, and the former has no link"
+                    )
                 for number, address in node.linked(fs).items():
                     peer = self.nodes[number]
                     if peer in writers and address != self.address_of(self.life(number)):
-                        raise Broken(f"law 4: n{node.number} and n{number} write to {name}; its link is to {address}")
+                        raise Broken(
+                            f"invariant 4: n{node.number} and n{number} write to {name}; its link is to {address}"
+                        )
 
 
 @lru_cache

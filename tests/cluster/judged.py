@@ -143,17 +143,17 @@ class Judged(InvariantWorld):
             # The checkers of a recording cannot know of a false acknowledgement, or of an address change under a
             # running node.
             if found := self._bench.feed(fact):
-                self._judged(found[0].law, found[0].sentence)
+                self._judged(found[0].invariant, found[0].sentence)
 
-    def _judged(self, law: int, sentence: str) -> None:
+    def _judged(self, invariant: int, sentence: str) -> None:
         if not self.lied and not self.moved:
-            raise Broken(f"law {law}: {sentence}")
+            raise Broken(f"invariant {invariant}: {sentence}")
 
     def finish(self) -> None:
         """End the history, and check what must hold eventually."""
         self.tally.seconds = self.now
         if self._bench is not None and (found := self._bench.finish(at_rest=True)):
-            self._judged(found[0].law, found[0].sentence)
+            self._judged(found[0].invariant, found[0].sentence)
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         # Use o2cb_controld's own log line for a request: when actions run one by one, the requester's line may follow
@@ -190,7 +190,7 @@ class Judged(InvariantWorld):
         for name in members:
             old = self.link_of.get((self.life(node.number), fs, int(str(name).partition("/")[0])), name)
             if old != name:
-                raise Broken(f"law 4: n{node.number} starts {fs} with {name}, and its link was made for {old}")
+                raise Broken(f"invariant 4: n{node.number} starts {fs} with {name}, and its link was made for {old}")
         super()._judge_start(node, fields)
 
     def _is_recovered(self, life: Life, fs: str) -> bool:
@@ -220,20 +220,20 @@ class Judged(InvariantWorld):
             spoke = node.ocfs2.last_ring.get(life.node) if node.ocfs2 is not None else None
             stayed = self.engine.engines[life.node].ring == ring == told == spoke
             if stayed and self.now < since + self.grace:
-                raise Broken(f"law 8: n{node.number} takes {life} for lost, of which only the daemon has died")
+                raise Broken(f"invariant 8: n{node.number} takes {life} for lost, of which only the daemon has died")
 
     def _judge_link(self, node: SimNode, fs: str, number: int, name: str) -> None:
         self.link_of[self.life(node.number), fs, number] = name
         standing = node.standing(number)
         if standing is None or (wrong := predicates.unfit(node, standing)):
-            raise Broken(f"law 2: n{node.number} links n{number}, which {wrong}")
+            raise Broken(f"invariant 2: n{node.number} links n{number}, which {wrong}")
         life = next((x for x in self.addresses if str(x) == name), None)
         if life in self.moved and fs not in self.nodes[number].kernel.regions:
             # A leaves and takes its new address at once. B does not know that yet, and links A at the old address. If A
             # is joining instead, `judge` checks the address as soon as both can write.
             return
         if life is not None and standing.address != self.address_of(life):
-            raise Broken(f"law 4: n{node.number} links n{number} at {standing.address}, not its life's address")
+            raise Broken(f"invariant 4: n{node.number} links n{number} at {standing.address}, not its life's address")
 
     def address_of(self, life: Life) -> str:
         """A boot's address: the one in its own kernel, which a reload may have changed; else the one it booted with."""
@@ -267,7 +267,7 @@ class Judged(InvariantWorld):
         self._judge_table(number, [e for e in taken if isinstance(e, told.MessageDelivered)])
         for fs, local in node.ocfs2.locals.items():
             if local.running and not self.quorate.get(number) and not self.may_run_without_quorum(node):
-                raise Broken(f"law 6: {fs} runs on n{number}, which was told that it has no quorum")
+                raise Broken(f"invariant 6: {fs} runs on n{number}, which was told that it has no quorum")
 
     def _running(self, number: int) -> set[str]:
         state = self.nodes[number].ocfs2
@@ -278,7 +278,7 @@ class Judged(InvariantWorld):
         new = node.ocfs2 is not None and node.ocfs2.minor >= RUNS_ON
         stopped = before - self._running(node.number)
         if new and stopped and all(why is not Reason.NODEDOWN for _, why in event.left):
-            raise Broken(f"law 8: n{node.number} stops {min(stopped)} for a daemon that is away")
+            raise Broken(f"invariant 8: n{node.number} stops {min(stopped)} for a daemon that is away")
 
     def _judge_stop(self, node: SimNode, gone: set[int]) -> None:
         """Invariant 6: a group stops at once when a member fails."""
@@ -286,7 +286,7 @@ class Judged(InvariantWorld):
         for fs, local in node.ocfs2.locals.items():
             lost = gone & {x.node for x in node.ocfs2.group(fs).members}
             if local.running and lost and node.ocfs2.channel.change is None:
-                raise Broken(f"law 6: {fs} runs on n{node.number}, which was told that n{min(lost)} is gone")
+                raise Broken(f"invariant 6: {fs} runs on n{node.number}, which was told that n{min(lost)} is gone")
 
     def _judge_table(self, number: int, words: list[told.MessageDelivered]) -> None:
         """Nodes that have received the same messages in the same membership change have the same table."""
@@ -323,7 +323,7 @@ class Judged(InvariantWorld):
             if isinstance(event, Members | EngineDown):
                 told = isinstance(event, Members) and event.quorate
         if not told:
-            raise Broken(f"law 6: n{node.number} has n{target} evicted without quorum")
+            raise Broken(f"invariant 6: n{node.number} has n{target} evicted without quorum")
         super()._judge_eviction(node, target)
 
     def _judge_fence(self, node: SimNode, life: Life) -> None:
@@ -337,7 +337,7 @@ class Judged(InvariantWorld):
             other = self.nodes[number]
             same = other.ocfs2 is not None and other.ocfs2_pid == pid and other.ocfs2.channel.change == change
             if same and number != node.number and other.ocfs2 is not None and other.ocfs2.reset is None:
-                raise Broken(f"law 11: n{node.number} begins a fence of {life}, and n{number} is at it already")
+                raise Broken(f"invariant 11: n{node.number} begins a fence of {life}, and n{number} is at it already")
         self.acting.setdefault(life, set()).add((node.number, node.ocfs2_pid))
 
     def _fence_returned(self, number: int, target: int) -> None:
@@ -351,18 +351,18 @@ class Judged(InvariantWorld):
             if node.o2cb is not None and O2CB not in node.paused and not node.o2cb_todo:
                 ends = node.o2cb.shutdown in {ShutdownPhase.EMPTYING, ShutdownPhase.CLOSING}
                 if ends and self.now > node.o2cb.give_up_at + 1:
-                    raise Broken(f"law 18: o2cb_controld of n{node.number} neither ends nor says that it cannot")
+                    raise Broken(f"invariant 18: o2cb_controld of n{node.number} neither ends nor says that it cannot")
                 for thing, known in node.o2cb.waits.items():
                     due = max(known.since + node.o2cb.report_after, known.changed + STABLE_SECONDS)
                     if self.now > due and known.logged != known.reason:
-                        raise Broken(f"law 17: on n{node.number} {thing} waits unnamed: {known.reason}")
+                        raise Broken(f"invariant 17: on n{node.number} {thing} waits unnamed: {known.reason}")
             state = node.ocfs2
             if state is None or OCFS2 in node.paused or node.ocfs2_todo or node.ocfs2_inbox:
                 continue
             for wait in waits(state, self.now):
                 named, _reason = state.logged_waits.get(wait.what, (None, ""))
                 if self.now - wait.since > state.settings.report_after and named != wait.since:
-                    raise Broken(f"law 17: on n{node.number} {wait.what} waits unnamed: {wait.why}")
+                    raise Broken(f"invariant 17: on n{node.number} {wait.what} waits unnamed: {wait.why}")
 
 
 __all__ = ["FILESYSTEMS", "O2CB", "OCFS2", "Broken", "Judged", "Tally"]

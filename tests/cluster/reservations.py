@@ -166,7 +166,7 @@ class Reservations(InvariantWorld):
     def _register(self, number, names):
         own = self.san.own[number]
         if own.disks and not self.san.wiped:
-            raise Broken(f"law 23: n{number} registers again in the boot in which it has lost its key")
+            raise Broken(f"invariant 23: n{number} registers again in the boot in which it has lost its key")
         self.tell(f"n{number} registers its key")
         self._write(names, lambda disk: replace(disk, keys=disk.keys | {number}))
         self._keep_record(number, rules.registered(own, self.san.disks))
@@ -186,7 +186,7 @@ class Reservations(InvariantWorld):
                 victim = call.target if call.victim is None else call.victim
                 step = rules.fence_step(victim, self._observed(call.caller), self.san.disks, self._view(call.caller))
                 if isinstance(step, rules.Done) and victim and self.can_write(victim):
-                    raise Broken(f"law 23: n{call.caller} takes n{call.target} for fenced, which can write")
+                    raise Broken(f"invariant 23: n{call.caller} takes n{call.target} for fenced, which can write")
                 self._put_call(index, replace(call, step=step))
             case rules.Preempt(name, key):
                 self._put_call(index, *([replace(call, step=None)] if call.target else []))
@@ -244,10 +244,10 @@ class Reservations(InvariantWorld):
     def _ocfs2_act(self, node: SimNode) -> None:
         match node.ocfs2_todo[0]:
             case ocdo.RunFence() if self.knows_it_is_fenced(node.number):
-                raise Broken(f"law 23: n{node.number} fences, and knows that it is fenced itself")
+                raise Broken(f"invariant 23: n{node.number} fences, and knows that it is fenced itself")
             case ocdo.CallKernel(told.Call.START, fs) if not node.writes(fs) and not self._observed(node.number).disks:
                 if self.uses_reservations(node.number):
-                    raise Broken(f"law 23: n{node.number} mounts before it has registered its key")
+                    raise Broken(f"invariant 23: n{node.number} mounts before it has registered its key")
             case ocdo.Reset() if self.uses_reservations(node.number):
                 self._judge_reset(node)
         super()._ocfs2_act(node)
@@ -259,10 +259,10 @@ class Reservations(InvariantWorld):
             return
         doomed = {life.node for life in state.table.begun}
         if node.number in doomed and all(n in doomed or self._observed(n).fenced for n in state.present):
-            raise Broken(f"law 23: n{node.number} has its key and resets, and no other node goes on")
+            raise Broken(f"invariant 23: n{node.number} has its key and resets, and no other node goes on")
 
     def judge(self) -> None:
         super().judge()
         for number, node in self.nodes.items():
             if self.knows_it_is_fenced(number) and self._is_idle(node) and node.kernel.regions and node.mounts:
-                raise Broken(f"law 23: n{number} knows that it is fenced, and goes on with a mount")
+                raise Broken(f"invariant 23: n{number} knows that it is fenced, and goes on with a mount")

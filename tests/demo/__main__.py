@@ -108,8 +108,8 @@ def judged(root: Path, paper: Paper) -> str:
     paper.line(report(history, verdicts))
     if not broken:
         return f"demo: the logs cannot be checked: {history.problems[0]}"
-    laws = "invariant" if len(broken) == 1 else "invariants"
-    return f"demo: {len(broken)} {laws} violated: {'; '.join(f'{v.law}, {v.title}' for v in broken)}"
+    invariants = "invariant" if len(broken) == 1 else "invariants"
+    return f"demo: {len(broken)} {invariants} violated: {'; '.join(f'{v.invariant}, {v.title}' for v in broken)}"
 
 
 if __name__ == "__main__":

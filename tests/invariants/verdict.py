@@ -17,12 +17,12 @@ class Breach:
     """A violation of an invariant.
 
     Attributes:
-        law: the invariant's number.
+        invariant: the invariant's number.
         story: `order` of the facts that show it, ascending.
         sentence: a description of the violation.
     """
 
-    law: int
+    invariant: int
     story: tuple[int, ...]
     sentence: str
 
@@ -50,7 +50,7 @@ class Doubt:
 class Verdict:
     """The result for one invariant over one history."""
 
-    law: int
+    invariant: int
     title: str
     breaches: tuple[Breach, ...]
 
@@ -66,7 +66,7 @@ class Rule(ABC):
     A handler is called with the world as it is *before* the fact. It may keep state in the rule itself.
     """
 
-    law: ClassVar[int]
+    invariant: ClassVar[int]
     title: ClassVar[str]
 
     def __init__(self, world: World) -> None:
@@ -86,7 +86,7 @@ class Rule(ABC):
 
     def breach(self, sentence: str, *story: int) -> Breach:
         """A violation of this invariant. Negative positions, which were not recorded, are left out."""
-        return Breach(self.law, tuple(sorted({order for order in story if order >= 0})), sentence)
+        return Breach(self.invariant, tuple(sorted({order for order in story if order >= 0})), sentence)
 
 
 @dataclass(slots=True)

@@ -21,7 +21,7 @@ from tests.mutation.catalog import ARGUED, MUTATIONS, Mutation
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.noticed import NOTICED
 
-LAWS = {*range(1, 22), 23, 24}
+INVARIANTS = {*range(1, 22), 23, 24}
 """The current invariants that a controller can violate."""
 
 
@@ -34,7 +34,7 @@ def test_each_mutation_applies_to_the_tree() -> None:
 def test_names_are_unique_and_each_invariant_has_a_mutation() -> None:
     names = [m.name for m in MUTATIONS]
     assert len(set(names)) == len(names)
-    assert {int(m.against.split()[1].strip(",")) for m in MUTATIONS if m.against.startswith("law")} >= LAWS
+    assert {int(m.against.split()[1].strip(",")) for m in MUTATIONS if m.against.startswith("invariant")} >= INVARIANTS
 
 
 def test_each_rule_of_the_dlm_driver_has_a_mutation() -> None:

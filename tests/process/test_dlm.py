@@ -62,7 +62,7 @@ def broken_without(lab: Lab, copy: Path, words: str) -> set[int]:
     lines = (path := copy / "n1/log/dlm.jsonl").read_text().splitlines(keepends=True)
     lines.remove([line for line in lines if words in line][-1])
     path.write_text("".join(lines))
-    return {verdict.law for verdict in judge(load(copy, at_rest=True)) if not verdict.kept}
+    return {verdict.invariant for verdict in judge(load(copy, at_rest=True)) if not verdict.kept}
 
 
 def test_restarts_do_not_touch_the_kernel_and_a_dead_node_is_removed_before_the_start(up: Up, tmp_path: Path) -> None:
@@ -197,10 +197,10 @@ def test_checkers_detect_a_lost_store_and_a_call_that_crashes_the_kernel() -> No
         n1, vm = lab["n1"], everywhere(lab, "vm")
         power.end(process for program, process in power.live_processes(n1.home) if program in {"store", OCFS2})
         until("the kernel stops it", lambda: not members(n1, vm.uuid))
-        assert "1 law broken" in lab.breaches()
-        assert "law 5," in lab.breaches()
+        assert "1 invariant violated" in lab.breaches()
+        assert "invariant 5," in lab.breaches()
         SandboxDlm(n1.home.root).rmdir("kernel/config/dlm/cluster/comms/1")
-        assert "law 21," in lab.breaches()
+        assert "invariant 21," in lab.breaches()
 
 
 @contextmanager

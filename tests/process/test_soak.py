@@ -34,7 +34,7 @@ def test_short_soak_finds_no_leak_or_violation() -> None:
     print(result.text())
     assert result.rounds >= 1
     assert result.leaks == ()
-    assert result.laws == ""
+    assert result.invariants == ""
 
 
 @pytest.mark.process

@@ -20,7 +20,7 @@ def show(result: Result) -> None:
     rate = result.states / max(result.seconds, 1e-9)
     print(
         f"{result.scene.name:24} {result.states:8} states {result.steps:8} steps {result.rests:6} at rest, {extent},"
-        f" {result.seconds:.0f} s, {rate:.0f} states/s, {len(result.findings)} laws broken"
+        f" {result.seconds:.0f} s, {rate:.0f} states/s, {len(result.findings)} invariants violated"
         f"   ({result.scene.about})",
         flush=True,
     )
@@ -51,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         states += result.states
         broken += len(result.findings)
         show(result)
-    print(f"{len(names)} worlds, {states} states: {broken} laws broken")
+    print(f"{len(names)} worlds, {states} states: {broken} invariants violated")
     return 1 if broken else 0
 
 

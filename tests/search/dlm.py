@@ -121,12 +121,12 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
     def _ocfs2_act(self, node: SimNode) -> None:
         action, loud = node.ocfs2_todo[0], self.loud
         if isinstance(action, ocdo.Reset) and self._nobody_is_put_out:
-            raise Broken(f"law 5: n{node.number} resets itself, and was never cut off: {action.why}")
+            raise Broken(f"invariant 5: n{node.number} resets itself, and was never cut off: {action.why}")
         super()._ocfs2_act(node)
         if isinstance(action, ocdo.CallKernel) and action.call is Call.STOP:
             self.loud = loud  # `shown` covers it
             if self.begun and self._only_restarts and self.scene.parked and not self.scene.prelude:
-                raise Broken(f"law 5: n{node.number} stops a lockspace for the restart of a daemon")
+                raise Broken(f"invariant 5: n{node.number} stops a lockspace for the restart of a daemon")
 
     # Nodes without o2cb_controld.
 

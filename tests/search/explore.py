@@ -26,7 +26,7 @@ from tests.search.world import SearchWorld
 class Finding:
     """A violated invariant, or a state that cannot reach a stable state, and the path to it."""
 
-    law: str
+    invariant: str
     path: tuple[Option, ...]
 
 
@@ -83,7 +83,7 @@ class _Search:
         self.rest = bytearray()
         self.queue: deque[tuple[int, Saved]] = deque()
         self.tail, self.head = array("i"), array("i")
-        self.laws: dict[str, Finding] = {}
+        self.invariants: dict[str, Finding] = {}
         self.endings: set[tuple[object, ...]] = set()
         self.closed = True
 
@@ -102,7 +102,7 @@ class _Search:
         while self.queue:
             index, saved = self.queue.popleft()
             for option in self._expand(saved):
-                if self.laws and self.first_only:
+                if self.invariants and self.first_only:
                     self.queue.clear()
                     break
                 j = self._arrive(index, option)
@@ -112,10 +112,10 @@ class _Search:
             if time.monotonic() > self.end and self.queue:
                 self.closed = False
                 self.queue.clear()
-        if self.closed and not (self.laws and self.first_only):
+        if self.closed and not (self.invariants and self.first_only):
             self._live()
         took = time.process_time() - self.began
-        findings = list(self.laws.values())
+        findings = list(self.invariants.values())
         return Result(
             self.scene,
             len(self.seen),
@@ -175,7 +175,7 @@ class _Search:
         return number
 
     def _broken(self, bad: str, index: int, option: Option) -> None:
-        self.laws.setdefault(bad.translate(_NO_DIGITS), Finding(bad, (*self._path(index), option)))
+        self.invariants.setdefault(bad.translate(_NO_DIGITS), Finding(bad, (*self._path(index), option)))
 
     def _path(self, index: int) -> tuple[Option, ...]:
         found = []
@@ -198,8 +198,8 @@ class _Search:
                     stack.append(a)
         stuck = [i for i, x in enumerate(live) if not x]
         if stuck:
-            law = f"law 3: {len(stuck)} states have no way to rest"
-            self.laws[law] = Finding(law, self._path(stuck[0]))
+            invariant = f"invariant 3: {len(stuck)} states have no way to rest"
+            self.invariants[invariant] = Finding(invariant, self._path(stuck[0]))
 
 
 # The same violation with other nodes or names is a duplicate.
@@ -226,7 +226,7 @@ def story(scene: Scene, finding: Finding) -> Iterator[str]:
             world.judge()
         yield from (f"      {x}" for x in lines)
         lines.clear()
-    yield f"=> {finding.law}"
+    yield f"=> {finding.invariant}"
 
 
 def _name(world: SearchWorld, choice: Choice) -> str:

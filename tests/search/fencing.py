@@ -72,7 +72,7 @@ class OperatorWorld(DlmSearchWorld):
     def _ocfs2_act(self, node: SimNode) -> None:
         routine = self.scene.budget.stop and self.scene.budget._replace(stop=0) == Budget()
         if routine and isinstance(action := node.ocfs2_todo[0], ocdo.RunFence | ocdo.Reset):
-            raise Broken(f"law 24: a restart of corosync makes n{node.number} do {type(action).__name__}")
+            raise Broken(f"invariant 24: a restart of corosync makes n{node.number} do {type(action).__name__}")
         super()._ocfs2_act(node)
 
 

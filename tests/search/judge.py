@@ -39,7 +39,7 @@ class JudgedWorld(InvariantWorld):
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
         if node.ocfs2 is not None and not node.ocfs2.has_quorum:
-            raise Broken(f"law 6: n{node.number} has n{target} evicted without quorum")
+            raise Broken(f"invariant 6: n{node.number} has n{target} evicted without quorum")
         super()._judge_eviction(node, target)
 
     def judge(self) -> None:
@@ -58,17 +58,19 @@ class JudgedWorld(InvariantWorld):
             return
         local = state.local(uuid(FS))
         if local.running and not (state.engine.up and (state.engine.quorate or self.may_run_without_quorum(node))):
-            raise Broken(f"law 6: the group runs on n{node.number}, which was told that it has no quorum")
+            raise Broken(f"invariant 6: the group runs on n{node.number}, which was told that it has no quorum")
 
     def _judge_link(self, node: SimNode, region: str, name: str) -> None:
         standing, state = node.kernel.node(name), node.ocfs2
         if standing is None or (wrong := predicates.unfit(node, standing)):
-            raise Broken(f"law 2: n{node.number} links {name}, which {wrong}")
+            raise Broken(f"invariant 2: n{node.number} links {name}, which {wrong}")
         if state is None:
             return
         life = state.local(region).links.get(standing.number)
         if life is not None and self.addresses.get(life, standing.address) != standing.address:
-            raise Broken(f"law 4: n{node.number} links {life} at {standing.address}, not at {self.addresses[life]}")
+            raise Broken(
+                f"invariant 4: n{node.number} links {life} at {standing.address}, not at {self.addresses[life]}"
+            )
 
     def _judge_tables(self) -> None:
         """Nodes that have received the same membership changes and messages have equal tables."""
@@ -82,7 +84,7 @@ class JudgedWorld(InvariantWorld):
             key = state.channel.change, len(port.queue)
             other = seen.setdefault(key, (n, state.table))
             if other[1] != state.table:
-                raise Broken(f"law 10: the tables of n{other[0]} and n{n} differ after the same words")
+                raise Broken(f"invariant 10: the tables of n{other[0]} and n{n} differ after the same words")
 
 
 __all__ = ["FS", "O2CB", "OCFS2", "Broken", "JudgedWorld"]

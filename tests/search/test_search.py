@@ -88,7 +88,7 @@ def test_a_start_that_does_not_wait_for_fencing_is_found(monkeypatch: pytest.Mon
         return state.has_quorum and (g.phase is Phase.START or not g.away)
 
     monkeypatch.setattr(phases, "_may_start", may_start)
-    assert "law 11" in _first("group3-cut")
+    assert "invariant 11" in _first("group3-cut")
 
 
 @pytest.mark.slow
@@ -101,7 +101,7 @@ def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
         return ring is not None and real(blind, g)
 
     monkeypatch.setattr(phases, "_may_start", may_start)
-    assert "law 6" in _first("group3-cut-one-side")
+    assert "invariant 6" in _first("group3-cut-one-side")
 
 
 def test_a_removal_that_ignores_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -111,7 +111,7 @@ def test_a_removal_that_ignores_the_links_is_found(monkeypatch: pytest.MonkeyPat
         real(s, number, changes.Input.FREE if cue is changes.Input.LINKED else cue, *cause)
 
     monkeypatch.setattr(changes, "dispatch", blind)
-    assert "law 1" in _first("ordering-c-killed")
+    assert "invariant 1" in _first("ordering-c-killed")
 
 
 FOUND, FRESH, RESTART, ALONE = (
@@ -123,22 +123,22 @@ FOUND, FRESH, RESTART, ALONE = (
 
 
 @pytest.mark.parametrize(
-    ("edits", "world", "law"),
+    ("edits", "world", "invariant"),
     [
-        (["a-grant-of-any-request"], "ordering-grant", "law 4"),
-        (["words-of-another-change"], "group2-join-c-killed", "law 7"),
-        (["a-statement-of-another-view"], "group2-return", "law 7"),
-        ([FOUND, ALONE], "group2-c-killed", "law 3"),
-        (["start-on-the-old-entry"], "dlm-ordering-death", "law 19"),
-        (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "law 3"),
-        (["the-unseen-are-reset"], "dlm-all-killed", "law 5"),
-        ([RESTART, ALONE], "group4-halves", "law 3"),
-        pytest.param(["zero-for-an-elder-start"], "group3-unanswered", "law 10", marks=pytest.mark.slow),
+        (["a-grant-of-any-request"], "ordering-grant", "invariant 4"),
+        (["words-of-another-change"], "group2-join-c-killed", "invariant 7"),
+        (["a-statement-of-another-view"], "group2-return", "invariant 7"),
+        ([FOUND, ALONE], "group2-c-killed", "invariant 3"),
+        (["start-on-the-old-entry"], "dlm-ordering-death", "invariant 19"),
+        (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "invariant 3"),
+        (["the-unseen-are-reset"], "dlm-all-killed", "invariant 5"),
+        ([RESTART, ALONE], "group4-halves", "invariant 3"),
+        pytest.param(["zero-for-an-elder-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.slow),
     ],
 )
-def test_a_removed_rule_is_found(edits: list[str], world: str, law: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_removed_rule_is_found(edits: list[str], world: str, invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, edits)
-    assert law in _first(world)
+    assert invariant in _first(world)
 
 
 def test_one_message_of_a_restarted_daemon_restarts_the_group_on_all_nodes(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -49,7 +49,7 @@ def replay(run: Run, *, shrink: bool) -> int:
         return 1
     tally = run.world.tally
     done = f"{tally.steps} steps, {sum(tally.faults.values())} faults, {tally.mounts} mounts, {tally.starts} STARTs"
-    print(f"seed {run.seed}: {done}, {tally.seconds:.0f} s simulated: 0 laws broken")
+    print(f"seed {run.seed}: {done}, {tally.seconds:.0f} s simulated: 0 invariants violated")
     return 0
 
 
@@ -70,7 +70,7 @@ def many(kind: type[Run], first: int, last: int | None, steps: int, hours: float
     if verbose:
         for table in TABLES:
             print(f"not come to in '{table.name}': {', '.join(coverage.unmet(table)) or 'none'}")
-    print(f"{broken} seeds broke a law")
+    print(f"{broken} seeds violated an invariant")
     return 1 if broken else 0
 
 

@@ -233,7 +233,7 @@ def settle(w: Judged, r: random.Random, seconds: float) -> None:
         w.judge()
         w.judge_waits()
     else:
-        raise Broken("law 3: no rest: " + repr(w.choices()[:3]))
+        raise Broken("invariant 3: no rest: " + repr(w.choices()[:3]))
     w.now = end
     w.tick()
 
@@ -244,31 +244,31 @@ def at_rest(w: Judged) -> None:
     tables = set()
     for n, node in sorted((n, w.nodes[n]) for n in everyone):
         if not node.power or node.ocfs2 is None or node.o2cb is None:
-            raise Broken(f"law 18: n{n} is not up at rest")
+            raise Broken(f"invariant 18: n{n} is not up at rest")
         standing = {x.number: x.address for x in node.kernel.nodes if x.complete}
         wanted = {x.number: x.address for x in w.engine.nodes if x.number in everyone}
         if standing != wanted:
-            raise Broken(f"law 3: the tree of n{n} is {standing}, not {wanted}")
+            raise Broken(f"invariant 3: the tree of n{n} is {standing}, not {wanted}")
         # An fs/dlm entry that this daemon run did not create is recreated lazily; nothing waits for that.
         if (
             node.o2cb.slots.keys() - node.o2cb.difference().stale
             or node.o2cb.requests
             or o2mind.current_waits(node.o2cb)
         ):
-            raise Broken(f"law 3: o2cb_controld of n{n} has a queue at rest: {o2mind.current_waits(node.o2cb)}")
+            raise Broken(f"invariant 3: o2cb_controld of n{n} has a queue at rest: {o2mind.current_waits(node.o2cb)}")
         if not node.o2cb.ready or not node.ocfs2.ready:
-            raise Broken(f"law 16: n{n} is not ready at rest")
+            raise Broken(f"invariant 16: n{n} is not ready at rest")
         tables.add(node.ocfs2.table)
         for fs in FILESYSTEMS:
             _group_at_rest(w, n, fs)
         shared = {f.file for f in node.kernel.flocks if not f.exclusive and f.holder == "ocfs2"}
         links = {str(x) for fs in FILESYSTEMS for x in node.linked(uuid(fs))}
         if not shared - {"service"} <= links:
-            raise Broken(f"law 3: n{n} holds locks {shared} for links {links}")
+            raise Broken(f"invariant 3: n{n} holds locks {shared} for links {links}")
         if any(f.exclusive and f.file != "service" for f in node.kernel.flocks):
-            raise Broken(f"law 3: n{n} holds an exclusive lock at rest: {node.kernel.flocks}")
+            raise Broken(f"invariant 3: n{n} holds an exclusive lock at rest: {node.kernel.flocks}")
     if len(tables) != 1:
-        raise Broken(f"law 3: {len(tables)} tables at rest")
+        raise Broken(f"invariant 3: {len(tables)} tables at rest")
     w.judge_waits()
 
 
@@ -278,16 +278,16 @@ def _group_at_rest(w: Judged, n: int, fs: str) -> None:
     members = {x.number for x in w.nodes.values() if x.writes(uuid(fs))}
     linked, region = {*node.linked(uuid(fs))}, uuid(fs) in node.kernel.regions
     if n in members and linked != members:
-        raise Broken(f"law 3: n{n} links {linked} in {fs}, not {members}")
+        raise Broken(f"invariant 3: n{n} links {linked} in {fs}, not {members}")
     if n not in members and (region or linked):
-        raise Broken(f"law 12: n{n} has {fs} in its kernel, and nobody uses it")
+        raise Broken(f"invariant 12: n{n} has {fs} in its kernel, and nobody uses it")
     local = node.ocfs2.locals.get(uuid(fs))
     if n in members and (local is None or local.usage is not Usage.USED or not local.running):
-        raise Broken(f"law 7: {fs} does not run on n{n}: {local}")
+        raise Broken(f"invariant 7: {fs} does not run on n{n}: {local}")
     if n not in members and local is not None:
-        raise Broken(f"law 18: n{n} still has {fs}: {local}")
+        raise Broken(f"invariant 18: n{n} still has {fs}: {local}")
     if local is not None and local.calls:
-        raise Broken(f"law 3: calls under way at rest in {fs}: {local.calls}")
+        raise Broken(f"invariant 3: calls under way at rest in {fs}: {local.calls}")
 
 
 __all__ = ["O2CB", "OCFS2", "Broken", "Judged", "Replay", "Run", "Tally"]

@@ -17,7 +17,7 @@ TRIES = 2000
 def kind_of(failure: BaseException) -> str:
     """What identifies a failure: the invariant and its text, without nodes, numbers and names."""
     text = f"{type(failure).__name__}: {failure}"
-    return "".join(c for c in text if not c.isdigit())[:60] if isinstance(failure, Broken) else type(failure).__name__
+    return "".join(c for c in text if not c.isdigit())[:66] if isinstance(failure, Broken) else type(failure).__name__
 
 
 def failure_of(run: Run | Replay) -> BaseException | None:

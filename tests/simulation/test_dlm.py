@@ -69,13 +69,13 @@ def after(*lines: str) -> Told:
 @pytest.mark.parametrize(
     ("lines", "calls", "rule"),
     [
-        ((), (STOP, START), "law 19: .* before all survivors have stopped"),
-        ((), (START,), "law 19: .* on a running lockspace"),
-        ((), (UNLINK,), "law 19: .* from a lockspace that runs"),
-        (("cut n1 n3 | n2",), (UNLINK,), "law 19: .* before it is fenced"),
-        (("fail n2",), (UNLINK, START), "law 19: .* old comms entry exists"),
-        ((), (ANSWER,), "law 20: .* written twice"),
-        (("hold n1 kernel", "umount n1 F", "step n1 kernel"), (STOP,), "law 21: .* after an answered leave"),
+        ((), (STOP, START), "invariant 19: .* before all survivors have stopped"),
+        ((), (START,), "invariant 19: .* on a running lockspace"),
+        ((), (UNLINK,), "invariant 19: .* from a lockspace that runs"),
+        (("cut n1 n3 | n2",), (UNLINK,), "invariant 19: .* before it is fenced"),
+        (("fail n2",), (UNLINK, START), "invariant 19: .* old comms entry exists"),
+        ((), (ANSWER,), "invariant 20: .* written twice"),
+        (("hold n1 kernel", "umount n1 F", "step n1 kernel"), (STOP,), "invariant 21: .* after an answered leave"),
     ],
 )
 def test_a_harmful_kernel_call_fails_the_run(lines: tuple[str, ...], calls: tuple[CallKernel, ...], rule: str) -> None:
@@ -87,14 +87,14 @@ def test_a_harmful_kernel_call_fails_the_run(lines: tuple[str, ...], calls: tupl
 
 def test_removing_a_node_entry_under_a_running_lockspace_fails_the_run() -> None:
     world = after()
-    with pytest.raises(Broken, match=r"law 1: .* while a running lockspace has it"):
+    with pytest.raises(Broken, match=r"invariant 1: .* while a running lockspace has it"):
         world._removing(world.nodes[1], 2)
 
 
 def test_removing_the_local_entry_during_a_join_fails_the_run() -> None:
     world = after("hold n3 uevent", "join n3 F")
     world.nodes[3].o2cb_todo.append(RemoveNode(3, "3"))
-    with pytest.raises(Broken, match=r"law 21: .* local comms entry"):
+    with pytest.raises(Broken, match=r"invariant 21: .* local comms entry"):
         world.do(("o2cb acts", "3"))
 
 
@@ -102,21 +102,21 @@ def test_rejoining_on_an_old_link_fails_the_run() -> None:
     world = after("pause n1 ocfs2", "umount n2 F", "join n2 F")
     for call in (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), LINK):
         world._carry_out(world.nodes[2], call)
-    with pytest.raises(Broken, match=r"law 19: .* n1 keeps its old locks"):
+    with pytest.raises(Broken, match=r"invariant 19: .* n1 keeps its old locks"):
         world._carry_out(world.nodes[2], START)
 
 
 def test_an_unanswered_uevent_fails_the_run() -> None:
     world = after("hold n1 uevent", "umount n1 F")
     world._uevents(world.nodes[1])
-    with pytest.raises(Broken, match="law 20: n1 leaves the leave of F waiting"):
+    with pytest.raises(Broken, match="invariant 20: n1 leaves the leave of F waiting"):
         world.judge()
-    with pytest.raises(Broken, match=r"law 20: .* in the kernel for good"):
+    with pytest.raises(Broken, match=r"invariant 20: .* in the kernel for good"):
         world.finish()
 
 
 def test_a_join_that_waits_too_long_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, ["a-join-waits-for-ever"])
     world = after("kill n1 o2cb", "join n3 F", "wait 91")
-    with pytest.raises(Broken, match=r"law 20: .* past its time"):
+    with pytest.raises(Broken, match=r"invariant 20: .* past its time"):
         world.judge_waits()

@@ -20,15 +20,15 @@ def test_no_seed_with_reservations_violates_an_invariant():
 
 
 @pytest.mark.parametrize(
-    ("kind", "edit", "law"),
+    ("kind", "edit", "invariant"),
     [
-        (OperatorRun, "lowered-votes-start-a-fence", "law 23"),
-        (ReservationsRun, "a-fenced-node-keeps-its-mount", "law 23"),
+        (OperatorRun, "lowered-votes-start-a-fence", "invariant 23"),
+        (ReservationsRun, "a-fenced-node-keeps-its-mount", "invariant 23"),
     ],
 )
-def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, law):
+def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
     break_minds(monkeypatch, [edit])
-    assert any(law in str(failure_of(kind(seed))) for seed in range(40))
+    assert any(invariant in str(failure_of(kind(seed))) for seed in range(40))
 
 
 @pytest.mark.apart

@@ -64,7 +64,7 @@ def test_parallel_runs_pass_and_failing_seeds_are_reported(monkeypatch: pytest.M
     monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
     told = failures(0, 40)
     assert told
-    assert all(line.startswith("seed ") and "law" in line for line in told)
+    assert all(line.startswith("seed ") and "invariant" in line for line in told)
 
 
 def test_the_same_seed_gives_the_same_run() -> None:
@@ -98,7 +98,7 @@ def test_inquorate_node_evicts_nobody() -> None:
     world.do(("ocfs2 acts", "1"))
     world.settle()
     world.nodes[1].ocfs2_todo.append(Evict(3, "it was decided after it"))
-    with pytest.raises(Broken, match="law 6: n1 has n3 evicted without quorum"):
+    with pytest.raises(Broken, match="invariant 6: n1 has n3 evicted without quorum"):
         world.do(("ocfs2 acts", "1"))
 
 

@@ -23,7 +23,7 @@ from tests.transcripts.ordering_world import PORT, Ocfs2Side, World, retell
 from tests.transcripts.retelling import StoryError
 
 STORIES = Path(__file__).parent / "classic"
-ORDERING_LAWS = (1, 2, 3, 15, 16)
+ORDERING_INVARIANTS = (1, 2, 3, 15, 16)
 
 
 class NoOcfs2:
@@ -55,7 +55,7 @@ class ClassicWorld(World):
         self.beats: set[tuple[str, int]] = set()
         self.sees = True
         self._numbers: dict[str, int] = {}
-        self._judge = Judge([rule for rule in RULES if rule.law in ORDERING_LAWS])
+        self._judge = Judge([rule for rule in RULES if rule.invariant in ORDERING_INVARIANTS])
         self._order = 0
         super().__init__(side)
 
@@ -72,7 +72,7 @@ class ClassicWorld(World):
 
     def at_rest(self) -> None:
         """Check what must hold once the cluster has settled."""
-        self._lawful(self._judge.finish(at_rest=True))
+        self._require_none(self._judge.finish(at_rest=True))
 
     # commands
 
@@ -192,9 +192,9 @@ class ClassicWorld(World):
 
     def _fact(self, source: Source, kind: str, **fields: object) -> None:
         self._order += 1
-        self._lawful(self._judge.feed(Fact(self._order, "n1", source, kind, fields)))
+        self._require_none(self._judge.feed(Fact(self._order, "n1", source, kind, fields)))
 
-    def _lawful(self, breaches: list[Breach]) -> None:
+    def _require_none(self, breaches: list[Breach]) -> None:
         if breaches:
             raise AssertionError("; ".join(str(b) for b in breaches))
 

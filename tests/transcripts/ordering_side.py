@@ -109,9 +109,9 @@ class ScriptedOcfs2:
         w = self.world
         node = w.kernel.node(name)
         if node is None or not node.complete:
-            raise AssertionError(f"law 2: {name} is not complete")
+            raise AssertionError(f"invariant 2: {name} is not complete")
         if node.identity.key not in [identity.key for identity in self.held]:
-            raise AssertionError(f"law 4: no lock is held for {node.identity}")
+            raise AssertionError(f"invariant 4: no lock is held for {node.identity}")
         if fs not in w.kernel.regions:
             w.kernel = w.kernel.create_region(fs)
         w.kernel = w.kernel.link(fs, node.name)

@@ -419,7 +419,7 @@ class World:
     def _audit(self, number: int, name: str) -> None:
         """Check invariant 1, even where the kernel would allow the change."""
         if self.kernel.linked(name):
-            raise AssertionError(f"law 1: a change of {name} while {self.kernel.linked(name)} links it")
+            raise AssertionError(f"invariant 1: a change of {name} while {self.kernel.linked(name)} links it")
         if number and not self.kernel.holds(str(number), True, "o2cb"):
             raise AssertionError(f"a change of {name} without its lock")
 

@@ -50,7 +50,7 @@ def test_each_rule_has_a_transcript() -> None:
 def test_transcript_that_violates_an_invariant_fails() -> None:
     """An operator acknowledges the fence of a node that keeps writing. No daemon can know that, but the checkers do."""
     story = "set fencing manual\nrunning 3 F n1 n2 n3\ncut n1 n2 | n3\nacknowledge n1 n3\n----\n"
-    with pytest.raises(Broken, match="law 11"):
+    with pytest.raises(Broken, match="invariant 11"):
         retell(story)
 
 

@@ -22,7 +22,7 @@ from libo2cb.config import ConfigError, parse
 from libo2cb.events import Event
 from libo2cb.sandbox.cli import _parser as sandbox_parser
 from libo2cb.status.verdict import EXITS
-from tests.invariants import NUMBER_OF_LAWS, RULES
+from tests.invariants import NUMBER_OF_INVARIANTS, RULES
 from tests.sandbox_cleanup import cleaned_up
 from tests.support.manual import (
     DOCS,
@@ -180,9 +180,9 @@ def test_every_invariant_is_listed_with_its_checker():
     text = section((DOCS / "invariants.md").read_text(), "## Invariants")
     table = {int(cells[0]): cells for cells in rows(text) if cells[0].isdigit()}
     assert list(table) == list(range(1, len(table) + 1))
-    assert len(table) >= NUMBER_OF_LAWS
+    assert len(table) >= NUMBER_OF_INVARIANTS
     for rule in RULES:
-        assert f"`{rule.__name__}`" in table[rule.law][3], rule.law
+        assert f"`{rule.__name__}`" in table[rule.invariant][3], rule.invariant
 
 
 # All pages.

@@ -11,8 +11,8 @@ from libo2cb.daemon.logs import Logger, Origin
 from libo2cb.events import Event, log
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from tests.invariants import (
-    LAWS,
-    NUMBER_OF_LAWS,
+    INVARIANTS,
+    NUMBER_OF_INVARIANTS,
     O2CB,
     OCFS2,
     RULES,
@@ -45,11 +45,11 @@ from tests.invariants.world import World
 NOT_AT_REST = frozenset({ready_with_queue})
 """Passing scenarios that end with something queued, which a settled cluster must not have."""
 
-BROKEN = [(law, story) for law, stories in BREAKS.items() for story in stories]
+BROKEN = [(invariant, story) for invariant, stories in BREAKS.items() for story in stories]
 
 
 def told(breaches: list[Breach]) -> str:
-    return "\n".join(f"law {b.law}: {b.sentence} {b.story}" for b in breaches)
+    return "\n".join(f"invariant {b.invariant}: {b.sentence} {b.story}" for b in breaches)
 
 
 @pytest.mark.parametrize("story", KEEPS, ids=lambda story: story.__name__)
@@ -58,25 +58,25 @@ def test_passing_scenario_violates_no_invariant(story: Telling) -> None:
     assert told([b for verdict in judge(history) for b in verdict.breaches]) == ""
 
 
-@pytest.mark.parametrize(("law", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
-def test_failing_scenario_violates_its_invariant(law: int, story: Telling) -> None:
+@pytest.mark.parametrize(("invariant", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
+def test_failing_scenario_violates_its_invariant(invariant: int, story: Telling) -> None:
     s = story()
     history = s.history(at_rest=True)
-    breaches = list(LAWS[law](history))
+    breaches = list(INVARIANTS[invariant](history))
     assert breaches
     for breach in breaches:
-        assert breach.law == law
+        assert breach.invariant == invariant
         assert breach.sentence
         assert all(0 <= order < len(history) for order in breach.story)
         assert list(breach.story) == sorted(breach.story)
-    assert [v.breaches for v in judge(history) if v.law == law] == [tuple(breaches)]
+    assert [v.breaches for v in judge(history) if v.invariant == invariant] == [tuple(breaches)]
 
 
-@pytest.mark.parametrize(("law", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
-def test_violation_is_found_only_at_the_end_of_its_scenario(law: int, story: Telling) -> None:
+@pytest.mark.parametrize(("invariant", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
+def test_violation_is_found_only_at_the_end_of_its_scenario(invariant: int, story: Telling) -> None:
     """Otherwise a checker that fails for another reason would go unnoticed."""
     facts = story().facts
-    bench = Judge([rule for rule in RULES if rule.law == law])
+    bench = Judge([rule for rule in RULES if rule.invariant == invariant])
     at = [fact.order for fact in facts if bench.feed(fact)]
     assert not at or at[0] >= len(facts) - 10
 
@@ -85,13 +85,13 @@ FORGETTING = frozenset({Event.STARTING, *Process, Engine.PAUSED, Engine.RESUMED,
 """Facts that reset what a checker remembers of a run or a boot. Any of them does, so each alone is redundant."""
 
 
-@pytest.mark.parametrize("rule", RULES, ids=lambda rule: f"{rule.law} {rule.__name__}")
+@pytest.mark.parametrize("rule", RULES, ids=lambda rule: f"{rule.invariant} {rule.__name__}")
 def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> None:
     """Without one handler, a checker must reach another verdict on some scenario.
 
     Otherwise that handler is untested.
     """
-    stories = [story().history(at_rest=True) for story in BREAKS[rule.law]]
+    stories = [story().history(at_rest=True) for story in BREAKS[rule.invariant]]
     stories += [story().history(at_rest=story not in NOT_AT_REST) for story in KEEPS]
     verdicts = [tuple(judged(rule, history)) for history in stories]
     for key in rule(World()).hears():
@@ -106,10 +106,10 @@ def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> 
 
 
 def test_every_invariant_has_a_checker() -> None:
-    laws = set(range(1, NUMBER_OF_LAWS + 1))
-    assert set(LAWS) == laws
-    assert set(BREAKS) == set(LAWS)
-    assert [rule.law for rule in RULES] == sorted(LAWS)
+    invariants = set(range(1, NUMBER_OF_INVARIANTS + 1))
+    assert set(INVARIANTS) == invariants
+    assert set(BREAKS) == set(INVARIANTS)
+    assert [rule.invariant for rule in RULES] == sorted(INVARIANTS)
 
 
 def test_incremental_and_batch_checks_agree() -> None:
@@ -124,7 +124,7 @@ def test_doubt_becomes_a_violation_if_the_daemon_logs_again() -> None:
     s = mounted_three()
     s.lose(3, 1)
     s.fenced(3, 1)
-    bench = Judge([rule for rule in RULES if rule.law == 6])
+    bench = Judge([rule for rule in RULES if rule.invariant == 6])
     for fact in s.facts:
         assert not bench.feed(fact)
     s.start(1, s.lives(1, 2), s.lives(3))
@@ -134,12 +134,12 @@ def test_doubt_becomes_a_violation_if_the_daemon_logs_again() -> None:
 
 
 def test_eventual_conditions_are_checked_only_when_settled() -> None:
-    assert not list(LAWS[3](forgotten_removal().history()))
-    assert list(LAWS[3](forgotten_removal().history(at_rest=True)))
+    assert not list(INVARIANTS[3](forgotten_removal().history()))
+    assert list(INVARIANTS[3](forgotten_removal().history(at_rest=True)))
 
 
 def test_the_owner_of_a_sandbox_counts_as_root() -> None:
-    assert not list(LAWS[14](stranger_mounts().history(owner=1000)))
+    assert not list(INVARIANTS[14](stranger_mounts().history(owner=1000)))
 
 
 def test_controller_log_entries_can_be_added() -> None:
@@ -249,15 +249,15 @@ def test_recorded_sandbox_is_checked(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert len(history) == len(s.facts) - len(unsaid)
     assert not history.problems
     assert main([str(tmp_path), "--at-rest"]) == 0
-    assert capsys.readouterr().out.startswith("0 laws broken")
+    assert capsys.readouterr().out.startswith("0 invariants violated")
 
 
 def test_recorded_violation_is_printed_with_its_facts(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_home(tmp_path, rmdir_under_link())
     assert main([str(tmp_path)]) == 1
     out = capsys.readouterr().out
-    assert out.startswith("1 law broken")
-    assert "law 1, no change of a node while a link to it stands" in out
+    assert out.startswith("1 invariant violated")
+    assert "invariant 1, no change of a node while a link to it stands" in out
     assert "remove_node name=n2 errno=16" in out
 
 
@@ -318,11 +318,11 @@ def test_the_real_journal_and_the_real_log_are_read(tmp_path: Path) -> None:
         logger.write(log(Event.WAITING, what="removal of n2", seconds=5, cause="the loop was blocked"))
         assert logger.close()
     history = load(tmp_path)
-    assert [b.sentence for b in LAWS[1](history)] == [
+    assert [b.sentence for b in INVARIANTS[1](history)] == [
         f"rmdir of node n2 on n1, refused with errno 16, while {F} links it"
     ]
-    assert not list(LAWS[2](history))
-    assert len(list(LAWS[22](history))) == 1
+    assert not list(INVARIANTS[2](history))
+    assert len(list(INVARIANTS[22](history))) == 1
     bench = Judge(RULES)
     for fact in history:
         bench.feed(fact)

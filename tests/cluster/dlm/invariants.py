@@ -83,9 +83,9 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         try:
             node.kernel.remove_node(str(number))
         except model.UnsafeCall as rule:
-            raise Broken(f"law {21 if number == node.number else 1}: on n{node.number} {rule}") from None
+            raise Broken(f"invariant {21 if number == node.number else 1}: on n{node.number} {rule}") from None
         if str(number) == node.kernel.dlm.ours and node.kernel.dlm.monitor is Monitor.HELD:
-            raise Broken(f"law 21: on n{number} the local comms entry goes while a lockspace can be made")
+            raise Broken(f"invariant 21: on n{number} the local comms entry goes while a lockspace can be made")
 
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[KernelDone]:
         if call.call is Call.UNLINK:
@@ -98,8 +98,8 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         try:
             return super()._carry_out(node, call)
         except model.UnsafeCall as rule:
-            law = {Call.ANSWER: 20, Call.STOP: 21}.get(call.call, 19)
-            raise Broken(f"law {law}: in {short(call.fs)} on n{node.number} {rule}") from None
+            invariant = {Call.ANSWER: 20, Call.STOP: 21}.get(call.call, 19)
+            raise Broken(f"invariant {invariant}: in {short(call.fs)} on n{node.number} {rule}") from None
 
     def _starting(self, node: SimNode, fs: str) -> None:
         """The kernel drops the locks of all departing nodes. A node that is only declared off counts as failed too."""
@@ -112,19 +112,21 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
 
     def _judge_unlink(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other is node and node.writes(fs):
-            raise Broken(f"law 5: n{node.number} takes {short(fs)} down, which is mounted")
+            raise Broken(f"invariant 5: n{node.number} takes {short(fs)} down, which is mounted")
         if node.writes(fs) and other.writes(fs) and not {node.life, other.life} & self.lied:
             node.kernel = node.kernel.having(node.kernel.dlm.lose(other.number, frozenset((fs,))))
 
     def _judge_replay(self, node: SimNode, call: ocdo.CallKernel) -> None:
         if (key := (node.number, call.fs, call.number)) in self.truth.dirty:
             if node.writes(call.fs) and not call.recover:
-                raise Broken(f"law 19: n{node.number} does not replay the journal of n{call.number}, which withdrew")
+                raise Broken(
+                    f"invariant 19: n{node.number} does not replay the journal of n{call.number}, which withdrew"
+                )
             self.truth = replace(self.truth, dirty=self.truth.dirty - {key})
 
     def _judge_entry(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other.life in node.ocfs2.group(fs).members and (node.number, other.number) in self.truth.outlived:
-            raise Broken(f"law 4: n{node.number} links n{other.number} on the entry of an older life")
+            raise Broken(f"invariant 4: n{node.number} links n{other.number} on the entry of an older life")
 
     # Lockspace life cycle.
 
@@ -143,12 +145,14 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         lives = [self.life(n) for n in members]
         if node.writes(fs) and node.life not in self.lied:
             for other in predicates.left_out(self.nodes.values(), node, fs, lives, self.lied):
-                raise Broken(f"law 11: n{node.number} starts {short(fs)} without n{other.number}, which can write")
+                raise Broken(
+                    f"invariant 11: n{node.number} starts {short(fs)} without n{other.number}, which can write"
+                )
         super()._started(node, fs)
 
     def _recovered(self, fs: str, members: frozenset[int]) -> None:
         for a, _, b in sorted(x for x in self.truth.stale if x[1] == fs and x[0] in members):
-            raise Broken(f"law 19: n{b} is in {short(fs)} anew, and n{a} keeps its old locks")
+            raise Broken(f"invariant 19: n{b} is in {short(fs)} anew, and n{a} keeps its old locks")
         super()._recovered(fs, members)
 
     def _ended(self, node: SimNode, fs: str) -> None:
@@ -191,10 +195,12 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
             known = sorted(local.links), local.running or local.found_running
             real = sorted(map(int, node.kernel.dlm.links.get(fs, ()))), node.kernel.runs(fs)
             if known != real:
-                raise Broken(f"law 5: n{node.number} takes links and running of {short(fs)} for {known}, not {real}")
+                raise Broken(
+                    f"invariant 5: n{node.number} takes links and running of {short(fs)} for {known}, not {real}"
+                )
 
     def _judge_event(self, node: SimNode) -> None:
         """Invariant 20: a leave that was read has been answered; a join has been answered or has a deadline."""
         event, join = ModelPort(node).waiting(), dlm_state(node.ocfs2).join
         if event is not None and not node.kernel.uevent and (join is None or event != (join.fs, Waits.JOIN)):
-            raise Broken(f"law 20: n{node.number} leaves the {event[1].value} of {short(event[0])} waiting")
+            raise Broken(f"invariant 20: n{node.number} leaves the {event[1].value} of {short(event[0])} waiting")

@@ -23,7 +23,7 @@ class KernelDecides(Rule):
     tests check the exclusive open, and when it is tried.
     """
 
-    law = 12
+    invariant = 12
     title = "the outcome of a mount is what the kernel says"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -134,7 +134,7 @@ class NoInputHurts(Rule):
     The fuzz and process tests check bounded memory, and service to other clients meanwhile.
     """
 
-    law = 13
+    invariant = 13
     title = "no input hurts anyone else; silence is never the answer"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -248,7 +248,7 @@ class OnlyRoot(Rule):
     the tools check that they verify the server's uid.
     """
 
-    law = 14
+    invariant = 14
     title = "only root changes anything, and only root is believed"
 
     def hears(self) -> Mapping[Key, Hearing]:

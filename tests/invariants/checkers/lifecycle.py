@@ -31,7 +31,7 @@ class NoQuietExit(Rule):
     and each signal has an answer (simultaneous signals may share one).
     """
 
-    law = 15
+    invariant = 15
     title = "no quiet exit while a group is live"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -138,7 +138,7 @@ class ReadinessIsTruth(Rule):
     manager receives it.
     """
 
-    law = 16
+    invariant = 16
     title = "readiness is truth"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -192,7 +192,7 @@ class StuckSaysWhy(Rule):
     helpful is checked by the expected-output files and by review.
     """
 
-    law = 17
+    invariant = 17
     title = "anything stuck says why"
 
     _begins: Mapping[str, str] = {
@@ -287,7 +287,7 @@ class LeavingIsPossible(Rule):
     since is exempt: invariant 12 covers its region.
     """
 
-    law = 18
+    invariant = 18
     title = "leaving is always possible"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -346,7 +346,7 @@ class OwnResetOnly(Rule):
     sandbox's fs/dlm marks the harmful calls. No driver opens /dev/ocfs2_control, so none can send DOWN.
     """
 
-    law = 21
+    invariant = 21
     title = "no call that takes the machine down; a node resets itself, and nobody else"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -384,7 +384,7 @@ class LoopNeverBlocks(Rule):
     sys.modules of a ready daemon.
     """
 
-    law = 22
+    invariant = 22
     title = "the loop never blocks"
 
     def hears(self) -> Mapping[Key, Hearing]:

@@ -20,7 +20,7 @@ class DeathBeforeLocks(Rule):
     the monitor counts as a STOP of every lockspace.
     """
 
-    law = 19
+    invariant = 19
     title = "death before locks, and all stopped before one starts"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -87,7 +87,7 @@ class KernelNeverWaits(Rule):
     lock requests; their simulation and search check those.
     """
 
-    law = 20
+    invariant = 20
     title = "the kernel is never left waiting"
 
     def hears(self) -> Mapping[Key, Hearing]:

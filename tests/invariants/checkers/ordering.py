@@ -21,7 +21,7 @@ class Pin(Rule):
     until the daemon, wanting the node again, logs that it was created or that its change was cancelled.
     """
 
-    law = 1
+    invariant = 1
     title = "no change of a node while a link to it stands"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -58,7 +58,7 @@ class AddBeforeLink(Rule):
     local node is not complete until it is marked local.
     """
 
-    law = 2
+    invariant = 2
     title = "no link before its node is complete"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -88,7 +88,7 @@ class NothingForgotten(Rule):
     not recorded, whose last rmdir gave EBUSY.
     """
 
-    law = 3
+    invariant = 3
     title = "what differs between wanted and standing is dealt with; EBUSY is an answer"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -151,7 +151,7 @@ class ReturningIsNew(Rule):
     cluster has settled, every link has the address of the running node.
     """
 
-    law = 4
+    invariant = 4
     title = "no link on an address that its life does not have"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -231,7 +231,7 @@ class KernelIsRecord(Rule):
     service manager stores descriptors, /dev/dlm-monitor is never closed while a lockspace runs.
     """
 
-    law = 5
+    invariant = 5
     title = "nothing live is torn down; the kernel is the record"
 
     def hears(self) -> Mapping[Key, Hearing]:

@@ -45,7 +45,7 @@ class StopAndStart(Rule):
     no member.
     """
 
-    law = 6
+    invariant = 6
     title = "STOP needs nothing, START needs everything"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -163,7 +163,7 @@ class Overtaken(Rule):
     controller's tests check that messages of an older change are dropped (MESSAGE_DROPPED counts them).
     """
 
-    law = 7
+    invariant = 7
     title = "a START can be overtaken; answers to an older change are ignored"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -237,7 +237,7 @@ class DeadDaemon(Rule):
     and invariant 11 that an expulsion is not a fence.
     """
 
-    law = 8
+    invariant = 8
     title = "a dead daemon is not a dead node"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -293,7 +293,7 @@ class NoWayBack(Rule):
     not even leave, because that would flush stale data.
     """
 
-    law = 9
+    invariant = 9
     title = "no way back in without a reset"
 
     def hears(self) -> Mapping[Key, Hearing]:

@@ -25,7 +25,7 @@ class MounterHearsLast(Rule):
     UNMOUNT is checked by order alone: a request during a stop must not have to wait for the group's FINISH.
     """
 
-    law = 10
+    invariant = 10
     title = "the mounter hears last; an unmounter waits for no one's recovery"
 
     def hears(self) -> Mapping[Key, Hearing]:
@@ -127,7 +127,7 @@ class OnlyAFenceFences(Rule):
     false acknowledgement is the operator's fault.
     """
 
-    law = 11
+    invariant = 11
     title = "nothing but a verified fence or a reset counts as fenced"
 
     def hears(self) -> Mapping[Key, Hearing]:

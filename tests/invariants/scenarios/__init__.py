@@ -12,6 +12,6 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
     **lifecycle.BREAKS,
 }
 """For each invariant, the scenarios that violate it."""
-BREAKS |= {law: (*BREAKS.get(law, ()), *stories) for law, stories in lockspaces.BREAKS.items()}
+BREAKS |= {invariant: (*BREAKS.get(invariant, ()), *stories) for invariant, stories in lockspaces.BREAKS.items()}
 
 __all__ = ["BREAKS", "KEEPS", "Story", "Telling"]

@@ -328,7 +328,7 @@ def main() -> int:
             last = last.__context__
         return 1
     print(", ".join(f"{count} {what}" for what, count in done.most_common()))
-    print("0 laws broken")
+    print("0 invariants violated")
     return 0
 
 
