@@ -22,6 +22,7 @@ from libo2cb.config import ConfigError
 from libo2cb.ctl.parser import add_json, nonempty, positive
 from libo2cb.history import logs, svg, text
 from libo2cb.history.incidents import EVENTS, incidents
+from libo2cb.kernel.labels import labels
 from libo2cb.status.human import DAY, HOUR, MINUTE
 from libo2cb.tools import common
 
@@ -58,7 +59,7 @@ def run(options: argparse.Namespace) -> int:
         entries = logs.read(paths, EVENTS, None if since is None else since - DAY)
     except logs.LogError as error:
         raise common.Failure(str(error)) from error
-    found = [incident for incident in incidents(entries) if since is None or incident.end >= since]
+    found = [incident for incident in incidents(entries, labels()) if since is None or incident.end >= since]
     found = found[-options.last :] if options.last else found
     if options.svg:
         _draw(Path(options.svg), svg.draw(found))

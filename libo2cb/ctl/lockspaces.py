@@ -6,7 +6,7 @@ The command does this instead of a daemon: a volume can have millions of locks, 
 import os
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +14,7 @@ from typing import Final
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
+from libo2cb.kernel.labels import labels
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.facts import Facts
 from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, owner
@@ -28,9 +29,19 @@ def with_uses(config: Config, facts: Facts, *, count_locks: bool = True) -> Fact
     """Add the kernel's view of the lockspaces to the facts. What cannot be read is left out."""
     if not facts.dlm:
         return facts
+    if not in_sandbox(config):
+        facts = with_labels(facts, labels())
     seconds = COUNT_SECONDS if count_locks else 0.0
     found = _sandbox_uses(facts.groups) if in_sandbox(config) else uses(facts.groups, seconds=seconds)
     return replace(facts, lockspaces=tuple(found))
+
+
+def with_labels(facts: Facts, known: Mapping[str, str]) -> Facts:
+    """Name the volumes that only other nodes have mounted. The daemon has not read their labels."""
+    if facts.ocfs2 is None:
+        return facts
+    groups = tuple(g.model_copy(update={"label": g.label or known.get(g.fs, "")}) for g in facts.groups)
+    return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": groups}))
 
 
 def _sandbox_uses(groups: Sequence[Group]) -> Iterator[LockspaceUse]:

@@ -104,13 +104,13 @@ class Incident:
         ]
 
 
-def incidents(entries: Sequence[Entry]) -> list[Incident]:
-    """The incidents in these log entries, oldest first."""
+def incidents(entries: Sequence[Entry], known_labels: Mapping[str, str] = EMPTY) -> list[Incident]:
+    """The incidents in these log entries, oldest first. `known_labels` name the volumes that the logs do not."""
     by_node: defaultdict[str, list[Entry]] = defaultdict(list)
     for entry in entries:
         by_node[entry.node].append(entry)
     seen = [outage for node, own in by_node.items() for outage in outages.outages(node, own) if _matters(outage)]
-    labels = {entry.get("fs"): entry.get("label") for entry in entries if entry.get("label")}
+    labels = {**known_labels, **{entry.get("fs"): entry.get("label") for entry in entries if entry.get("label")}}
     found = sorted([*map(_incident, _overlapping(seen)), *_kernel_problems(entries)], key=lambda each: each.start)
     return [replace(each, labels=labels) for each in found]
 

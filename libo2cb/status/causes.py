@@ -12,7 +12,7 @@ from typing import Final
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import SEVERITY, Finding, Verdict
 from libo2cb.status.human import some
-from libo2cb.status.reason import ENTRY_PENDING, NODE_CHANGING, NODE_IN_USE
+from libo2cb.status.reason import ENTRY_PENDING, NODE_CHANGING, NODE_IN_USE, O2CB_ABSENT
 
 MAX_VARIANTS: Final = 2
 """How many lines a cause may gain from further volumes, such as the names of their disks."""
@@ -28,7 +28,8 @@ def causes(facts: Facts, found: Sequence[Finding]) -> list[Finding]:
     told = {finding.code for finding in found if finding.needs_operator} | (_CONSEQUENCES if stopped else set())
     alike: defaultdict[tuple[str, ...], list[Finding]] = defaultdict(list)
     for finding in found:
-        if not (finding.verdict is Verdict.CHANGING and not finding.volumes and finding.code in told):
+        follows = finding.verdict is Verdict.CHANGING and finding.code in told
+        if finding.volumes or not (follows or (facts.silent and finding.code == O2CB_ABSENT)):
             alike[finding.verdict, finding.code, finding.summary or finding.head].append(finding)
     merged = [_merged(each) for each in alike.values()]
     kept = [finding for finding in merged if not _is_pending_mount(finding)]

@@ -1,5 +1,6 @@
 """Findings from the kernels: disks, the DLM's connections, lock recovery and journals. Pure."""
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
@@ -37,11 +38,11 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
             yield found.plus(("now", "I/O that needs its locks waits until that has finished"))
 
 
-def replayed(facts: Facts) -> list[str]:
+def replayed(facts: Facts, within: float = math.inf) -> list[str]:
     """A line for the last finished replay of each filesystem and node; one line for a node that had many."""
     by_journal: defaultdict[str, dict[str, JournalReplay]] = defaultdict(dict)
     for replay in reversed(facts.ocfs2.journal_replays if facts.ocfs2 else ()):
-        if replay.done:
+        if replay.done and replay.ago <= within:
             by_journal[_journal(replay)][facts.fs_name(replay.lockspace)] = replay
     lines = []
     for journal, replays in by_journal.items():

@@ -13,7 +13,7 @@ from libo2cb.status.causes import causes
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.findings_kernel import replayed
 from libo2cb.status.findings_nodes import ENTRY_STATES
-from libo2cb.status.human import clean, columns, counted, names, short, since, some, took, until
+from libo2cb.status.human import MINUTE, clean, columns, counted, names, short, since, some, took, until
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
@@ -62,8 +62,10 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
     lines += screens_dlm.refused_joins(facts)
     if details or not stopped:
         lines += _past(facts, details=details)
+    else:
+        lines += replayed(facts, within=MINUTE)
     lines += _notes(facts)
-    if facts.kernel is not None:
+    if facts.kernel is not None and not brief:
         lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")
     return [*lines, "for each volume's state: ocfs2_ctl status --details"] if brief else lines
 

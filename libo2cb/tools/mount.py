@@ -235,7 +235,7 @@ def _mount(
         if signals.received():
             _report_result(join, errno.EINTR)
             raise Interrupted
-        if warning := join.said.partition("; ")[2]:  # "OK; fencing is manual: ..."
+        if warning := join.said.partition("; ")[2]:  # "OK; fencing is none: ..."
             common.print_stderr(COMMAND, warning)
         try:
             attach()

@@ -20,6 +20,7 @@ from libo2cb.status.reason import (
     KERNEL_REFUSED,
     MEMBERSHIP_DOWN,
     NO_QUORUM,
+    O2CB_ABSENT,
     STARTING,
     Reason,
     action,
@@ -129,7 +130,7 @@ def o2cb_wait(state: State, why: str) -> Reason:
     """Return the reason for something that o2cb_controld has to do."""
     if state.locks.connected:
         return waiting(ENTRY_PENDING, why)
-    return action("o2cb_controld_absent", why, state.settings.setup.start("o2cb_controld"))
+    return action(O2CB_ABSENT, why, state.settings.setup.start("o2cb_controld"))
 
 
 def undelivered_for(state: State, now: float) -> float | None:

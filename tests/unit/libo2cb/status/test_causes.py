@@ -3,7 +3,8 @@
 import pytest
 
 from libo2cb.status import screens
-from libo2cb.status.facts import Facts
+from libo2cb.status.causes import causes
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.schema import JournalReplay, KernelProblem, ListedNode, Wait
 from libo2cb.status.verdict import findings
 from tests.unit import samples
@@ -77,3 +78,10 @@ def test_one_of_two_nodes_cannot_tell_a_failure_from_a_partition():
     [found] = findings(Facts(ocfs2=facts.ocfs2.model_copy(update={"engine": engine})))
     assert found.mentions("n3 has failed or is cut off")
     assert found.mentions("power off only one of the two")
+
+
+def test_a_silent_o2cb_controld_is_one_cause():
+    ocfs2 = samples.ocfs2(ready=False, reason="it cannot be reached", code="o2cb_controld_absent")
+    facts = Facts(ocfs2=ocfs2, silent=(NoAnswer("o2cb_controld", "it was killed", "start it"),))
+    assert [finding.code for finding in findings(facts)] == ["no_answer", "o2cb_controld_absent"]
+    assert [finding.code for finding in causes(facts, findings(facts))] == ["no_answer"]
