@@ -32,7 +32,7 @@ MAX_LINE_BYTES: Final = 1 << 20
 
 _RELEVANT: Final = re.compile(rb"ocfs2_controld|token timed out|dlm_recover")
 _TIME: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)"
-_SYSLOG: Final = re.compile(rf"(?P<time>{_TIME}|\d{{10}}\.\d+) (?P<host>\S+) [^\s:]+: (?P<message>.*)")
+_SYSLOG: Final = re.compile(rf"(?P<time>{_TIME}|\d{{10}}\.\d+) (?P<host>\S*[^\s:]) [^\s:]+: (?P<message>.*)")
 _OWN: Final = re.compile(rf'\{{"|{_TIME} \w+ +\S+ {DAEMON} ')
 """Where a message of ours begins, in the JSON or the human format."""
 _COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
