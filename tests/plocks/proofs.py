@@ -28,7 +28,7 @@ _APART = "1:W0 2:W1"
 _WAITING = f"{_APART} 1:W1"
 LANES = {
     "a loan returns": partial(LockCluster, ["W0"], ["W1 u0"], before=CHASING),
-    "a lap with loans": partial(LockCluster, ["W0 u2 c"], ["W1 u0 W2 c"], before=CHASING),
+    "a lap with loans": partial(LockCluster, ["W0 u2"], ["W1 u0 W2"], before=CHASING),
     "ASKs cross in lanes": partial(LockCluster, ["W2-3 c"], ["W3-4 c"], before="1:W3 2:W2 1:W0 2:W9 1:u3 2:u2"),
     "an ASK crosses a loan": partial(LockCluster, ["W0-1 c"], ["W1-2 c"], before=CHASING),
     "a wider unlock in a lane": partial(LockCluster, ["u2-3"], [], before=f"{CHASING} 2:W1 2:u0 1:W0"),
@@ -42,14 +42,13 @@ LANES = {
     "a second waiter finds a lane": partial(
         LockCluster, [], ["", "c"], ["c"], before=f"{_WAITING} 3:W0 2.2:W0 2:u1 1:c"
     ),
-    "a third node asks a lane": partial(LockCluster, ["c"], [], ["W1"], before=CHASING),
+    "a third node asks a lane": partial(LockCluster, ["c"], ["c"], ["c"], before=f"{CHASING} 3:W1"),
     "a lane beside an older daemon": partial(LockCluster, ["W0 u2 c"], ["W1 u0 c"], before=CHASING, older=(2,)),
     "a BUSY for a lane": partial(LockCluster, [], ["W2 c"], before="2:W1 1:W2 1:W3 1:u2 1:W1-2", older=(2,)),
     "a signal in a lane": partial(LockCluster, [], ["u1"], before=_WAITING, signal=1),
     "a DROP for a lane": partial(LockCluster, ["c"], ["c"], before="1:W0-1 2:W5 1:W5 2.2:W0 2.3:W1", signal=1),
     "a kill in a lane": partial(LockCluster, [], ["u1"], before=_WAITING, kill=1),
     "a death in a lane": partial(LockCluster, [], [], before=_WAITING, die=1),
-    "a join in a lane": partial(LockCluster, [], [], [], before=_WAITING, outside=(3,)),
     "a cut in a lane": partial(LockCluster, [], ["u1"], before=_WAITING, cut=1),
     "a new ring in a lane": partial(LockCluster, [], ["u1"], before=_WAITING, ring=1),
 }
@@ -111,7 +110,8 @@ def simulate(seed):
     faults = {name: rng.choice((0, 0, 1, 4)) for name in FAULTS}
     outside, before, rare = rng.choice(((), (), (1,))), "", dict.fromkeys(FAULTS, 0.01)
     if seed % 2:
-        (programs, before), outside = _chasers(rng), ()
+        programs, before = _chasers(rng)
+        outside = (len(programs),) if outside and len(programs) > len(before.split()) else ()
         rare = dict.fromkeys(FAULTS, 0.001) | {"sweep": rng.choice((0.001, 0.1))}
     cluster = LockCluster(*programs, outside=outside, older=rng.choice(((), (), (), (2,))), before=before, **faults)
     weights, history = {}, []

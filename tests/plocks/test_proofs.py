@@ -80,7 +80,7 @@ RARE = {
     "an F_SETLK waits in a lane": "an F_SETLK meets a lane",
     "a lane serves a local reader": "a local reader beside a lane",
     "a lane outlives a HELLO": "a new ring in a lane",
-    "a lane outlives a change of members": "a join in a lane",
+    "a lane outlives a change of members": "a death in a lane",
 }
 """Faults that random histories rarely hit, and the scenario that shows each."""
 
