@@ -229,7 +229,7 @@ class LockService:
                 elif (message := receive()) is None:
                     return
                 elif message[0] != manager.local_node:
-                    self._on_message(manager, *message)
+                    self._on_message(manager, *message, now)
                     if not (self._jobs.idle and self._watching):
                         return
 
@@ -275,11 +275,11 @@ class LockService:
         if not isinstance(event, Delivered):
             self._submit(partial(self._handle_change, event))
         elif self.manager and event.sender.node != self.manager.local_node:
-            self._on_message(self.manager, event.sender.node, event.payload)
+            self._on_message(self.manager, event.sender.node, event.payload, monotonic())
 
-    def _on_message(self, manager: LockManager, node: int, payload: bytes) -> None:
+    def _on_message(self, manager: LockManager, node: int, payload: bytes, now: float) -> None:
         """Serve a message, without a job if possible. A journal that is due for its check is not written to."""
-        if payload and manager.lanes and self._jobs.idle and monotonic() < self.device.next_check:
+        if payload and manager.lanes and self._jobs.idle and now < self.device.next_check:
             try:
                 payload = manager.try_fast_message(node, payload)
                 if manager.table.entries:
