@@ -3,10 +3,12 @@
 import pytest
 
 from libo2cb.status.facts import Facts
-from libo2cb.status.screens import status
+from libo2cb.status.screens import joining, status
 from ocfs2_controld.core.events import FencingReadiness, SelfFenced
 from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.dlm.world import DlmWorld
+from tests.cluster.world import uuid
+from tests.support.manual import DOCS, blocks
 from tests.support.reports import report
 
 
@@ -93,3 +95,13 @@ def test_a_fencing_method_that_is_not_ready_asks_for_action():
     shown = screen(world)
     assert shown.startswith("ACTION"), shown
     assert "run ocfs2_ctl fence unfence" in shown
+
+
+def test_a_waiting_mount_shows_what_the_manual_says():
+    world = DlmWorld(3)
+    world.power_on(1)
+    world.settle()
+    world.client(1, "F")
+    world.wait(7)
+    lines = joining(Facts(ocfs2=report(world, 1)), uuid("F"), 7)
+    assert lines == dict(blocks(DOCS / "commands.md"))["text waiting"].splitlines()
