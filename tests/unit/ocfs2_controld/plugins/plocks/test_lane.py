@@ -15,7 +15,7 @@ from ocfs2_controld.plugins.plocks.records import RECORD, RESULT
 from ocfs2_controld.plugins.plocks.service import LockService
 from protocol.plocks import LockRecord, Verb, encode
 from tests.engine.adapters import running_corosync
-from tests.engine.ears import PATIENCE
+from tests.engine.recorder import PATIENCE
 from tests.plocks.kernel import FSID, drain, record
 from tests.plocks.proofs import CHASING
 from tests.plocks.world import LockCluster
