@@ -129,7 +129,7 @@ class HealthyNodes(Hosts):
             if (node.life, fields["fs"]) in stray.linked_by and not locked_out:
                 raise Broken(f"invariant 11: n{node.number} starts without the removed {stray.host.name}, which writes")
         if set(fields["members"]) & set(fields["lost"]):
-            raise Broken(f"invariant 9: n{node.number} starts with a member that is also lost")
+            raise Broken(f"invariant 9: n{node.number} starts with a member that is also listed as failed")
         super()._judge_start(node, fields)
 
     def _judge_fence(self, node, life):

@@ -67,7 +67,7 @@ class InvariantWorld(World):
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         match entry.event:
             case Event.SURPRISE:
-                raise Broken(f"{daemon} of n{node.number}: a surprise: {dict(entry.fields)}")
+                raise Broken(f"{daemon} of n{node.number}: unexpected log entry: {dict(entry.fields)}")
             case Event.GROUP_STARTED:
                 self._judge_start(node, dict(entry.fields))
             case Event.GROUP_FINISHED:
@@ -117,7 +117,7 @@ class InvariantWorld(World):
     def _judge_finish(self, node: SimNode, fields: dict[str, Any]) -> None:
         fs, start, members = str(fields["fs"]), start_named(fields["start"]), lives(fields["members"])
         for other in predicates.owing(self.nodes.values(), members, lambda x: self._has_made(x, fs, start)):
-            raise Broken(f"invariant 7: n{node.number} finishes START {start}, which n{other.number} has not made")
+            raise Broken(f"invariant 7: n{node.number} finishes START {start}, which n{other.number} has not performed")
 
     def _has_made(self, node: SimNode, fs: str, start: StartName) -> bool:
         """Whether a node has performed this START or a later one; only each boot's last is remembered."""
@@ -137,11 +137,9 @@ class InvariantWorld(World):
         if node.ocfs2 is not None and node.life is not None and not node.mounts.get(name):
             started, wanted = node.ocfs2.local(fs).started, node.ocfs2.group(fs).start
             if started != wanted or self.made.get((node.life, fs)) != started:
-                raise Broken(
-                    f"invariant 10: n{node.number} hears 0 and has made START {started}; the group has {wanted}"
-                )
+                raise Broken(f"invariant 10: n{node.number} answers 0 after START {started}; the group has {wanted}")
         for a, b in predicates.one_sided(node, fs, self.writers(name)):
-            raise Broken(f"invariant 10: n{node.number} hears 0, and n{a.number} does not link n{b.number}")
+            raise Broken(f"invariant 10: n{node.number} answers 0, and n{a.number} does not link n{b.number}")
 
     def _o2cb_act(self, node: SimNode) -> None:
         action = node.o2cb_todo[0]
@@ -149,18 +147,20 @@ class InvariantWorld(World):
             case o2do.RemoveNode(_, name) if node.kernel.linked(name):
                 raise Broken(f"invariant 1: n{node.number} asks to remove {name} while it is linked")
             case o2do.AnswerShutdown(allow=True) if node.in_use:
-                raise Broken(f"invariant 15: o2cb_controld of n{node.number} lets the engine go under a live mount")
+                raise Broken(f"invariant 15: o2cb_controld of n{node.number} allows the engine to stop despite a mount")
             case o2do.Exit() if node.in_use:
-                raise Broken(f"invariant 15: o2cb_controld of n{node.number} ends under a live mount")
+                raise Broken(f"invariant 15: o2cb_controld of n{node.number} exits while a volume is mounted")
         super()._o2cb_act(node)
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]
         match action:
             case ocdo.AnswerShutdown(allow=True) if node.in_use:
-                raise Broken(f"invariant 15: ocfs2_controld of n{node.number} lets the engine go under a live mount")
+                raise Broken(
+                    f"invariant 15: ocfs2_controld of n{node.number} allows the engine to stop despite a mount"
+                )
             case ocdo.Exit(_, why) if node.in_use:
-                raise Broken(f"invariant 15: ocfs2_controld of n{node.number} ends under a live mount: {why}")
+                raise Broken(f"invariant 15: ocfs2_controld of n{node.number} exits while a volume is mounted: {why}")
             case ocdo.CallKernel(call=Call.LINK, number=number):
                 wrong = predicates.unfit(node, node.standing(number))
                 if wrong:
@@ -190,7 +190,7 @@ class InvariantWorld(World):
             raise Broken(f"invariant 23: n{node.number} fences by itself, with quorum from lowered expected votes")
         present = node.ocfs2.present.get(life.node) if node.ocfs2 is not None else None
         if present is not None and present.life != life and self.nodes[life.node].power:
-            raise Broken(f"invariant 11: n{node.number} has n{life.node} switched off, whose new life it has heard")
+            raise Broken(f"invariant 11: n{node.number} fences n{life.node} although it knows of its new boot")
 
     def _is_requested(self, node: SimNode, life: Life) -> bool:
         """Whether an operator has asked for this fence."""
@@ -198,7 +198,7 @@ class InvariantWorld(World):
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
         if self._lacks_quorum(node):
-            raise Broken(f"invariant 6: n{node.number} has n{target} evicted without quorum")
+            raise Broken(f"invariant 6: n{node.number} evicts n{target} without quorum")
 
     def _lacks_quorum(self, node: SimNode) -> bool:
         """Whether a node lacks quorum in the ring that its daemon knows; it cannot know of a later ring yet."""

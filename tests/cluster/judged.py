@@ -220,7 +220,7 @@ class Judged(InvariantWorld):
             spoke = node.ocfs2.last_ring.get(life.node) if node.ocfs2 is not None else None
             stayed = self.engine.engines[life.node].ring == ring == told == spoke
             if stayed and self.now < since + self.grace:
-                raise Broken(f"invariant 8: n{node.number} takes {life} for lost, of which only the daemon has died")
+                raise Broken(f"invariant 8: n{node.number} treats {life} as failed, but only its daemon has died")
 
     def _judge_link(self, node: SimNode, fs: str, number: int, name: str) -> None:
         self.link_of[self.life(node.number), fs, number] = name
@@ -233,7 +233,9 @@ class Judged(InvariantWorld):
             # is joining instead, `judge` checks the address as soon as both can write.
             return
         if life is not None and standing.address != self.address_of(life):
-            raise Broken(f"invariant 4: n{node.number} links n{number} at {standing.address}, not its life's address")
+            raise Broken(
+                f"invariant 4: n{node.number} links n{number} at {standing.address}, not at its boot's address"
+            )
 
     def address_of(self, life: Life) -> str:
         """A boot's address: the one in its own kernel, which a reload may have changed; else the one it booted with."""
@@ -278,7 +280,7 @@ class Judged(InvariantWorld):
         new = node.ocfs2 is not None and node.ocfs2.minor >= RUNS_ON
         stopped = before - self._running(node.number)
         if new and stopped and all(why is not Reason.NODEDOWN for _, why in event.left):
-            raise Broken(f"invariant 8: n{node.number} stops {min(stopped)} for a daemon that is away")
+            raise Broken(f"invariant 8: n{node.number} stops {min(stopped)} for a daemon that is down")
 
     def _judge_stop(self, node: SimNode, gone: set[int]) -> None:
         """Invariant 6: a group stops at once when a member fails."""
@@ -306,7 +308,7 @@ class Judged(InvariantWorld):
             self._tables.clear()
         known = self._tables.setdefault((change, digest), state.table)
         if known is not state.table and known != state.table:
-            raise Broken(f"n{number} has heard what others have heard in change {change}, and has another table")
+            raise Broken(f"n{number} has a different table after the same messages in change {change}")
 
     def do(self, choice: Choice) -> None:
         super().do(choice)
@@ -323,7 +325,7 @@ class Judged(InvariantWorld):
             if isinstance(event, Members | EngineDown):
                 told = isinstance(event, Members) and event.quorate
         if not told:
-            raise Broken(f"invariant 6: n{node.number} has n{target} evicted without quorum")
+            raise Broken(f"invariant 6: n{node.number} evicts n{target} without quorum")
         super()._judge_eviction(node, target)
 
     def _judge_fence(self, node: SimNode, life: Life) -> None:
@@ -337,7 +339,9 @@ class Judged(InvariantWorld):
             other = self.nodes[number]
             same = other.ocfs2 is not None and other.ocfs2_pid == pid and other.ocfs2.channel.change == change
             if same and number != node.number and other.ocfs2 is not None and other.ocfs2.reset is None:
-                raise Broken(f"invariant 11: n{node.number} begins a fence of {life}, and n{number} is at it already")
+                raise Broken(
+                    f"invariant 11: n{node.number} begins a fence of {life}, which n{number} is already fencing"
+                )
         self.acting.setdefault(life, set()).add((node.number, node.ocfs2_pid))
 
     def _fence_returned(self, number: int, target: int) -> None:
@@ -351,18 +355,20 @@ class Judged(InvariantWorld):
             if node.o2cb is not None and O2CB not in node.paused and not node.o2cb_todo:
                 ends = node.o2cb.shutdown in {ShutdownPhase.EMPTYING, ShutdownPhase.CLOSING}
                 if ends and self.now > node.o2cb.give_up_at + 1:
-                    raise Broken(f"invariant 18: o2cb_controld of n{node.number} neither ends nor says that it cannot")
+                    raise Broken(
+                        f"invariant 18: o2cb_controld of n{node.number} neither exits nor reports that it cannot"
+                    )
                 for thing, known in node.o2cb.waits.items():
                     due = max(known.since + node.o2cb.report_after, known.changed + STABLE_SECONDS)
                     if self.now > due and known.logged != known.reason:
-                        raise Broken(f"invariant 17: on n{node.number} {thing} waits unnamed: {known.reason}")
+                        raise Broken(f"invariant 17: on n{node.number} {thing} waits unreported: {known.reason}")
             state = node.ocfs2
             if state is None or OCFS2 in node.paused or node.ocfs2_todo or node.ocfs2_inbox:
                 continue
             for wait in waits(state, self.now):
                 named, _reason = state.logged_waits.get(wait.what, (None, ""))
                 if self.now - wait.since > state.settings.report_after and named != wait.since:
-                    raise Broken(f"invariant 17: on n{node.number} {wait.what} waits unnamed: {wait.why}")
+                    raise Broken(f"invariant 17: on n{node.number} {wait.what} waits unreported: {wait.why}")
 
 
 __all__ = ["FILESYSTEMS", "O2CB", "OCFS2", "Broken", "Judged", "Tally"]

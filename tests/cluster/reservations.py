@@ -186,7 +186,7 @@ class Reservations(InvariantWorld):
                 victim = call.target if call.victim is None else call.victim
                 step = rules.fence_step(victim, self._observed(call.caller), self.san.disks, self._view(call.caller))
                 if isinstance(step, rules.Done) and victim and self.can_write(victim):
-                    raise Broken(f"invariant 23: n{call.caller} takes n{call.target} for fenced, which can write")
+                    raise Broken(f"invariant 23: n{call.caller} treats n{call.target} as fenced, but it can write")
                 self._put_call(index, replace(call, step=step))
             case rules.Preempt(name, key):
                 self._put_call(index, *([replace(call, step=None)] if call.target else []))
@@ -259,10 +259,10 @@ class Reservations(InvariantWorld):
             return
         doomed = {life.node for life in state.table.begun}
         if node.number in doomed and all(n in doomed or self._observed(n).fenced for n in state.present):
-            raise Broken(f"invariant 23: n{node.number} has its key and resets, and no other node goes on")
+            raise Broken(f"invariant 23: n{node.number} has its key and resets, and no other node continues")
 
     def judge(self) -> None:
         super().judge()
         for number, node in self.nodes.items():
             if self.knows_it_is_fenced(number) and self._is_idle(node) and node.kernel.regions and node.mounts:
-                raise Broken(f"invariant 23: n{number} knows that it is fenced, and goes on with a mount")
+                raise Broken(f"invariant 23: n{number} knows that it is fenced, and keeps running with a mount")

@@ -182,7 +182,7 @@ class World(Executors):
             if not found:
                 return
             self.do(found[0])
-        raise AssertionError("the world does not come to rest: " + repr(self.choices()[:5]))
+        raise AssertionError("the cluster does not become stable: " + repr(self.choices()[:5]))
 
     def wakes(self) -> list[float]:
         """The times at which some daemon has a timer."""

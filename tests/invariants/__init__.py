@@ -50,7 +50,7 @@ def report(history: History, verdicts: list[Verdict]) -> str:
             lines.append(f"  {breach.sentence}")
             lines.extend(f"    {facts[order]}" for order in breach.story if order in facts)
     if not history.at_rest:
-        lines.append("not recorded as at rest: what is due sometime was not judged")
+        lines.append("not recorded as stable: liveness was not checked")
     lines.extend(f"not read: {problem}" for problem in history.problems)
     return "\n".join(lines)
 

@@ -14,17 +14,19 @@ def main(arguments: list[str] | None = None) -> int:
     Returns:
         0 if every invariant that applies holds, 1 if one was violated, 2 if there was nothing to check.
     """
-    parser = argparse.ArgumentParser(prog="python -m tests.invariants", description="Judges a recorded sandbox home.")
-    parser.add_argument("directory", type=Path, help="the home that o2cb_sandbox made")
-    parser.add_argument("--at-rest", action="store_true", help="it had come to rest: judge what is due sometime, too")
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.invariants", description="Checks the invariants on a recorded sandbox directory."
+    )
+    parser.add_argument("directory", type=Path, help="the directory that o2cb_sandbox created")
+    parser.add_argument("--at-rest", action="store_true", help="the cluster had become stable: also check liveness")
     options = parser.parse_args(arguments)
     try:
         history = load(options.directory, at_rest=options.at_rest)
     except (OSError, ValueError) as wrong:
-        print(f"cannot judge {options.directory}: {wrong}", file=sys.stderr)
+        print(f"cannot check {options.directory}: {wrong}", file=sys.stderr)
         return 2
     if not len(history):
-        print(f"cannot judge {options.directory}: nothing is recorded there", file=sys.stderr)
+        print(f"cannot check {options.directory}: nothing is recorded there", file=sys.stderr)
         return 2
     verdicts = judge(history)
     print(report(history, verdicts))

@@ -70,7 +70,7 @@ def load(directory: Path, *, at_rest: bool = False) -> History:
     """
     nodes = sorted(log.parent for log in directory.glob("*/log") if log.is_dir())
     if not nodes:
-        raise FileNotFoundError(f"{directory} has no NODE/log: a sandbox home is expected")
+        raise FileNotFoundError(f"{directory} has no NODE/log: a sandbox directory is expected")
     home = _Home()
     for node in nodes:
         for daemon in (O2CB, OCFS2):
@@ -91,7 +91,7 @@ def _log(home: _Home, node: str, path: Path) -> None:
             k.removesuffix("_"): v for k, v in line.items() if k not in ("time", "mono", "node", "event", "level")
         }
         if event not in _EVENTS:
-            home.problems.append(f"{path}: {event!r} is no event of libo2cb.events")
+            home.problems.append(f"{path}: {event!r} is not an event of libo2cb.events")
             continue
         if event == Event.ENGINE_UP and isinstance(fields.get("local"), int):
             home.numbers[node] = cast("int", fields["local"])

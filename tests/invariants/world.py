@@ -101,7 +101,7 @@ class World:
         """
         number, slash, boot = text.partition("/")
         if not slash or not number.isdigit():
-            raise ValueError(f"{text!r} names no node life: NUMBER/BOOTID is expected")
+            raise ValueError(f"{text!r} does not name a boot: NUMBER/BOOTID is expected")
         said = Life(int(number), UNKNOWN_BOOT if boot == "unknown" else boot)
         return self._known.get(said, said)
 

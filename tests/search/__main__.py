@@ -33,10 +33,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.search", description=__doc__)
     parser.add_argument("world", nargs="*", choices=[*SCENES, []], metavar="WORLD", help="which worlds")
-    parser.add_argument("--states", type=int, default=1_000_000, help="states of a world, at most")
-    parser.add_argument("--seconds", type=float, default=240.0, help="for all of them together, at most")
+    parser.add_argument("--states", type=int, default=1_000_000, help="the maximum number of states for each model")
+    parser.add_argument("--seconds", type=float, default=240.0, help="the time limit for all models together")
     parser.add_argument("--all", action="store_true", help="every world")
-    parser.add_argument("--list", action="store_true", help="name the worlds, and end")
+    parser.add_argument("--list", action="store_true", help="list the models, and exit")
     options = parser.parse_args(arguments)
     names = list(SCENES) if options.all or options.list else options.world or list(SHORT)
     if options.list:

@@ -121,7 +121,7 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
     def _ocfs2_act(self, node: SimNode) -> None:
         action, loud = node.ocfs2_todo[0], self.loud
         if isinstance(action, ocdo.Reset) and self._nobody_is_put_out:
-            raise Broken(f"invariant 5: n{node.number} resets itself, and was never cut off: {action.why}")
+            raise Broken(f"invariant 5: n{node.number} resets itself, and was never partitioned: {action.why}")
         super()._ocfs2_act(node)
         if isinstance(action, ocdo.CallKernel) and action.call is Call.STOP:
             self.loud = loud  # `shown` covers it

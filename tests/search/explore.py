@@ -198,7 +198,7 @@ class _Search:
                     stack.append(a)
         stuck = [i for i, x in enumerate(live) if not x]
         if stuck:
-            invariant = f"invariant 3: {len(stuck)} states have no way to rest"
+            invariant = f"invariant 3: {len(stuck)} states cannot reach a stable state"
             self.invariants[invariant] = Finding(invariant, self._path(stuck[0]))
 
 

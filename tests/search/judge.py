@@ -39,7 +39,7 @@ class JudgedWorld(InvariantWorld):
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
         if node.ocfs2 is not None and not node.ocfs2.has_quorum:
-            raise Broken(f"invariant 6: n{node.number} has n{target} evicted without quorum")
+            raise Broken(f"invariant 6: n{node.number} evicts n{target} without quorum")
         super()._judge_eviction(node, target)
 
     def judge(self) -> None:
@@ -84,7 +84,7 @@ class JudgedWorld(InvariantWorld):
             key = state.channel.change, len(port.queue)
             other = seen.setdefault(key, (n, state.table))
             if other[1] != state.table:
-                raise Broken(f"invariant 10: the tables of n{other[0]} and n{n} differ after the same words")
+                raise Broken(f"invariant 10: the tables of n{other[0]} and n{n} differ after the same messages")
 
 
 __all__ = ["FS", "O2CB", "OCFS2", "Broken", "JudgedWorld"]

@@ -229,7 +229,7 @@ class Machines(JudgedWorld):
         after, todo = self._ocfs2_step(state, [ocev.MessageDelivered(sender, said.envelope)])
         if after != state or any(not isinstance(x, Log) for x in todo):
             words = ", ".join(type(w).__name__ for w in said.envelope.words)
-            raise Broken(f"invariant 7: n{number} heeds what n{sender.node} said in another view: {words}")
+            raise Broken(f"invariant 7: n{number} acts on a message of n{sender.node} from another view: {words}")
         self._passed_over.add(known)
 
     def _hear_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:

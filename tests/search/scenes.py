@@ -84,10 +84,10 @@ GROUPS = (
     Scene("group2-c-killed", "a daemon is killed", 2, Budget(kill_c=1), (1, 2)),
     Scene("group2-join-c-killed", "n2 mounts, a daemon is killed", 2, Budget(mount=1, kill_c=1), (1,)),
     Scene("group2-leave-c-killed", "one unmounts, a daemon is killed", 2, Budget(umount=1, kill_c=1), (1, 2)),
-    Scene("group2-grace", "a daemon is killed and away for too long", 2, Budget(kill_c=1, grace=1), (1, 2)),
+    Scene("group2-grace", "a daemon is killed and stays down for too long", 2, Budget(kill_c=1, grace=1), (1, 2)),
     Scene(
         "group2-expelled",
-        "n2 mounts nothing; its daemon is killed, and expelled for what it owes",
+        "n2 mounts nothing; its daemon is killed, and expelled for not replying",
         2,
         Budget(kill_c=1, grace=1),
         (1,),
@@ -96,13 +96,13 @@ GROUPS = (
     ),
     Scene("group2-death", "n2 mounts, a node dies", 2, Budget(mount=1, off=1), (1,), two_node=True),
     Scene("group2-return", "a node dies and comes back", 2, Budget(off=1, back=1), (1, 2), two_node=True),
-    Scene("group2-cut", "the two lose sight of each other", 2, Budget(cut=1), (1, 2), victims=(1,), two_node=True),
+    Scene("group2-cut", "the two are partitioned", 2, Budget(cut=1), (1, 2), victims=(1,), two_node=True),
     Scene("group3-death", "a node dies", 3, Budget(off=1, unreceived=1), (1, 2, 3)),
     Scene("group3-join", "n3 mounts", 3, Budget(mount=1), (1, 2)),
     Scene("group3-join-death", "n3 mounts, a node dies", 3, Budget(mount=1, off=1), (1, 2)),
     Scene(
         "group3-join-loss",
-        "n3 mounts, n2, which does at once what it can, dies",
+        "n3 mounts, n2, which takes every step at once, dies",
         3,
         Budget(mount=1, off=1),
         (1, 2),
@@ -112,7 +112,7 @@ GROUPS = (
     Scene("group3-cut", "n3 is cut off, and the network heals", 3, Budget(cut=1), (1, 2, 3), victims=(3,)),
     Scene(
         "group3-cut-one-side",
-        "the same, and n2 does at once what it can",
+        "the same, and n2 takes every step at once",
         3,
         Budget(cut=1),
         (1, 2, 3),
@@ -122,7 +122,7 @@ GROUPS = (
     Scene("group3-join-cut", "n2 mounts, n3 is cut off", 3, Budget(mount=1, cut=1), (1, 3), victims=(2, 3)),
     Scene(
         "group3-join-loss-c-killed",
-        "n3 mounts, n2, which does at once what it can, dies, the daemon of n1 is killed",
+        "n3 mounts, n2, which takes every step at once, dies, the daemon of n1 is killed",
         3,
         Budget(mount=1, off=1, kill_c=1),
         (1, 2),
@@ -133,7 +133,7 @@ GROUPS = (
     Scene("group3-join-c-killed", "n3 mounts, a daemon is killed", 3, Budget(mount=1, kill_c=1), (1, 2)),
     Scene(
         "group3-death-c-killed",
-        "the daemon of n1 is killed, and n3 dies; n2 does at once what it can",
+        "the daemon of n1 is killed, and n3 dies; n2 takes every step at once",
         3,
         Budget(off=1, kill_c=1),
         (1, 2, 3),
@@ -143,7 +143,7 @@ GROUPS = (
     ),
     Scene(
         "group3-death-c-away",
-        "the daemon of n2 is killed, and n3 dies; n2 and n3 do at once what they can",
+        "the daemon of n2 is killed, and n3 dies; n2 and n3 take every step at once",
         3,
         Budget(off=1, kill_c=1),
         (1, 2, 3),
@@ -154,7 +154,7 @@ GROUPS = (
     Scene("group3-return", "a node dies and comes back", 3, Budget(off=1, back=1), (1, 2, 3)),
     Scene(
         "group4-quorum",
-        "of four nodes three do at once what they can; two of these die, and one comes back: quorum goes and comes",
+        "of four nodes three take every step at once; two of these die, and one comes back: quorum goes and comes",
         4,
         Budget(off=2, back=1),
         (1,),
@@ -163,7 +163,7 @@ GROUPS = (
     ),
     Scene(
         "group3-cut-lie",
-        "n3 is cut off, and said to be off while it writes; n2 does at once what it can",
+        "n3 is cut off, and declared off while it writes; n2 takes every step at once",
         3,
         Budget(cut=1, lie=1),
         (1, 2, 3),
@@ -172,7 +172,7 @@ GROUPS = (
     ),
     Scene(
         "group3-cut-leave",
-        "n3 is cut off and unmounts, before or after; n2 does at once what it can",
+        "n3 is cut off and unmounts, before or after; n2 takes every step at once",
         3,
         Budget(cut=1, umount=1),
         (1, 2, 3),
@@ -181,7 +181,7 @@ GROUPS = (
     ),
     Scene(
         "group3-cut-c-killed",
-        "n3 is cut off, the daemon of n1 is killed; n2 does at once what it can",
+        "n3 is cut off, the daemon of n1 is killed; n2 takes every step at once",
         3,
         Budget(cut=1, kill_c=1),
         (1, 2, 3),
@@ -191,7 +191,7 @@ GROUPS = (
     ),
     Scene(
         "group3-put-out",
-        "n3 is cut off and its fence begun when the network heals; it is put out; n2 does at once what it can",
+        "n3 is cut off and its fence begun when the network heals; it is evicted; n2 takes every step at once",
         3,
         Budget(cut=1, late=1),
         (1, 2, 3),
@@ -201,7 +201,7 @@ GROUPS = (
     ),
     Scene(
         "group3-fence-fails",
-        "n3 dies and comes back, and its fence fails; n2 does at once what it can",
+        "n3 dies and comes back, and its fence fails; n2 takes every step at once",
         3,
         Budget(off=1, back=1, fail=1),
         (1, 2, 3),
@@ -210,8 +210,8 @@ GROUPS = (
     ),
     Scene(
         "group3-unanswered",
-        "n3 has made the START of its join, and not heard that n1 has; it is cut off, with and without that word;"
-        " n2 does at once what it can",
+        "n3 has started for its join, and n1's reply is in transit; n3 is cut off before or after it arrives;"
+        " n2 takes every step at once",
         3,
         Budget(cut=1, unreceived=1),
         (1,),
@@ -232,7 +232,7 @@ GROUPS = (
     ),
     Scene(
         "group3-join-lost-words",
-        "n3 mounts and is cut off, with and without what was said last; n2 does at once what it can",
+        "n3 mounts and is cut off, with and without its last messages; n2 takes every step at once",
         3,
         Budget(mount=1, cut=1, unreceived=1),
         (1, 2),
@@ -380,7 +380,7 @@ FENCING = (
     _duel("duel-two-luns", "the same with two disks", Budget(), luns=2),
     _duel("duel-timeout", "the same, and calls are cut short", Budget(fail=2), **_FAST),
     _duel("duel-killed", "the same, and a daemon is killed", Budget(kill_c=1), **_FAST),
-    _duel("duel-wipe", "the same, and the storage forgets its keys", Budget(wipe=1), **_FAST),
+    _duel("duel-wipe", "the same, and the storage loses its keys", Budget(wipe=1), **_FAST),
     _fencing("unfence", "n2 dies, comes back, and mounts", 2, Budget(off=1, back=1, mount=1), (1, 2), **_N2_QUICK),
     _fencing("now-storage", "n2 takes the key of n1 on request", 2, Budget(request=1), (1, 2), **_N2_QUICK),
     _fencing("three", "one of three is cut off, and loses its key", 3, Budget(cut=1), (1, 2, 3), luns=1, **_FAST),

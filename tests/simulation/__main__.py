@@ -69,7 +69,7 @@ def many(kind: type[Run], first: int, last: int | None, steps: int, hours: float
     print(coverage.report())
     if verbose:
         for table in TABLES:
-            print(f"not come to in '{table.name}': {', '.join(coverage.unmet(table)) or 'none'}")
+            print(f"not reached in '{table.name}': {', '.join(coverage.unmet(table)) or 'none'}")
     print(f"{broken} seeds violated an invariant")
     return 1 if broken else 0
 
@@ -81,12 +81,12 @@ def main() -> int:
     )
     parser.add_argument("--seed", type=int, help="replay this one")
     parser.add_argument("--size", type=int, choices=range(2, 9), help="nodes; with --seed")
-    parser.add_argument("--shrink", action="store_true", help="make a failing run short; with --seed")
+    parser.add_argument("--shrink", action="store_true", help="minimize a failing run; with --seed")
     parser.add_argument("--from", dest="first", type=int, default=0, help="the first seed")
     parser.add_argument("--to", dest="last", type=int, help="one beyond the last seed; 100 more than the first")
-    parser.add_argument("--hours", type=float, help="go on for so long instead")
-    parser.add_argument("--steps", type=int, default=STEPS, help="steps before all trouble ends")
-    parser.add_argument("--verbose", action="store_true", help="name the pairs that no run has come to")
+    parser.add_argument("--hours", type=float, help="run for this long instead")
+    parser.add_argument("--steps", type=int, default=STEPS, help="steps before the faults end")
+    parser.add_argument("--verbose", action="store_true", help="list the table entries that no run has reached")
     parser.add_argument("--driver", choices=RUNS, default="links", help="of the kernels")
     options = parser.parse_args()
     kind = RUNS[options.driver]

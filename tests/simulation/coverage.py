@@ -67,7 +67,7 @@ class Coverage:
         lines = [
             f"{self.runs} runs, {self.steps} steps, {self.seconds:.0f} s of simulated time",
             f"{sum(self.faults.values())} faults of {len(self.faults)} kinds",
-            f"{self.mounts} mounts answered 0, {self.starts} STARTs, {self.fenced} fences, {self.facts} facts judged",
+            f"{self.mounts} mounts answered 0, {self.starts} STARTs, {self.fenced} fences, {self.facts} facts checked",
             f"faults x phases: {len(self.met)} of {len(self.faults) * len(Phase)}",
         ]
         lines += [f"pairs of '{t.name}': {self.of(t)} of {sum(1 for _ in t)}" for t in TABLES]

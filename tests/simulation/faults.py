@@ -104,11 +104,11 @@ class Faults:
         after = node.ocfs2
         assert after is not None
         if (after.locals, after.table) != before:
-            raise Broken(f"invariant 14: n{n} has done what a stranger asked: {word}")
+            raise Broken(f"invariant 14: n{n} has obeyed a client that is not root: {word}")
         while node.ocfs2_todo:
             w.do(("ocfs2 acts", str(n)))
         if not client.answered or client.answered[0] == 0:
-            raise Broken(f"invariant 14: n{n} answers a stranger's {word} with {client.answered}")
+            raise Broken(f"invariant 14: n{n} answers an unprivileged {word} with {client.answered}")
         w.client_dies(n, connection)
         return True
 

@@ -233,7 +233,7 @@ def settle(w: Judged, r: random.Random, seconds: float) -> None:
         w.judge()
         w.judge_waits()
     else:
-        raise Broken("invariant 3: no rest: " + repr(w.choices()[:3]))
+        raise Broken("invariant 3: the cluster does not become stable: " + repr(w.choices()[:3]))
     w.now = end
     w.tick()
 

@@ -111,12 +111,12 @@ def test_an_unanswered_uevent_fails_the_run() -> None:
     world._uevents(world.nodes[1])
     with pytest.raises(Broken, match="invariant 20: n1 leaves the leave of F waiting"):
         world.judge()
-    with pytest.raises(Broken, match=r"invariant 20: .* in the kernel for good"):
+    with pytest.raises(Broken, match=r"invariant 20: .* hangs in the kernel"):
         world.finish()
 
 
 def test_a_join_that_waits_too_long_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, ["a-join-waits-for-ever"])
     world = after("kill n1 o2cb", "join n3 F", "wait 91")
-    with pytest.raises(Broken, match=r"invariant 20: .* past its time"):
+    with pytest.raises(Broken, match=r"invariant 20: .* past its deadline"):
         world.judge_waits()

@@ -98,7 +98,7 @@ def test_inquorate_node_evicts_nobody() -> None:
     world.do(("ocfs2 acts", "1"))
     world.settle()
     world.nodes[1].ocfs2_todo.append(Evict(3, "it was decided after it"))
-    with pytest.raises(Broken, match="invariant 6: n1 has n3 evicted without quorum"):
+    with pytest.raises(Broken, match="invariant 6: n1 evicts n3 without quorum"):
         world.do(("ocfs2 acts", "1"))
 
 

@@ -36,5 +36,5 @@ def retell(story: str, command: Callable[[str], None], said: Callable[[], list[s
                     error.add_note(f"line {number}: {line}; so far: " + "; ".join(said()[-8:]))
                     raise
     if said():
-        raise StoryError("the story ends before its last ----")
+        raise StoryError("the transcript ends before its last ----")
     return "\n".join(out).rstrip("\n") + "\n"

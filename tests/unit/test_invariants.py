@@ -153,7 +153,7 @@ def test_invalid_boot_field_is_an_error() -> None:
     s = mounted_pair()
     for fact in s.facts:
         bench.feed(fact)
-    with pytest.raises(ValueError, match="names no node life"):
+    with pytest.raises(ValueError, match="does not name a boot"):
         bench.feed(s.say("n1", OCFS2, Event.LIFE_FENCED, life="n2", cause=""))
 
 
@@ -257,7 +257,7 @@ def test_recorded_violation_is_printed_with_its_facts(tmp_path: Path, capsys: py
     assert main([str(tmp_path)]) == 1
     out = capsys.readouterr().out
     assert out.startswith("1 invariant violated")
-    assert "invariant 1, no change of a node while a link to it stands" in out
+    assert "invariant 1, no change of a node while a link to it exists" in out
     assert "remove_node name=n2 errno=16" in out
 
 
@@ -277,7 +277,7 @@ def test_gaps_in_a_recorded_sandbox_are_reported(tmp_path: Path) -> None:
 
 def test_empty_directory_exits_with_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([str(tmp_path)]) == 2
-    assert "a sandbox home is expected" in capsys.readouterr().err
+    assert "a sandbox directory is expected" in capsys.readouterr().err
     (tmp_path / "n1/log").mkdir(parents=True)
     assert main([str(tmp_path)]) == 2
     assert "nothing is recorded" in capsys.readouterr().err

@@ -85,7 +85,9 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         except model.UnsafeCall as rule:
             raise Broken(f"invariant {21 if number == node.number else 1}: on n{node.number} {rule}") from None
         if str(number) == node.kernel.dlm.ours and node.kernel.dlm.monitor is Monitor.HELD:
-            raise Broken(f"invariant 21: on n{number} the local comms entry goes while a lockspace can be made")
+            raise Broken(
+                f"invariant 21: on n{number} the local comms entry is removed while a lockspace can be created"
+            )
 
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[KernelDone]:
         if call.call is Call.UNLINK:
@@ -112,7 +114,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
 
     def _judge_unlink(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other is node and node.writes(fs):
-            raise Broken(f"invariant 5: n{node.number} takes {short(fs)} down, which is mounted")
+            raise Broken(f"invariant 5: n{node.number} removes {short(fs)}, which is mounted")
         if node.writes(fs) and other.writes(fs) and not {node.life, other.life} & self.lied:
             node.kernel = node.kernel.having(node.kernel.dlm.lose(other.number, frozenset((fs,))))
 
@@ -126,7 +128,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
 
     def _judge_entry(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other.life in node.ocfs2.group(fs).members and (node.number, other.number) in self.truth.outlived:
-            raise Broken(f"invariant 4: n{node.number} links n{other.number} on the entry of an older life")
+            raise Broken(f"invariant 4: n{node.number} links n{other.number} on the entry of a previous boot")
 
     # Lockspace life cycle.
 
@@ -152,7 +154,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
 
     def _recovered(self, fs: str, members: frozenset[int]) -> None:
         for a, _, b in sorted(x for x in self.truth.stale if x[1] == fs and x[0] in members):
-            raise Broken(f"invariant 19: n{b} is in {short(fs)} anew, and n{a} keeps its old locks")
+            raise Broken(f"invariant 19: n{b} has rejoined {short(fs)}, and n{a} keeps its old locks")
         super()._recovered(fs, members)
 
     def _ended(self, node: SimNode, fs: str) -> None:
@@ -195,9 +197,7 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
             known = sorted(local.links), local.running or local.found_running
             real = sorted(map(int, node.kernel.dlm.links.get(fs, ()))), node.kernel.runs(fs)
             if known != real:
-                raise Broken(
-                    f"invariant 5: n{node.number} takes links and running of {short(fs)} for {known}, not {real}"
-                )
+                raise Broken(f"invariant 5: n{node.number} records the state of {short(fs)} as {known}, not {real}")
 
     def _judge_event(self, node: SimNode) -> None:
         """Invariant 20: a leave that was read has been answered; a join has been answered or has a deadline."""

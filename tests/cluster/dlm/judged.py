@@ -38,7 +38,7 @@ class DlmJudged(Judged, DlmInvariantWorld):
             idle = node.ocfs2 is not None and OCFS2 not in node.paused and not node.ocfs2_todo and not node.ocfs2_inbox
             waits = idle and not node.kernel.uevent and event is not None and event[1] is Waits.JOIN
             if waits and self.now > self._read_at[n] + self.join_seconds * 3 * len(self.nodes):
-                raise Broken(f"invariant 20: on n{n} the join of {short(event[0])} waits past its time")
+                raise Broken(f"invariant 20: on n{n} the join of {short(event[0])} waits past its deadline")
 
     def _judge_leisure(self, node: SimNode) -> None:
         """Invariant 3: recreating a node entry is not put off while a lock request waits for it."""
@@ -51,11 +51,11 @@ class DlmJudged(Judged, DlmInvariantWorld):
                 and slot.retry_at > self.now + IDLE_RETRY_SECONDS / 2
             ):
                 raise Broken(
-                    f"invariant 3: on n{node.number} a lock of n{request.identity.number} waits, and nobody looks"
+                    f"invariant 3: on n{node.number} a lock of n{request.identity.number} waits without a retry"
                 )
 
     def finish(self) -> None:
         for n, node in self.nodes.items():
             if node.kernel.programs:
-                raise Broken(f"invariant 20: on n{n} a process is in the kernel for good: {node.kernel.programs[0]}")
+                raise Broken(f"invariant 20: on n{n} a process hangs in the kernel: {node.kernel.programs[0]}")
         super().finish()

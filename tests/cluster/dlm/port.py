@@ -96,7 +96,7 @@ class ModelPort:
         self.dlm = self.dlm.answer(lockspace, -errno)
         self._node.kernel = replace(self._node.kernel, uevent=False)
         if space.running != (space.waits is Waits.JOIN and not errno):
-            wrong = "ends a lockspace that runs" if space.running else "lets in a join that is not started"
+            wrong = "ends a running lockspace" if space.running else "accepts a join that is not started"
             raise UnsafeCall(f"event_done {wrong}", None)
 
     def _space(self, name: str) -> Space:

@@ -24,7 +24,7 @@ class KernelDecides(Rule):
     """
 
     invariant = 12
-    title = "the outcome of a mount is what the kernel says"
+    title = "the kernel determines the outcome of a mount"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._holders: dict[At, dict[str, bool]] = {}
@@ -135,7 +135,7 @@ class NoInputHurts(Rule):
     """
 
     invariant = 13
-    title = "no input hurts anyone else; silence is never the answer"
+    title = "bad input affects no other client, and every request is answered"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._violations: dict[At, list[Fact]] = {}
@@ -249,7 +249,7 @@ class OnlyRoot(Rule):
     """
 
     invariant = 14
-    title = "only root changes anything, and only root is believed"
+    title = "only root can change anything or acknowledge a fence"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._asking: dict[tuple[str, str, str, str], list[tuple[int, int]]] = {}
@@ -284,20 +284,23 @@ class OnlyRoot(Rule):
         asking.remove(it)
         if granted and not self._root(it[0]):
             yield self.breach(
-                f"{fact.node} grants uid {it[0]} what is root's: {fact.kind} 0 for {fact.fs}", it[1], fact.order
+                f"{fact.node} grants uid {it[0]} a request that needs root: {fact.kind} 0 for {fact.fs}",
+                it[1],
+                fact.order,
             )
 
     def acknowledged(self, fact: Fact) -> Iterator[Breach]:
         if not self._root(fact.number("uid")):
             yield self.breach(
-                f"{fact.node} believes uid {fact.number('uid')} that {fact.text('life')} is off", fact.order
+                f"{fact.node} accepts from uid {fact.number('uid')} that {fact.text('life')} is off", fact.order
             )
 
     def taken(self, fact: Fact) -> Iterator[Breach]:
         self._taken[fact.node or "", fact.daemon] = fact.order
         if not fact.text("pid") and not fact.text("program"):
             yield self.breach(
-                f"{fact.daemon} on {fact.node} finds {fact.text('socket')} taken, and not by whom", fact.order
+                f"{fact.daemon} on {fact.node} finds {fact.text('socket')} taken, and does not report by whom",
+                fact.order,
             )
 
     def ready(self, fact: Fact) -> Iterator[Breach]:

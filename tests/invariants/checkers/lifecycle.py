@@ -32,7 +32,7 @@ class NoQuietExit(Rule):
     """
 
     invariant = 15
-    title = "no quiet exit while a group is live"
+    title = "no voluntary exit while a group is active"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._excused: set[At] = set()
@@ -160,10 +160,10 @@ class ReadinessIsTruth(Rule):
         ready = f"{O2CB} on {node.name} is ready"
         own = standing.get(node.number)
         if node.number and (own is None or not own.local) and node.number not in daemon.queued:
-            yield self.breach(f"{ready}, and its own node does not stand complete", told.order, fact.order)
+            yield self.breach(f"{ready}, and its own node entry is not complete", told.order, fact.order)
         for number in sorted(wanted ^ set(standing)):
             if number not in named and number != node.number:
-                what = "does not stand" if number in wanted else "stands and is no member"
+                what = "does not stand" if number in wanted else "has an entry but is not a member"
                 yield self.breach(
                     f"{ready}: node number {number} {what}, and no queue names it", told.order, fact.order
                 )
@@ -171,7 +171,7 @@ class ReadinessIsTruth(Rule):
             address = daemon.wanted.get(number, "")
             if address not in ("", standing[number].address):
                 yield self.breach(
-                    f"{ready}: node number {number} stands at {standing[number].address}, wanted at {address}",
+                    f"{ready}: node number {number} has an entry at {standing[number].address}, wanted at {address}",
                     told.order,
                     fact.order,
                 )
@@ -252,7 +252,7 @@ class StuckSaysWhy(Rule):
         if not wait.named and now - wait.mono > PATIENCE + SLACK:
             seconds = (now - wait.mono) / 1e9
             yield self.breach(
-                f"{who[1]} on {who[0]}: {key[0]} {key[1]} waited {seconds:.1f} s, and nothing said for what",
+                f"{who[1]} on {who[0]}: {key[0]} {key[1]} waited {seconds:.1f} s, and no reason was reported",
                 wait.order,
                 order,
             )
@@ -347,7 +347,7 @@ class OwnResetOnly(Rule):
     """
 
     invariant = 21
-    title = "no call that takes the machine down; a node resets itself, and nobody else"
+    title = "no call crashes the machine; a node resets only itself"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._reset: Resets = {}
@@ -360,14 +360,14 @@ class OwnResetOnly(Rule):
         node = self.world.node(fact.node or "")
         target = fact.text("target") or node.name
         if target != node.name:
-            yield self.breach(f"{node.name} resets {target}, another home: {fact.text('why')}", fact.order)
+            yield self.breach(f"{node.name} resets {target}, another sandbox directory: {fact.text('why')}", fact.order)
         elif node.life is not None and fact.done:
             self._reset[node.life] = (node.name, fact.order)
 
     def at_rest(self) -> Iterator[Breach]:
         for life, (name, order) in self._reset.items():
             if not self.world.over(life):
-                yield self.breach(f"at rest {name} goes on in life {life}, which it has reset", order)
+                yield self.breach(f"at rest {name} continues in boot {life}, which it has reset", order)
 
 
 _BLOCKED = re.compile(

@@ -21,7 +21,7 @@ class DeathBeforeLocks(Rule):
     """
 
     invariant = 19
-    title = "death before locks, and all stopped before one starts"
+    title = "failures are reported before recovery, and all stop before any starts"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._barriers: dict[str, Barrier] = {}
@@ -73,7 +73,7 @@ class DeathBeforeLocks(Rule):
             failed = link.life in self.world.died and (link.life, fact.fs) in self._inside
             if failed and link.order not in stay and name in node.tree and node.tree[name].made < link.order:
                 yield self.breach(
-                    f"{node.name} starts {fact.fs} without dead life {link.life} while its entry stands: its journal"
+                    f"{node.name} starts {fact.fs} without dead boot {link.life} while its entry exists: its journal"
                     " is not replayed",
                     link.order,
                     fact.order,
@@ -100,7 +100,7 @@ class KernelNeverWaits(Rule):
         if not space.waits:
             yield self.breach(f"{fact.node} answers an event of {fact.fs} twice", space.asked, fact.order)
         elif space.waits == "join" and not fact.number("result") and not space.members:
-            yield self.breach(f"{fact.node} lets a join of {fact.fs} in without a START", space.asked, fact.order)
+            yield self.breach(f"{fact.node} accepts a join of {fact.fs} without a START", space.asked, fact.order)
 
     def at_rest(self) -> Iterator[Breach]:
         for node in self.world.nodes.values():

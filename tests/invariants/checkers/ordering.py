@@ -22,7 +22,7 @@ class Pin(Rule):
     """
 
     invariant = 1
-    title = "no change of a node while a link to it stands"
+    title = "no change of a node while a link to it exists"
 
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.KERNEL, Kernel.REMOVE_NODE): self.change, (Source.KERNEL, Kernel.SET_NODE): self.change}
@@ -89,7 +89,7 @@ class NothingForgotten(Rule):
     """
 
     invariant = 3
-    title = "what differs between wanted and standing is dealt with; EBUSY is an answer"
+    title = "node entries converge to the wanted state; EBUSY is not a failure"
 
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.DAEMON, event): self.said for event in (Event.SURPRISE, Event.EXITING, Event.NODE_REFUSED)}
@@ -99,7 +99,7 @@ class NothingForgotten(Rule):
         busy = fact.number("errno") == _EBUSY or "ebusy" in cause or "resource busy" in cause
         if busy and (fact.kind != Event.NODE_REFUSED or "internal" in cause):
             yield self.breach(
-                f"{fact.daemon} on {fact.node} takes EBUSY for a failure: {fact.text('cause')}", fact.order
+                f"{fact.daemon} on {fact.node} treats EBUSY as a failure: {fact.text('cause')}", fact.order
             )
 
     def at_rest(self) -> Iterator[Breach]:
@@ -152,7 +152,7 @@ class ReturningIsNew(Rule):
     """
 
     invariant = 4
-    title = "no link on an address that its life does not have"
+    title = "no link to an address that the boot does not have"
 
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.KERNEL, Kernel.LINK): self.link, (Source.DAEMON, Event.LINKED): self.linked}
@@ -166,7 +166,7 @@ class ReturningIsNew(Rule):
         had = {self.world.addresses[life] for life in peer.lives if life in self.world.addresses}
         if had and it.address not in had:
             yield self.breach(
-                f"{fact.fs} on {node.name} links {name} at {it.address}, which no life of node {it.number} has had",
+                f"{fact.fs} on {node.name} links {name} at {it.address}, which no boot of node {it.number} has had",
                 fact.order,
             )
 
@@ -184,7 +184,7 @@ class ReturningIsNew(Rule):
             if true is not None:
                 order = links[name].order if name in links else -1
                 yield self.breach(
-                    f"{fact.fs} on {node.name} links {name} at {address} for life {life}, whose address is {true}",
+                    f"{fact.fs} on {node.name} links {name} at {address} for boot {life}, whose address is {true}",
                     order,
                     fact.order,
                 )
@@ -206,7 +206,7 @@ class ReturningIsNew(Rule):
         true = self.world.addresses.get(peer.life)
         if true is not None and it.address != true:
             yield self.breach(
-                f"at rest {fs} on {node.name} still links {name} at {it.address}; it lives at {true}",
+                f"at rest {fs} on {node.name} still links {name} at {it.address}; its address is {true}",
                 order,
                 peer.booted,
             )
@@ -232,7 +232,7 @@ class KernelIsRecord(Rule):
     """
 
     invariant = 5
-    title = "nothing live is torn down; the kernel is the record"
+    title = "nothing in use is removed; the kernel holds the state"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._under_way: set[tuple[str, int]] = set()
@@ -313,7 +313,7 @@ class KernelIsRecord(Rule):
         if peer is not None and not daemon_down(peer):
             yield self.breach(
                 f"{node.name} unlinks {peer.name} in {fact.fs}, which both have mounted; "
-                f"life {peer.life} is not fenced",
+                f"boot {peer.life} is not fenced",
                 node.regions[fact.fs][fact.text("name")].order,
                 fact.order,
             )
@@ -325,7 +325,7 @@ class KernelIsRecord(Rule):
             return
         if it.number == node.number and node.regions:
             yield self.breach(
-                f"{node.name} removes itself while regions stand: {', '.join(sorted(node.regions))}", fact.order
+                f"{node.name} removes itself while regions exist: {', '.join(sorted(node.regions))}", fact.order
             )
         if (node.name, it.number) in self._under_way:
             self._under_way.discard((node.name, it.number))

@@ -46,7 +46,7 @@ class StopAndStart(Rule):
     """
 
     invariant = 6
-    title = "STOP needs nothing, START needs everything"
+    title = "STOP is immediate; START waits for fencing, quorum and all members"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._owed: dict[At, Owed] = {}
@@ -116,7 +116,7 @@ class StopAndStart(Rule):
         yield from self._quorum(node, fact, start)
         for life in sorted(self.world.lives(fact, "lost")):
             if life not in self.world.fenced and life not in self.world.acknowledged and not self.world.over(life):
-                yield self.breach(f"{start} while lost life {life} is not fenced", fact.order)
+                yield self.breach(f"{start} while failed boot {life} is not fenced", fact.order)
         yield from self._all_stopped(node, fact, start)
 
     def _quorum(self, node: Node, fact: Fact, start: str) -> Iterator[Breach]:
@@ -164,7 +164,7 @@ class Overtaken(Rule):
     """
 
     invariant = 7
-    title = "a START can be overtaken; answers to an older change are ignored"
+    title = "a START can be superseded; replies to an older change are ignored"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._lost: dict[At, int] = {}
@@ -197,7 +197,9 @@ class Overtaken(Rule):
             # A performs START 3 and announces it. C fails, and that message is lost. C returns: START 3 is still due.
             if now and before and (now < before or (now == before and group.running)):
                 yield self.breach(
-                    f"{fact.node} makes START {name} of {fact.fs} after START {group.start}", group.started, fact.order
+                    f"{fact.node} performs START {name} of {fact.fs} after START {group.start}",
+                    group.started,
+                    fact.order,
                 )
 
     def finished(self, fact: Fact) -> Iterator[Breach | Doubt]:
@@ -205,12 +207,12 @@ class Overtaken(Rule):
         group = node.groups.get(fact.fs)
         finish = f"{node.name} finishes START {name} of {fact.fs}"
         if group is None or group.started < 0:
-            yield self.breach(f"{finish}, which it has not made", fact.order)
+            yield self.breach(f"{finish}, which it has not performed", fact.order)
             return
         if group.start != name:
-            yield self.breach(f"{finish}, but the last it made is {group.start}", group.started, fact.order)
+            yield self.breach(f"{finish}, but the last it performed is {group.start}", group.started, fact.order)
         if not group.running:
-            yield self.breach(f"{finish}, which a STOP has overtaken", group.started, group.stopped, fact.order)
+            yield self.breach(f"{finish}, which a STOP has superseded", group.started, group.stopped, fact.order)
         lost = self._lost.get((node.name, fact.fs), -1)
         if lost > group.started:
             yield self.breach(f"{finish} although a further member was lost since", group.started, lost, fact.order)
@@ -220,7 +222,7 @@ class Overtaken(Rule):
             peer for peer in self.world.nodes.values() if peer is not node and self._is_asked(peer, fact.fs, group)
         ]
         for peer in predicates.owing(asked, members, lambda x: (x.name, fact.fs, name) in self._made):
-            told = f"{finish} before member {peer.name} has made it"
+            told = f"{finish} before member {peer.name} has performed it"
             yield self.doubt(peer.name, OCFS2, told, group.started, fact.order)
 
     def _is_asked(self, peer: Node, fs: str, group: Group) -> bool:
@@ -256,7 +258,7 @@ class DeadDaemon(Rule):
         if peer is not None and daemon_down(peer):
             yield self.breach(
                 f"{node.name} unlinks {peer.name} in {fact.fs}: only its daemon is dead; "
-                f"life {peer.life} is not fenced",
+                f"boot {peer.life} is not fenced",
                 peer.daemons[OCFS2].order,
                 fact.order,
             )
@@ -278,7 +280,7 @@ class DeadDaemon(Rule):
             peer = self.world.alive(life)
             if order is not None and peer is not None and daemon_down(peer):
                 yield self.breach(
-                    f"{fact.node} starts {fact.fs} with life {life}, whose daemon is away and not back",
+                    f"{fact.node} starts {fact.fs} with boot {life}, whose daemon is still down",
                     order,
                     fact.order,
                 )
@@ -294,7 +296,7 @@ class NoWayBack(Rule):
     """
 
     invariant = 9
-    title = "no way back in without a reset"
+    title = "no rejoin without a reset"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._recovered: Recovered = {}
@@ -313,7 +315,7 @@ class NoWayBack(Rule):
             known = self._recovered.get(life, {})
             if by := predicates.recovered_by(known, self.world.nodes.values()):
                 yield self.breach(
-                    f"{fact.node} starts {fact.fs} with life {life}, which {by} has recovered", known[by], fact.order
+                    f"{fact.node} starts {fact.fs} with boot {life}, which {by} has recovered", known[by], fact.order
                 )
         own = self.world.node(fact.node or "").life
         if own is not None:
@@ -338,7 +340,7 @@ class NoWayBack(Rule):
         if fact.kind == Event.MOUNT_ANSWERED and fact.number("code"):
             return
         yield self.breach(
-            f"{fact.node} was put out and goes on in the same life: {fact.kind} {fact.fs}", out[1], fact.order
+            f"{fact.node} was expelled and continues in the same boot: {fact.kind} {fact.fs}", out[1], fact.order
         )
 
 

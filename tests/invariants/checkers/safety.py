@@ -26,7 +26,7 @@ class MounterHearsLast(Rule):
     """
 
     invariant = 10
-    title = "the mounter hears last; an unmounter waits for no one's recovery"
+    title = "a mount is answered last; an unmount waits for no recovery"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._linked: dict[tuple[str, str, int], int] = {}
@@ -154,8 +154,8 @@ class OnlyAFenceFences(Rule):
             return
         uses = ", ".join(sorted({*peer.mounts, *peer.regions}))
         yield self.breach(
-            f"{fact.node} takes life {life} for fenced ({fact.text('cause') or 'no cause'}); "
-            f"it goes on and uses {uses}",
+            f"{fact.node} treats boot {life} as fenced ({fact.text('cause') or 'no cause'}); "
+            f"it is running and uses {uses}",
             peer.booted,
             fact.order,
         )
@@ -165,8 +165,8 @@ class OnlyAFenceFences(Rule):
         members = self.world.lives(fact, "members")
         for peer in predicates.left_out(nodes, starter, fact.fs, members, self.world.acknowledged):
             yield self.breach(
-                f"{fact.node} starts {fact.fs} ({fact.text('start')}) without life {peer.life}, "
-                "which goes on and has it mounted",
+                f"{fact.node} starts {fact.fs} ({fact.text('start')}) without boot {peer.life}, "
+                "which is running and has it mounted",
                 min(peer.mounts[fact.fs].values()),
                 fact.order,
             )
