@@ -236,7 +236,7 @@ class Soak:
 
     def _rest(self) -> None:
         self._lab.rest()
-        until("all have forgotten what was unmounted", self._is_empty)
+        until("all nodes have dropped the unmounted volumes", self._is_empty)
         self._lab.rest()
         for node in self._lab.nodes.values():
             for daemon in DAEMONS:
@@ -248,7 +248,7 @@ class Soak:
 
     def _sample(self, node: Node, daemon: Daemon) -> Sample:
         pid = node.process(daemon).pid
-        fds = until(f"{daemon} on {node.name} is alone", lambda: _settled_descriptors(pid))
+        fds = until(f"the descriptors of {daemon} on {node.name} have settled", lambda: _settled_descriptors(pid))
         return Sample(self._rounds, node.name, daemon, pid, _own_memory(pid), fds)
 
 

@@ -81,7 +81,7 @@ def mounts(lab: RealLab) -> dict[str, Any]:
 def bare_rounds(lab: RealLab, name: str) -> list[int]:
     """Rounds of multicast of a bare member on a node, in ns."""
     with CpgListener.on(lab.cluster, lab.number(name), "bare", "--rounds", str(MOUNTS), str(WORD)) as ear:
-        return list(ear.until("it has measured", lambda said: "rounds" in said)["rounds"])
+        return list(ear.until("the measurement has finished", lambda said: "rounds" in said)["rounds"])
 
 
 def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
@@ -104,7 +104,7 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
                 lab.rest()
                 lab.power_off("n3")
                 told_at, other_at = (ear.lost(3, 0)["mono"] for ear in (one, other))
-            until("n3 is out of the tree", lambda: "n3" not in lab["n1"].addresses())
+            until("n3's node entry is removed", lambda: "n3" not in lab["n1"].addresses())
             link, node = gone(lab["n1"], told_at, count)
             links.append(link - told_at)
             nodes.append(node - told_at)

@@ -50,10 +50,10 @@ SomeNode = TypeVar("SomeNode", bound=ObservedNode)
 def unfit(node: ObservedNode, it: ObservedEntry | None) -> str:
     """Invariant 2: what is wrong with a directory that this node links; empty if nothing is."""
     if it is None:
-        return "does not stand"
+        return "has no entry"
     if not it.complete:
-        return "does not stand complete"
-    return "is itself and not marked local" if it.number == node.number and not it.local else ""
+        return "has an incomplete entry"
+    return "is the local node but not marked local" if it.number == node.number and not it.local else ""
 
 
 def runs_on(node: ObservedNode, members: Container[Life], *, same: bool, newer: bool) -> bool:

@@ -219,7 +219,7 @@ def _waits(node: Node) -> list["Lost"]:
 def _is_consistent(node: Node, on: dict[str, str]) -> None:
     """Compare the daemon's mounts, regions, links and nodes with the kernel's. `on`: the running nodes' addresses."""
     node.until_ocfs2("its running groups are what it mounts, and its regions", lambda r: _agrees(node, r))
-    until(f"{node.name}'s tree is {on}", lambda: node.addresses() == on)
+    until(f"the node entries of {node.name} are {on}", lambda: node.addresses() == on)
     for region in _regions(node):
         dead = {e.name for e in region.iterdir() if e.is_symlink()} - set(on)
         assert not dead, f"{node.name} links {dead}, which are off"

@@ -221,7 +221,7 @@ class Strace:
 
     def ended(self) -> None:
         """Wait until strace exits. That includes children of a killed daemon, such as a fence command."""
-        until("strace sees the end of all that it traced", lambda: self._process.poll() is not None)
+        until("strace has exited with its tracees", lambda: self._process.poll() is not None)
         self._let_go()
 
     def stop(self) -> None:

@@ -241,7 +241,7 @@ class Lab:
             return not moving
 
         try:
-            until("rest", is_at_rest)
+            until("the cluster is stable", is_at_rest)
         except NotWithinError as late:
             raise NotWithinError(f"{late}; what moves: {'; '.join(moving)}") from late
 

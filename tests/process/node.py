@@ -151,7 +151,7 @@ class Node:
 
     def frozen(self, daemon: Daemon) -> None:
         """Wait until the daemon is stopped."""
-        until(f"{daemon} on {self.name} stands still", lambda: is_stopped(self.process(daemon).pid))
+        until(f"{daemon} on {self.name} is stopped", lambda: is_stopped(self.process(daemon).pid))
 
     def thaw(self, daemon: Daemon) -> None:
         """SIGCONT."""

@@ -89,7 +89,7 @@ def fenced(lab: Lab, *, stops: bool = False) -> None:
             return stops and is_stopped(n1.process(OCFS2).pid)
         return report.ready and not to_be_fenced(report)
 
-    until("n1 takes the word", taken)
+    until("n1 accepts the acknowledgement", taken)
 
 
 def fenced_again(lab: Lab) -> None:

@@ -208,7 +208,7 @@ def test_client_closing_at_any_point_leaves_nothing_behind(up: Up) -> None:
             assert code in {0, errno.EBUSY}
             return code == 0
 
-        until("the mount is served", told)
+        until("the mount is answered", told)
 
     def ends(place: int, peer: Peer) -> None:
         record = client.encode(mount(volume))

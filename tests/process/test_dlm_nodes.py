@@ -145,7 +145,7 @@ def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
 
     # It returns at the same address, and is requested by a client that has seen a newer ring.
     dlm.lab.power_on("n2", daemons=False)
-    until("n2 is made", lambda: 2 in dlm.entries())
+    until("n2's entry is created", lambda: 2 in dlm.entries())
     report = dlm.n1.o2cb()
     assert report is not None
     n2 = next(n for n in report.nodes if n.number == 2)
@@ -192,7 +192,7 @@ def test_restart_recreates_all_entries_except_linked_ones(dlm: Dlm) -> None:
     assert got.descriptor is not None
     got.descriptor.close()
     ocfs2.say(Unlocked(2))
-    until("n2 is made anew", lambda: dlm.calls() == [*before, "rmdir 2", "mkdir 2"])
+    until("n2's entry is recreated", lambda: dlm.calls() == [*before, "rmdir 2", "mkdir 2"])
     ocfs2.close()
 
 
@@ -200,13 +200,13 @@ def test_the_local_entry_goes_last_and_never_under_a_lockspace(dlm: Dlm) -> None
     dlm.spaces.hold_monitor()
     dlm.join(F, 1)
     dlm.n1.signal(O2CB, signal.SIGTERM)
-    refused = until("it stays", lambda: dlm.n1.lines(O2CB, "signal_refused") or None)
+    refused = until("the daemon refuses the signal", lambda: dlm.n1.lines(O2CB, "signal_refused") or None)
     assert f"lockspace {F} has member node 1" in refused[0]["cause"]
     dlm.leave(F)
     dlm.spaces.close_monitor()
     process = dlm.n1.process(O2CB)
     dlm.n1.signal(O2CB, signal.SIGTERM)
-    until("it ends", lambda: not process.alive())
+    until("the daemon exits", lambda: not process.alive())
     assert dlm.calls()[-2:] == ["rmdir 2", "rmdir 1"]
 
 

@@ -75,8 +75,8 @@ def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
         known = [process for process in map(read_record, records) if process is not None]
         assert len(known) == 3
         run.send_signal(signal.SIGKILL)
-    until("the keeper has ended them all", lambda: not any(process.alive() for process in known))
-    until("the home is gone", lambda: not home.exists())
+    until("the keeper has ended all processes", lambda: not any(process.alive() for process in known))
+    until("the directory is removed", lambda: not home.exists())
 
 
 def test_checkers_detect_a_violation() -> None:

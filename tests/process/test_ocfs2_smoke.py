@@ -236,7 +236,9 @@ def test_a_held_device_keeps_the_group_until_it_is_free(running: Node) -> None:
     node.mounts.hold(str(node.volume))
     node.mounts.leave("/mnt/a")
     group_leave(node.superblock.uuid, socket_name=str(node.home.clients), trusted_uids=TRUSTED)
-    report = node.wait_for("somebody looked", lambda r: any("is held" in (g.waits_for or "") for g in r.groups))
+    report = node.wait_for(
+        "the wait for the device is reported", lambda r: any("is held" in (g.waits_for or "") for g in r.groups)
+    )
     assert report.groups[0].state == "leaving"
     assert node.links() == {node.superblock.uuid: ["n1"]}
     node.mounts.release(str(node.volume))

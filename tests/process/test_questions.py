@@ -69,7 +69,7 @@ def test_config_hides_secrets_and_names_what_the_daemons_have_not_read(up, ctl):
     assert "controld.toml differs from what the daemons use in fencing.kind, fencing.device" in text
 
     n1.kill(OCFS2)
-    until("it is silent", lambda: n1.ocfs2() is None or None)
+    until("the daemon does not answer", lambda: n1.ocfs2() is None or None)
     differs = json.loads(ctl(n1, "config", "--json")[1])["differs"]
     assert differs == {"o2cb_controld": ["fencing.kind", "fencing.device"], "ocfs2_controld": None}
     assert ctl(n1, "ok-to-stop")[0] == 3

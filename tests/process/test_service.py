@@ -96,7 +96,7 @@ def test_ready_is_sent_once_per_run_even_with_a_queued_change(monkeypatch: pytes
             lab.rest()
             o2cb.until_line("OK", "2/2 nodes")
             ocfs2.until_line("OK", "1 filesystem", "fencing: manual")
-            until("both lines are those of the reports", lambda: (o2cb.line, ocfs2.line) == shown(n1))
+            until("both status lines match the reports", lambda: (o2cb.line, ocfs2.line) == shown(n1))
 
             lab.power_off("n2")
             ocfs2.until_line("STOPPED", "vm", "n2 has failed", "is not yet fenced", "an operator must confirm")

@@ -166,7 +166,7 @@ def a_surprise(world: InvariantWorld) -> None:
 BREAKS: dict[Callable[[InvariantWorld], None], str] = {
     removes_a_linked_node: "invariant 1: n1 asks to remove n2",
     closes_the_lock_of_a_linked_node: "invariant 1: n1 closes the lock of n2",
-    links_what_does_not_stand: "invariant 2: n1 would link n9, which does not stand",
+    links_what_does_not_stand: "invariant 2: n1 would link n9, which has no entry",
     links_without_a_lock: "invariant 2: n1 would link n2 without its lock",
     links_an_old_address: "invariant 4: n1 and n2 write to F; its link is to 10.0.0.99",
     writes_unlinked: "invariants 4, 10: n1 and n2 write to F",

@@ -163,7 +163,7 @@ class ReadinessIsTruth(Rule):
             yield self.breach(f"{ready}, and its own node entry is not complete", told.order, fact.order)
         for number in sorted(wanted ^ set(standing)):
             if number not in named and number != node.number:
-                what = "does not stand" if number in wanted else "has an entry but is not a member"
+                what = "has no entry" if number in wanted else "has an entry but is not a member"
                 yield self.breach(
                     f"{ready}: node number {number} {what}, and no queue names it", told.order, fact.order
                 )

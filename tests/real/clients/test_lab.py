@@ -48,7 +48,7 @@ def test_nothing_is_left_of_a_lab_whose_process_is_killed(shim: Path) -> None:
         run.send_signal(signal.SIGKILL)
     until("the client has ended", lambda: not client.alive())
     until("the daemon has ended", lambda: not daemon.alive())
-    until("the home is gone", lambda: not home.exists())
+    until("the directory is removed", lambda: not home.exists())
     until("the loop device is free", lambda: not _is_on(backing, home))
 
 

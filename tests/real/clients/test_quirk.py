@@ -77,7 +77,7 @@ def test_failed_mount_without_a_result_leaves_the_group(lab: ClientLab, node: Cl
     scene.unmount(a)
     scene.unused()
     scene.check()
-    until("all three are lost", lambda: len(node.lines(OCFS2, "client_lost", fs=vm.uuid)) == 3)
+    until("all three clients are reported as lost", lambda: len(node.lines(OCFS2, "client_lost", fs=vm.uuid)) == 3)
 
 
 def test_tool_without_a_result_holds_the_group_while_connected(lab: ClientLab, node: ClientNode) -> None:

@@ -37,7 +37,7 @@ class CpgListener:
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=environment()) as process:
             try:
                 ear = cls(process)
-                ear.until(f"the ear on {number} joins", lambda said: "joined" in said)
+                ear.until(f"the CPG listener on {number} joins", lambda said: "joined" in said)
                 yield ear
             finally:
                 process.kill()
@@ -63,7 +63,7 @@ class CpgListener:
 
     def lost(self, number: int, since: int) -> Said:
         """Wait until it reports that a node has left."""
-        return self.until(f"{number} is lost", lambda s: any(n == number for n, _ in s.get("left", ())), since)
+        return self.until(f"{number} has left", lambda s: any(n == number for n, _ in s.get("left", ())), since)
 
     def _read(self, what: str, end: float) -> None:
         assert self._process.stdout is not None

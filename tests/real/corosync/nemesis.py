@@ -254,7 +254,7 @@ class Nemesis:
             case "move" if lab.is_on(name) and not any(lab.engine_hangs(each) for each in lab.nodes):
                 lab.power_off(name)
                 address = self._elsewhere(name)
-                until(f"{name} is on, elsewhere", lambda: self._power_on(name, address), PATIENCE)
+                until(f"{name} is on, at another address", lambda: self._power_on(name, address), PATIENCE)
             case "reload" if seat.lives() and not any(lab.engine_hangs(each) for each in lab.nodes):
                 self._tools.append(lab.run(node, ["corosync-cfgtool", "-R"], {}))
             case _:

@@ -115,7 +115,7 @@ def test_a_power_off_ends_whatever_runs_on_the_machine() -> None:
     with Cluster.up(1) as cluster:
         command = (*cluster.prefix(1), "/bin/sh", "-c", "setsid sleep 600 & exec sleep 600")
         with subprocess.Popen(command) as process:
-            until("both sleep", lambda: len(inhabitants([cluster.seats[1].machine.namespace])) == 4)
+            until("both processes are running", lambda: len(inhabitants([cluster.seats[1].machine.namespace])) == 4)
             cluster.power_off(1)
             assert process.wait() == -signal.SIGKILL
         left = inhabitants([cluster.seats[1].machine.namespace])
@@ -140,7 +140,7 @@ def test_nothing_is_left_of_a_cluster_whose_process_is_killed() -> None:
         assert len(inhabitants(networks)) == 4  # on each a holder and a corosync
         run.send_signal(signal.SIGKILL)
     try:
-        until("the keeper has ended them all", lambda: not inhabitants(networks))
+        until("the keeper has ended all processes", lambda: not inhabitants(networks))
         until("the directory is gone", lambda: not Path(directory).exists())
     finally:
         end_all(networks)

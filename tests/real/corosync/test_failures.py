@@ -127,7 +127,7 @@ def test_mount_waits_while_corosync_hangs(shared: Shared) -> None:
     lab.hang_engine("n3")
     lab["n1"].group(vm, "stopped", lost=["n3"])
     mount = n3.begin_mount(other, "/during")
-    until("the client hears what is waited for", lambda: "waiting" in mount.said())
+    until("the client is told what the mount waits for", lambda: "waiting" in mount.said())
     assert not mount.ended()
     assert n3.status() != 0
     lab.resume_engine("n3")
@@ -212,7 +212,7 @@ def test_the_node_list_changes_and_the_tree_follows(shared: Shared) -> None:
     n4.umount("/moves")
     has_left(lab, vm, "n4")
     power.power_off(lab.sandbox, "n4")
-    until("n4 is gone from the tree", lambda: "n4" not in lab["n1"].addresses())
+    until("n4's node entry is removed", lambda: "n4" not in lab["n1"].addresses())
     lab.power_on("n4", "10.99.0.44")
     n4.ready()
     n4.mount(vm, "/moves")
@@ -223,7 +223,7 @@ def test_the_node_list_changes_and_the_tree_follows(shared: Shared) -> None:
     has_left(lab, vm, "n4")
     lab.power_off("n4")
     lab.remove_node("n4")
-    until("n4 is forgotten", lambda: not any("n4" in lab[name].addresses() for name in ALL))
+    until("n4's node entry is removed on all nodes", lambda: not any("n4" in lab[name].addresses() for name in ALL))
     runs_everywhere(lab, vm)
     assert pids == {(name, daemon): lab[name].process(daemon).pid for name in ALL for daemon in DAEMONS}
 
@@ -246,7 +246,7 @@ def test_corosync_shutdown_is_vetoed_while_a_group_is_live(shared: Shared) -> No
         lab.cluster.run(3, ("corosync-cfgtool", "-H"))
         return not lab.cluster.seats[3].lives()
 
-    until("corosync on n3 may end", has_ended)
+    until("corosync on n3 has exited", has_ended)
     # It has left cleanly, so no node has failed.
     lab["n1"].until_o2cb("n3 is no member", lambda r: r.engine.members == (1, 2))
     for name in ("n1", "n2"):

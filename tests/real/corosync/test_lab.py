@@ -40,8 +40,8 @@ def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
         assert len(inhabitants(networks)) >= 2 * (2 + len(DAEMONS))  # on each a holder, a corosync, and both daemons
         run.send_signal(signal.SIGKILL)
     try:
-        until("the keeper has ended them all", lambda: not inhabitants(networks))
-        until("the home is gone", lambda: not Path(home).exists())
+        until("the keeper has ended all processes", lambda: not inhabitants(networks))
+        until("the directory is removed", lambda: not Path(home).exists())
     finally:
         end_all(networks)
         for network in networks:
@@ -76,7 +76,7 @@ def test_running_fence_command_does_not_count_as_settled() -> None:
     with RealLab.of(1) as lab:
         lab.rest()
         fence = lab.run(lab["n1"], ["sh", "-c", "sleep 600; exit", "libo2cb.sandbox.cli", "kill"], {})
-        until("it is seen", lambda: any("switches a node off" in what for what in lab._moving()))
+        until("the lab sees the fence command", lambda: any("switches a node off" in what for what in lab._moving()))
         os.killpg(fence.process.pid, signal.SIGKILL)
         fence.wait()
         lab.rest()

@@ -100,7 +100,7 @@ def test_running_invalid_node_is_refused_its_mount_without_affecting_others() ->
 def test_second_link_is_used_when_the_first_has_no_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Member, "of", classmethod(lambda cls, n: cls(n, f"n{n}", (f"fd00::{n}", f"10.99.0.{n}"))))
     with RealLab.of(2, Settings(fencing="manual", corosync=engine.Settings(transport="knet", token=1000))) as lab:
-        until("both stand", lambda: lab["n1"].addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"})
+        until("both node entries exist", lambda: lab["n1"].addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"})
         said = "node n2: ring0_addr is fd00::2, so OCFS2 uses its other link, 10.99.0.2"
         lab["n1"].until_o2cb("it is said", lambda r: said in r.notes)
         vm = lab.volume("vm")
@@ -115,7 +115,7 @@ def test_cluster_name_too_long_for_a_superblock_is_refused() -> None:
     with RealLab.of(1, Settings(fencing="manual", corosync=engine.Settings(cluster=long)), daemons=False) as lab:
         n1 = lab["n1"]
         daemon = n1.start(O2CB)
-        until("it has ended", lambda: not daemon.alive())
+        until("the daemon has exited", lambda: not daemon.alive())
         said = n1.event(O2CB, "exiting")["cause"]
         assert json.dumps(long) in said
         assert "its name has 17 bytes, but the limit is 16" in said

@@ -52,7 +52,9 @@ def test_the_majority_fences_the_minority_and_goes_on(shared: Shared) -> None:
         lab[name].group(vm, members=MAJORITY, links=[1, 2, 3], lost=[])
     until("the minority is off", lambda: not any(lab.is_on(name) for name in MINORITY))
     trees = [lab[name] for name in MAJORITY]
-    until("it is out of the tree", lambda: all(sorted(node.addresses()) == MAJORITY for node in trees))
+    until(
+        "the minority's node entries are removed", lambda: all(sorted(node.addresses()) == MAJORITY for node in trees)
+    )
     lab.heal()
     for name in MINORITY:
         lab.power_on(name)

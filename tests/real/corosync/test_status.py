@@ -33,7 +33,7 @@ def test_node_renumbered_by_a_reload_is_healthy_after_a_restart() -> None:
         lab.cluster.stop(2)
         time.sleep(1.0)  # an unnoticed restart would be another scenario
         lab.cluster.start(2)
-        until("both are well", lambda: not any(findings(Facts(n.o2cb(), n.ocfs2())) for n in (n1, n2)))
+        until("neither node has a finding", lambda: not any(findings(Facts(n.o2cb(), n.ocfs2())) for n in (n1, n2)))
         assert n1.addresses() == n2.addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"}
 
 

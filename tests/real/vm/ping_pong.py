@@ -26,9 +26,14 @@ def check_coherence(cluster: StockCluster, mode: str) -> None:
     try:
         for node in cluster.on:
             outputs.append(cluster.begin(node, command, name))
-            cluster.until("each sees all", lambda: all(_increments(each)[-1:] == [len(outputs)] for each in outputs))
+            cluster.until(
+                "each writer sees all increments",
+                lambda: all(_increments(each)[-1:] == [len(outputs)] for each in outputs),
+            )
         before = {output: (_increments(output), _rate_reports(output)) for output in outputs}
-        cluster.until("all run on", lambda: all(_rate_reports(each) > before[each][1] + 2 for each in outputs))
+        cluster.until(
+            "all writers continue", lambda: all(_rate_reports(each) > before[each][1] + 2 for each in outputs)
+        )
         for output in outputs:
             assert _increments(output) == before[output][0], "an update was lost"
             assert "failed" not in output.read_text()

@@ -190,9 +190,11 @@ def kills(c: StockCluster) -> None:
             locker.waits(f"{'Www'[byte]} {byte} 1")
         strace = f"setsid strace -y {' '.join(inject)} -o /out/{trace.name} -p {DAEMON} >/dev/null 2>&1 & echo $!"
         tracer = c.run(1, strace).worked().strip()
-        c.until("strace is there", lambda: trace.exists() and "stopped" in trace.read_text())
+        c.until("strace is attached", lambda: trace.exists() and "stopped" in trace.read_text())
         c.run(1, f"kill -CONT {DAEMON}").worked()
-        c.until("an end", lambda: re.search(r"killed by|writev\(\d+</dev/dlm_plock.*\n.*\n", trace.read_text()))
+        c.until(
+            "a reply or the kill", lambda: re.search(r"killed by|writev\(\d+</dev/dlm_plock.*\n.*\n", trace.read_text())
+        )
         c.run(1, f"kill {tracer}; while grep -qs '^State:.[RSD]' /proc/{tracer}/status; do sleep 0.05; done")
         if "killed by" in trace.read_text():
             c.until("the daemon has ended", lambda: not c.ready(1, OCFS2))

@@ -129,5 +129,5 @@ def cut_links(stage: Stage) -> None:
         cluster.until("status names the cause", lambda: "link 0 to n2 is down" in stage.status(1))
         print(f"status has named the cut first link after {time.monotonic() - begin:.1f} s")
         cluster.heal()
-    cluster.until("status says no more of it", lambda: "to n2 is down" not in stage.status(1))
+    cluster.until("status no longer reports the link", lambda: "to n2 is down" not in stage.status(1))
     assert not cluster.fenced, log.read_text()

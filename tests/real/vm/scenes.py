@@ -164,7 +164,10 @@ def restart(stage: Stage, number: int, daemon: str, how: str) -> None:
     if how == "replaced":
         before = (cluster.guests[number].out / "manager.said").read_text()
         cluster.begin(number, f"ours ocfs2_hb_ctl --replace {daemon}", "replace")
-        cluster.until("it makes way", lambda: (cluster.guests[number].out / "manager.said").read_text() != before)
+        cluster.until(
+            "the daemon exits for its successor",
+            lambda: (cluster.guests[number].out / "manager.said").read_text() != before,
+        )
     else:
         cluster.stop(number, daemon, "KILL" if how == "killed" else "USR1")
     if cluster.rig.parks or daemon == O2CB:

@@ -31,7 +31,7 @@ def story_10(lab: Lab, strike: Strike) -> None:
         n1.event(O2CB, "node_refused", number=2)
         strike()
         before = refusals(lab)
-        until("the kernel is asked again", lambda: refusals(lab) > before)
+        until("the kernel call is retried", lambda: refusals(lab) > before)
         queued = n1.queued("n2")
         assert not queued.links
         assert "EBUSY" in (queued.queue or "")

@@ -30,7 +30,7 @@ def classic(vms: VmLab, title: str) -> Iterator[Classic]:
     with Cluster.up(vms, (1, 2), CLASSIC, f"classic: {title}") as cluster:
         it = Classic(cluster)
         it.make()
-        cluster.until("both trees are the nodelist", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
+        cluster.until("the node entries of both match the nodelist", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
         for number in (1, 2):
             assert cluster.run(number, "ls /etc/ocfs2/cluster.conf").code != 0
             it.shorten(number)
@@ -50,10 +50,10 @@ def test_two_guests_mount_and_a_third_node_comes_and_goes(vms: VmLab) -> None:
         it.write(1, "of1", "one")
         it.write(2, "of2", "two")
         assert (it.read(2, "of1"), it.read(1, "of2")) == ("one", "two")
-        cluster.until("each sees the other beat", lambda: it.beats(1) == it.beats(2) == [1, 2])
+        cluster.until("each node sees the other's heartbeat", lambda: it.beats(1) == it.beats(2) == [1, 2])
 
         cluster.add(3)
-        cluster.until("n3 stands on both", lambda: it.trees(1, 2) == [_nodes(1, 2, 3)] * 2)
+        cluster.until("both nodes have an entry for n3", lambda: it.trees(1, 2) == [_nodes(1, 2, 3)] * 2)
         cluster.drop(3)
         cluster.until("n3 is gone from both", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
         assert cluster.done(1, "node/n3") == cluster.done(2, "node/n3") == ["mkdir node/n3", "rmdir node/n3"]
@@ -68,7 +68,7 @@ def test_volume_with_global_heartbeat_mounts_with_our_node_entries(vms: VmLab, t
     with Cluster.up(vms, (1, 2), CLASSIC, "classic: global heartbeat") as cluster:
         it = Classic(cluster)
         it.make("--global-heartbeat")
-        cluster.until("both trees are the nodelist", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
+        cluster.until("the node entries of both match the nodelist", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
         refused = cluster.run(1, f"mkdir -p {POINT} && mount.ocfs2 {DEVICE} {POINT}")
         assert "Heartbeat mode is invalid" in refused.out
         for number in (1, 2):
@@ -121,9 +121,9 @@ def test_third_guest_is_added_live_and_kept_while_it_heartbeats(vms: VmLab) -> N
     with classic(vms, "a third guest comes, mounts, and is taken out") as it:
         cluster = it.cluster
         cluster.add(3)
-        cluster.until("n3 stands on both", lambda: it.trees(1, 2) == [_nodes(1, 2, 3)] * 2)
+        cluster.until("both nodes have an entry for n3", lambda: it.trees(1, 2) == [_nodes(1, 2, 3)] * 2)
         cluster.power_on(3)
-        cluster.until("all stand on n3", lambda: cluster.tree(3) == _nodes(1, 2, 3))
+        cluster.until("n3 has entries for all nodes", lambda: cluster.tree(3) == _nodes(1, 2, 3))
         it.shorten(3)
         it.mount(3)
         it.write(3, "of3", "three")
@@ -158,7 +158,7 @@ def test_a_guest_dies_and_the_others_recover_it_by_themselves(vms: VmLab) -> Non
         print(f"what n2 had locked was read {time.monotonic() - begin:.1f} s after its death")
         cluster.until("corosync has lost it", lambda: cluster.ring(1) == [1])
         print(f"corosync had lost it {time.monotonic() - begin:.1f} s after")
-        cluster.until("no beat is seen", lambda: it.beats(1) == [1])
+        cluster.until("no heartbeat is seen", lambda: it.beats(1) == [1])
         cluster.until("it is recovered", lambda: cluster.guests[1].messages("Recovery|recover|Begin replay"))
         print(*cluster.guests[1].messages("o2|ocfs2"), sep="\n")
         assert cluster.tree(1) == _nodes(1, 2), "a node that is configured stays"
@@ -166,7 +166,7 @@ def test_a_guest_dies_and_the_others_recover_it_by_themselves(vms: VmLab) -> Non
 
         cluster.forget(2)
         cluster.power_on(2)
-        cluster.until("both trees are the nodelist", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
+        cluster.until("the node entries of both match the nodelist", lambda: it.trees(1, 2) == [_nodes(1, 2)] * 2)
         it.shorten(2)
         it.mount(2)
         assert it.read(2, "of2") == "fsynced"
@@ -182,7 +182,7 @@ def test_network_partition_removes_no_node_while_the_disk_heartbeat_continues(vm
         it.write(2, "of2", "fsynced")
         begin = time.monotonic()
         it.cut(1, 2)
-        cluster.until("corosync is parted", lambda: cluster.ring(1) == [1] and cluster.ring(2) == [2])
+        cluster.until("corosync is partitioned", lambda: cluster.ring(1) == [1] and cluster.ring(2) == [2])
         print(f"corosync was parted {time.monotonic() - begin:.1f} s after the cut; n1 sees beat: {it.beats(1)}")
         assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "no node should be removed"
         # The higher of two nodes cannot reach the lowest one, so its kernel resets it.

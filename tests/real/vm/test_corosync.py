@@ -53,7 +53,9 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
 
     with Cluster.up(vms, numbers, LINKS, f"corosync, {count} nodes: death of {dies}, another address") as cluster:
         tree = {f"n{number}": VmLab.address(number) for number in numbers}
-        cluster.until("the tree is the membership", lambda: all(cluster.tree(number) == tree for number in numbers))
+        cluster.until(
+            "the node entries match the membership", lambda: all(cluster.tree(number) == tree for number in numbers)
+        )
         cluster.each(mounts, numbers)
         cluster.until("all are linked on all", lambda: linked(*numbers))
 
@@ -63,7 +65,7 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
             cluster.run(last, "pkill -KILL corosync").worked()
         for number in stay:
             cluster.event(number, O2CB, "node_removed", number=last)
-        cluster.until(f"all go on without n{last}", lambda: all(_started(cluster, it, uuid, stay) for it in stay))
+        cluster.until(f"all continue without n{last}", lambda: all(_started(cluster, it, uuid, stay) for it in stay))
         assert cluster.fenced[0][0] == last
         assert f"was {'dead already' if dies == 'qemu' else 'killed'}, and is gone" in cluster.fenced[0][1]
         del tree[f"n{last}"]
@@ -81,7 +83,9 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
         cluster.readdress(last, NEW_ADDRESS)
         cluster.power_on(last)
         tree[f"n{last}"] = NEW_ADDRESS
-        cluster.until("the new node stands on all", lambda: all(cluster.tree(number) == tree for number in numbers))
+        cluster.until(
+            "all nodes have an entry for the new node", lambda: all(cluster.tree(number) == tree for number in numbers)
+        )
         mounts(last)
         cluster.until("all are linked on all", lambda: linked(*numbers))
         for number in stay:

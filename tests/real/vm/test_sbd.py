@@ -38,10 +38,15 @@ def set_up():
 
 def mounts_wait_for_sbd(cluster, number):
     cluster.run(number, "kill $(cat /run/sbd.pid)").worked()
-    cluster.until("status tells", lambda: "sbd is not watching" in cluster.run(number, "ours ocfs2_ctl status").out)
+    cluster.until(
+        "status shows the remedy", lambda: "sbd is not watching" in cluster.run(number, "ours ocfs2_ctl status").out
+    )
     disk = cluster.disks[0]
     said = cluster.begin(number, f"sh -c 'mount -t ocfs2 {disk.device} {disk.point}; echo ended $?'", "mount")
-    cluster.until("the kernel asks", lambda: cluster.run(number, f"test -d /sys/kernel/dlm/{disk.uuid}").code == 0)
+    cluster.until(
+        "the kernel has created the lockspace",
+        lambda: cluster.run(number, f"test -d /sys/kernel/dlm/{disk.uuid}").code == 0,
+    )
     assert "sbd is not watching" in cluster.run(number, "ours ocfs2_ctl status").out
     assert "ended" not in said.read_text()
     cluster.run(number, "systemctl start sbd").worked()

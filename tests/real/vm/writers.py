@@ -44,7 +44,7 @@ class Writers:
         """Wait until the writers on these nodes, or on all running ones, have written this many more files."""
         wanted = {number: len(self.rounds(number)) + files for number in numbers or self._cluster.on}
         self._cluster.until(
-            f"the writers of {list(wanted)} go on", lambda: all(len(self.rounds(it)) >= wanted[it] for it in wanted)
+            f"the writers of {list(wanted)} continue", lambda: all(len(self.rounds(it)) >= wanted[it] for it in wanted)
         )
 
     def cut_off(self, number: int) -> None:

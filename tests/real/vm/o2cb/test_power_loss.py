@@ -39,7 +39,7 @@ def await_beats(cluster, node, count):
         stamps.add(read_slots(Region(disk.image, start * size, size, node))[node].stamp)
         return len(stamps) > count
 
-    cluster.until(f"n{node} beats", enough)
+    cluster.until(f"n{node} writes its heartbeat", enough)
 
 
 @pytest.mark.long

@@ -43,7 +43,9 @@ def test_a_target_without_its_directory_is_reported_and_a_node_mounts_after_a_re
         cluster.target.guest.run(f"rm -r {DATABASE}/pr").worked()
         for boot in (1, 2):
             writes(cluster, 1)
-            cluster.until("status tells", lambda: "mkdir /etc/rtslib-fb-target/pr" in cluster.run(1, STATUS).out)
+            cluster.until(
+                "status shows the remedy", lambda: "mkdir /etc/rtslib-fb-target/pr" in cluster.run(1, STATUS).out
+            )
             cluster.umount_all()
             if boot == 1:
                 cluster.power_off(1)

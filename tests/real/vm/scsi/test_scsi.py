@@ -14,7 +14,9 @@ def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported(monkeypa
         cluster.mount(1, 0, ours=True).worked()
         assert "reservations do not cover /dev/sd" in cluster.mount(1, 1, ours=True).out
         cluster.mount(1, 1).worked()  # Debian's mount.ocfs2 does not check the coverage
-        cluster.until("status tells", lambda: "do not cover /mnt/1" in cluster.run(1, "ours ocfs2_ctl status").out)
+        cluster.until(
+            "status shows the remedy", lambda: "do not cover /mnt/1" in cluster.run(1, "ours ocfs2_ctl status").out
+        )
 
         setup = cluster.run(1, "ours ocfs2_ctl fence setup scsi --yes /dev/sda").worked()
         assert all(disk.device in setup for disk in cluster.disks)

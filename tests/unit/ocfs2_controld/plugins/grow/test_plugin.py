@@ -29,7 +29,7 @@ def test_the_answer_of_another_node_reaches_the_command():
                 side.update(state_of(ChannelMember(node, os.getpid()), vm=(2,)))
 
             def ask(volume, lockspace):
-                until("both are on the channel", lambda: len(sides[0]._members) == 2)
+                until("both are in the CPG group", lambda: len(sides[0]._members) == 2)
                 with Connection(str(hub.home / "run1" / grow.SOCKET), frozenset({os.geteuid()})) as connection:
                     connection.send(framing.encode(grow.text(grow.Refresh(volume, 1, lockspace, "lvm_vg"))))
                     answer = connection.wait("REFRESH", PATIENCE)

@@ -46,7 +46,9 @@ class Answerer:
                 code = error.errno or 1
             finally:
                 os._exit(code)
-        ended = until("its end", lambda: self.answer() or os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG))
+        ended = until(
+            "the process answers or exits", lambda: self.answer() or os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG)
+        )
         self.answer()
         return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
 
