@@ -48,7 +48,7 @@ def _start(node: Node, daemon: Daemon) -> tuple[float, float]:
 def starts(node: Node) -> dict[str, Any]:
     """From exec to ready, beside an empty Python."""
     floor = empty_python()
-    result: dict[str, Any] = {"floor_empty_python_s": round(floor, 3), "target_s": 0.3}
+    result: dict[str, Any] = {"floor_empty_python_s": round(floor, 3)}
     for daemon in DAEMONS:
         found = [_start(node, daemon) for _ in range(STARTS)]
         node.ready()
