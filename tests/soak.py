@@ -160,7 +160,7 @@ class Soak:
 
     def __init__(self, lab: Lab, seed: int) -> None:
         self._lab = lab
-        self._random = random.Random(seed)  # noqa: S311 (a seed is a history)
+        self._random = random.Random(seed)  # noqa: S311 (reproducible from the seed)
         self._volumes = [lab.volume(f"v{i}") for i in range(VOLUMES)]
         self._mounted: set[tuple[str, Volume]] = set()
         self._steady = set(list(lab.nodes)[:2])

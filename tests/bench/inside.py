@@ -64,7 +64,7 @@ class Membership:
         """Answer a question."""
         self._engine.cluster.answer_shutdown(self._engine.node, self._listener, question, allow=allow, reason=reason)
 
-    def evict(self, node: int, reason: str) -> None:  # noqa: ARG002 (the port's)
+    def evict(self, node: int, reason: str) -> None:  # noqa: ARG002 (the port's signature)
         """Put a node out."""
         self._engine.cluster.evict(self._engine.node, node)
 
@@ -131,7 +131,7 @@ class Kernel:
         """Remove it."""
         self._do("rmdir", lambda k: k.remove_cluster(cluster))
 
-    def nodes(self, cluster: str) -> list[NodeEntry]:  # noqa: ARG002 (the port's, as below)
+    def nodes(self, cluster: str) -> list[NodeEntry]:  # noqa: ARG002 (the port's signature)
         """All nodes."""
         return list(self._model.nodes)
 

@@ -48,7 +48,7 @@ def main(arguments: list[str] | None = None) -> int:
     except KeyboardInterrupt:
         paper.line("demo: interrupted; everything is stopped and removed")
         return 130
-    except Exception as failure:  # noqa: BLE001 (whatever it is, a viewer gets the traceback, and then a sentence)
+    except Exception as failure:  # noqa: BLE001 (print the traceback, and then a summary)
         traceback.print_exc()
         paper.line()
         paper.text(f"demo: a scene failed: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}")

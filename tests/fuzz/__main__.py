@@ -25,7 +25,7 @@ def main() -> int:
     parser.add_argument("--keep", action="store_true", help="write scripts with new answers to the corpus")
     options = parser.parse_args()
     print(f"seed {options.seed}")
-    chance = random.Random(options.seed)  # noqa: S311 (to be the same again for the same seed)
+    chance = random.Random(options.seed)  # noqa: S311 (reproducible from the seed)
     corpus = [parsed(path.read_text()) for path in sorted(CORPUS.glob("*.txt"))]
     known: set[str] = set()
     kept = len(corpus)

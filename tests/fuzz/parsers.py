@@ -274,7 +274,7 @@ def fuzz(name: str, seed: int, runs: int) -> None:
     parser = parsers()[name]
     for sample in parser.samples:
         parser.call(sample)
-    chance = random.Random(f"{name} {seed}")  # noqa: S311 (to be the same again)
+    chance = random.Random(f"{name} {seed}")  # noqa: S311 (reproducible)
     for _ in range(runs):
         data = mutated(chance, parser.samples)
         try:
@@ -295,7 +295,7 @@ def main() -> int:
     for name in options.names or parsers():
         try:
             fuzz(name, options.seed, options.runs)
-        except Exception as error:  # noqa: BLE001 (each is told, and the next parser is tried)
+        except Exception as error:  # noqa: BLE001 (it is reported, and the next parser is tried)
             failures += 1
             print(f"{type(error).__name__}: {error}"[:500], *getattr(error, "__notes__", [name]), sep="\n")
     print(f"seed {options.seed}: {failures} parsers failed")

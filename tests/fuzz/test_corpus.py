@@ -51,7 +51,7 @@ def test_the_same_seed_makes_the_same_scripts() -> None:
     corpus = [parsed(path.read_text()) for path in sorted(CORPUS.glob("*.txt"))]
 
     def made() -> list[Script]:
-        chance = random.Random(7)  # noqa: S311 (to be the same again)
+        chance = random.Random(7)  # noqa: S311 (reproducible)
         return [mutated(chance, corpus) for _ in range(200)]
 
     assert made() == made()

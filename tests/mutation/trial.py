@@ -53,7 +53,7 @@ def _story(name: str) -> str:
     text = path.read_text()
     try:
         return "" if retell(text) == text else "it goes otherwise"
-    except Exception as e:  # noqa: BLE001 (whatever a broken mind raises, it is noticed)
+    except Exception as e:  # noqa: BLE001 (any exception catches the mutation)
         return f"{type(e).__name__}: {e}"
 
 
@@ -69,7 +69,7 @@ def _unit(name: str) -> str:
 def _seed(kind: type[Run], seed: int, steps: int) -> str:
     try:
         kind(seed, steps=steps).go()
-    except Exception as e:  # noqa: BLE001 (whatever a broken mind raises, it is noticed)
+    except Exception as e:  # noqa: BLE001 (any exception catches the mutation)
         return f"{type(e).__name__}: {e}"
     return ""
 

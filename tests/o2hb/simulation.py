@@ -11,7 +11,7 @@ OBSERVER = 4
 
 def run(seed, faults=40):
     """Run one history and let the cluster recover; return how many nodes were disarmed after a failure."""
-    chance, world, disarmed = random.Random(seed), World.running(OBSERVER), set()  # noqa: S311 (a seed is a history)
+    chance, world, disarmed = random.Random(seed), World.running(OBSERVER), set()  # noqa: S311 (reproducible from the seed)
     observer = world.nodes[OBSERVER].process
     left = [faults]
 

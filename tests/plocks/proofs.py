@@ -104,7 +104,7 @@ def _chasers(rng):
 
 def simulate(seed):
     """Run one history of two to five nodes, and return its number of steps. Those of odd seeds are about lanes."""
-    rng = random.Random(seed)  # noqa: S311 (a seed is a history)
+    rng = random.Random(seed)  # noqa: S311 (reproducible from the seed)
     nodes, cells, files = rng.choice((2, 2, 2, 3, 3, 5)), rng.choice((1, 2, 5)), rng.choice((1, 1, 2, 5))
     programs = [[_program(rng, cells, files) for _ in range(rng.randint(1, 3))] for _ in range(nodes)]
     faults = {name: rng.choice((0, 0, 1, 4)) for name in FAULTS}

@@ -38,7 +38,7 @@ class Run(Plotter):
     kind, faults_kind = Judged, Faults
 
     def __init__(self, seed: int, *, size: int | None = None, steps: int = STEPS, recorded: bool = True) -> None:
-        r = random.Random(seed)  # noqa: S311 (a seed is a history)
+        r = random.Random(seed)  # noqa: S311 (reproducible from the seed)
         self.seed = seed
         self.steps = steps
         self.decisions: list[Decision] = []
@@ -102,7 +102,7 @@ class Run(Plotter):
 
 def _old_ones(seed: int, size: int) -> dict[int, Version]:
     """In one run out of four, some daemons use group protocol 1.0 until they restart, as in a rolling update."""
-    r = random.Random(f"versions of {seed}")  # noqa: S311 (a seed is a history)
+    r = random.Random(f"versions of {seed}")  # noqa: S311 (reproducible from the seed)
     return {n: Version(1, 0) for n in range(1, size + 1) if r.random() < 0.6} if r.random() < 0.25 else {}
 
 
@@ -173,7 +173,7 @@ def pass_time(world: Judged, most: float) -> None:
 def conclude(run: Run | Replay) -> None:
     """End all faults. The cluster must then become stable, with node entries, links, mounts and tables in agreement."""
     w = run.world
-    r = random.Random(run.seed)  # noqa: S311 (a seed is a history; also one with decisions left out)
+    r = random.Random(run.seed)  # noqa: S311 (reproducible, also with decisions omitted)
     run.story.append("-- all trouble ends")
     run.faults.never.clear()
     for n, node in w.nodes.items():

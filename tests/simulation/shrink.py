@@ -24,7 +24,7 @@ def failure_of(run: Run | Replay) -> BaseException | None:
     """Return the failure of a run, or None if it satisfies all invariants."""
     try:
         run.go()
-    except Exception as e:  # noqa: BLE001 (a mind that raises has failed, too)
+    except Exception as e:  # noqa: BLE001 (any exception is a failure)
         return e
     return None
 

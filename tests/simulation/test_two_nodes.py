@@ -14,7 +14,7 @@ DELAY = 20.0
 class TwoNodes(InvariantWorld):
     def __init__(self, seed, delay=DELAY, survivor=""):
         super().__init__(2, two_node=True, careful=True)
-        self.chance = random.Random(seed)  # noqa: S311 (a seed is a history)
+        self.chance = random.Random(seed)  # noqa: S311 (reproducible from the seed)
         self.manual_fences = True
         self.join_delay = 30.0
         self.chosen = {"fence_delay_seconds": delay, "survivor": survivor}

@@ -418,7 +418,7 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
         running = asyncio.create_task(sandbox_hub.run(home))
         path = home / "hub.sock"
         async with asyncio.timeout(PATIENCE):
-            while not path.exists():  # noqa: ASYNC110 (a path is waited for)
+            while not path.exists():  # noqa: ASYNC110 (polls for a path)
                 await asyncio.sleep(0.005)
         reader, writer = await asyncio.open_unix_connection(str(path))
 

@@ -64,7 +64,7 @@ def closes_the_lock_of_a_linked_node(world: InvariantWorld) -> None:
     does(world, 1, ocdo.CloseLock((2, "10.0.0.12", 7777)))
 
 
-def links_what_does_not_stand(world: InvariantWorld) -> None:
+def links_a_node_without_an_entry(world: InvariantWorld) -> None:
     does(world, 1, ocdo.CallKernel(Call.LINK, F, 9))
 
 
@@ -104,7 +104,7 @@ def starts_before_all_have_stopped(world: InvariantWorld) -> None:
     starts(world, 1, LIVES, [])
 
 
-def finishes_what_another_has_not_made(world: InvariantWorld) -> None:
+def finishes_a_start_that_a_member_lacks(world: InvariantWorld) -> None:
     ring = world.engine.engines[1].ring
     says(world, 1, Event.GROUP_FINISHED, start=f"{ring}#9", members=LIVES)
 
@@ -115,7 +115,7 @@ def starts_with_the_recovered(world: InvariantWorld) -> None:
     starts(world, 1, LIVES, [])
 
 
-def remembers_whom_it_has_recovered(world: InvariantWorld) -> None:
+def starts_with_a_boot_that_a_peer_recovered(world: InvariantWorld) -> None:
     stop(world, 1, 2, 3)
     world.lied.add(Life(3, "boot1"))
     starts(world, 1, LIVES[:2], LIVES[2:])
@@ -128,7 +128,7 @@ def answers_before_it_is_linked(world: InvariantWorld) -> None:
     does(world, 1, ocdo.Answer(99, 0, "mount it"))
 
 
-def answers_for_an_elder_start(world: InvariantWorld) -> None:
+def answers_for_an_older_start(world: InvariantWorld) -> None:
     world.nodes[1].mounts.clear()
     world.made.clear()
     world.nodes[1].clients[99] = Client(1, "F", "ocfs2")
@@ -139,7 +139,7 @@ def starts_without_a_writer(world: InvariantWorld) -> None:
     starts(world, 1, LIVES[:2], LIVES[2:])
 
 
-def fences_a_new_life(world: InvariantWorld) -> None:
+def fences_a_new_boot(world: InvariantWorld) -> None:
     does(world, 1, ocdo.RunFence(Life(2, "boot0"), "n2", "10.0.0.12"))
 
 
@@ -147,7 +147,7 @@ def o2cb_ends(world: InvariantWorld) -> None:
     does(world, 1, o2do.Exit(0))
 
 
-def o2cb_lets_the_engine_go(world: InvariantWorld) -> None:
+def o2cb_allows_a_shutdown(world: InvariantWorld) -> None:
     does(world, 1, o2do.AnswerShutdown(1, True, ""))
 
 
@@ -155,18 +155,18 @@ def ocfs2_ends(world: InvariantWorld) -> None:
     does(world, 1, ocdo.Exit(0, "asked"))
 
 
-def ocfs2_lets_the_engine_go(world: InvariantWorld) -> None:
+def ocfs2_allows_a_shutdown(world: InvariantWorld) -> None:
     does(world, 1, ocdo.AnswerShutdown(1, True, ""))
 
 
-def a_surprise(world: InvariantWorld) -> None:
+def unexpected_log_entry(world: InvariantWorld) -> None:
     world._note(world.nodes[1], O2CB, log(Event.SURPRISE, state="idle", cause="x"))
 
 
 BREAKS: dict[Callable[[InvariantWorld], None], str] = {
     removes_a_linked_node: "invariant 1: n1 asks to remove n2",
     closes_the_lock_of_a_linked_node: "invariant 1: n1 closes the lock of n2",
-    links_what_does_not_stand: "invariant 2: n1 would link n9, which has no entry",
+    links_a_node_without_an_entry: "invariant 2: n1 would link n9, which has no entry",
     links_without_a_lock: "invariant 2: n1 would link n2 without its lock",
     links_an_old_address: "invariant 4: n1 and n2 write to F; its link is to 10.0.0.99",
     writes_unlinked: "invariants 4, 10: n1 and n2 write to F",
@@ -174,18 +174,18 @@ BREAKS: dict[Callable[[InvariantWorld], None], str] = {
     fences_without_quorum: "invariant 6: n1 fences without quorum",
     evicts_without_quorum: "invariant 6: n1 evicts n2 without quorum",
     starts_before_all_have_stopped: "invariant 6: n1 starts .*, and n2 has not stopped",
-    finishes_what_another_has_not_made: "invariant 7: n1 finishes START .*, which n1 has not performed",
+    finishes_a_start_that_a_member_lacks: "invariant 7: n1 finishes START .*, which n1 has not performed",
     starts_with_the_recovered: "invariant 9: n1 starts .* with 3/boot1, which 2/boot1 has recovered",
-    remembers_whom_it_has_recovered: "invariant 9: n2 starts .* with 3/boot1, which 1/boot1 has recovered",
+    starts_with_a_boot_that_a_peer_recovered: "invariant 9: n2 starts .* with 3/boot1, which 1/boot1 has recovered",
     answers_before_it_is_linked: "invariant 10: n1 answers 0, and n2 does not link n1",
-    answers_for_an_elder_start: "invariant 10: n1 answers 0 after START",
+    answers_for_an_older_start: "invariant 10: n1 answers 0 after START",
     starts_without_a_writer: "invariant 11: n1 starts .* without n3, which can write",
-    fences_a_new_life: "invariant 11: n1 fences n2 although it knows of its new boot",
+    fences_a_new_boot: "invariant 11: n1 fences n2 although it knows of its new boot",
     o2cb_ends: "invariant 15: o2cb_controld of n1 exits",
-    o2cb_lets_the_engine_go: "invariant 15: o2cb_controld of n1 allows the engine to stop",
+    o2cb_allows_a_shutdown: "invariant 15: o2cb_controld of n1 allows the engine to stop",
     ocfs2_ends: "invariant 15: ocfs2_controld of n1 exits",
-    ocfs2_lets_the_engine_go: "invariant 15: ocfs2_controld of n1 allows the engine to stop",
-    a_surprise: "unexpected log entry",
+    ocfs2_allows_a_shutdown: "invariant 15: ocfs2_controld of n1 allows the engine to stop",
+    unexpected_log_entry: "unexpected log entry",
 }
 
 

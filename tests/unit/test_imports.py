@@ -121,7 +121,7 @@ IMPURE = frozenset(
     _thread asyncio concurrent contextvars ctypes datetime fcntl glob grp http importlib io locale logging mmap
     multiprocessing os pathlib platform psutil pty pwd pydantic queue random resource sched secrets select selectors
     shutil signal socket socketserver ssl structlog subprocess sys syslog tempfile termios threading time tty uuid
-    """.split()  # noqa: SIM905 (a list of fifty words, one a line, is nobody's reading)
+    """.split()  # noqa: SIM905 (fifty words on separate lines would be hard to read)
 )
 """Input and output, clocks, chance, threads, and what would read them."""
 

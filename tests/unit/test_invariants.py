@@ -33,7 +33,7 @@ from tests.invariants.__main__ import main
 from tests.invariants.checkers.recovery import start_key
 from tests.invariants.loading import kernel_fact, load
 from tests.invariants.scenarios import BREAKS, KEEPS, Story, Telling
-from tests.invariants.scenarios.clients import stranger_mounts
+from tests.invariants.scenarios.clients import unprivileged_mount
 from tests.invariants.scenarios.cluster import F, G, mounted_pair, mounted_three
 from tests.invariants.scenarios.lifecycle import ready_with_queue
 from tests.invariants.scenarios.ordering import forgotten_removal, rmdir_under_link
@@ -139,7 +139,7 @@ def test_eventual_conditions_are_checked_only_when_settled() -> None:
 
 
 def test_the_owner_of_a_sandbox_counts_as_root() -> None:
-    assert not list(INVARIANTS[14](stranger_mounts().history(owner=1000)))
+    assert not list(INVARIANTS[14](unprivileged_mount().history(owner=1000)))
 
 
 def test_controller_log_entries_can_be_added() -> None:

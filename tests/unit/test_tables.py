@@ -266,7 +266,7 @@ def a_group(r: random.Random, phase: Phase) -> Group:
 def test_every_message_moves_a_group_as_the_table_says(
     spies: dict[str, Spy], moved: dict[str, set[tuple[Enum, Enum]]]
 ) -> None:
-    r = random.Random(1)  # noqa: S311 (a seed is a situation)
+    r = random.Random(1)  # noqa: S311 (reproducible from the seed)
     for phase in Phase:
         for _ in range(ROUNDS * 4):
             g, sender, life = a_group(r, phase), r.choice(LIVES), r.choice(LIVES)
@@ -292,7 +292,7 @@ def test_every_message_moves_a_group_as_the_table_says(
 def test_every_membership_change_moves_a_group_along_a_known_transition(
     moved: dict[str, set[tuple[Enum, Enum]]],
 ) -> None:
-    r = random.Random(8)  # noqa: S311 (a seed is a situation)
+    r = random.Random(8)  # noqa: S311 (reproducible from the seed)
     for phase in Phase:
         for _ in range(ROUNDS * 4):
             here = tuple(x for x in LIVES if r.random() < 0.85) or LIVES
@@ -370,7 +370,7 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
 
 
 def test_every_event_moves_a_filesystem_as_the_table_says(spies: dict[str, Spy]) -> None:
-    r = random.Random(2)  # noqa: S311 (a seed is a situation)
+    r = random.Random(2)  # noqa: S311 (reproducible from the seed)
     others = {filesystem.MountEvent.MOUNT, filesystem.MountEvent.UNMOUNT}
     for state in Usage:
         for happening in filesystem.MountEvent:
@@ -392,7 +392,7 @@ def test_every_event_moves_a_filesystem_as_the_table_says(spies: dict[str, Spy])
 
 
 def test_every_request_moves_a_connection_as_the_table_says(spies: dict[str, Spy]) -> None:
-    r = random.Random(3)  # noqa: S311 (a seed is a situation)
+    r = random.Random(3)  # noqa: S311 (reproducible from the seed)
     for _ in range(ROUNDS * 60):
         local = a_local(r, r.choice(tuple(Usage)))
         s, fs = Step(a_state(r, local), 10.0), r.choice((F, F, F, uuid("G"), "rubbish"))
@@ -421,7 +421,7 @@ def test_every_request_moves_a_connection_as_the_table_says(spies: dict[str, Spy
 
 
 def test_every_input_moves_a_fence_as_the_table_says(spies: dict[str, Spy]) -> None:
-    r = random.Random(4)  # noqa: S311 (a seed is a situation)
+    r = random.Random(4)  # noqa: S311 (reproducible from the seed)
     life = Life(2, "b2")
     for phase in FencePhase:
         for prod in coordinator.Input:
@@ -458,7 +458,7 @@ def a_tree(r: random.Random) -> o2.State:
 
 
 def test_every_result_moves_a_node_change_as_the_table_says(spies: dict[str, Spy]) -> None:
-    r = random.Random(5)  # noqa: S311 (a seed is a situation)
+    r = random.Random(5)  # noqa: S311 (reproducible from the seed)
     rest = (o2.Phase.ABSENT, o2.Phase.CORRECT)
     wishes = (changes.Input.MATCHES, changes.Input.DIFFERS, changes.Input.DEFERRED)
     for phase in o2.Phase:
@@ -490,7 +490,7 @@ def test_every_input_moves_a_lock_request_as_the_table_says(spies: dict[str, Spy
 
 
 def test_every_input_moves_o2cb_controlds_shutdown_as_the_table_says(spies: dict[str, Spy]) -> None:
-    r = random.Random(6)  # noqa: S311 (a seed is a situation)
+    r = random.Random(6)  # noqa: S311 (reproducible from the seed)
     wishes = (o2.ExitRequest(signal="SIGTERM"), o2.ExitRequest(signal=replacement.SIGNAL), o2.ExitRequest(question=1))
     for state in o2.ShutdownPhase:
         for cue in shutdown.Input:
@@ -517,7 +517,7 @@ def live(spies: dict[str, Spy]) -> None:
         # Other tests check the invariants. A wrong cell raises another kind of AssertionError.
         with suppress(Broken):
             Run(seed, steps=250).go()
-    r = random.Random(7)  # noqa: S311 (a seed is a walk)
+    r = random.Random(7)  # noqa: S311 (reproducible from the seed)
     for _ in range(40):
         world = World(ScriptedOcfs2)
         world.command("running n1 n2")

@@ -72,14 +72,14 @@ def silent_lock() -> Story:
     return s
 
 
-def stranger_mounts() -> Story:
+def unprivileged_mount() -> Story:
     s = mounted_pair()
     s.ask(1, Event.UNMOUNT_ASKED, uid=1000)
     s.ask(1, Event.UNMOUNT_ANSWERED, code=0)
     return s
 
 
-def stranger_acknowledges() -> Story:
+def unprivileged_acknowledgement() -> Story:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(2), uid=1000)
     return s
@@ -94,7 +94,7 @@ def ready_without_name() -> Story:
     return s
 
 
-def taken_by_nobody() -> Story:
+def socket_owner_not_reported() -> Story:
     s = Story()
     s.boot(1)
     s.up(1)
@@ -102,7 +102,7 @@ def taken_by_nobody() -> Story:
     return s
 
 
-def stranger_gets_a_mount() -> Story:
+def unprivileged_mount_is_answered() -> Story:
     s = mounted_pair()
     s.ask(1, Event.MOUNT_ASKED, G, uid=1000)
     s.ask(1, Event.MOUNT_ANSWERED, G, code=0)
@@ -118,6 +118,12 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         kept_after_failed_mount,
     ),
     13: (violation_ends_daemon, violation_crashes_daemon, silent_mount, silent_lock),
-    14: (stranger_mounts, stranger_gets_a_mount, stranger_acknowledges, ready_without_name, taken_by_nobody),
+    14: (
+        unprivileged_mount,
+        unprivileged_mount_is_answered,
+        unprivileged_acknowledgement,
+        ready_without_name,
+        socket_owner_not_reported,
+    ),
 }
 """For each invariant, the scenarios that violate it."""

@@ -71,7 +71,7 @@ def ready_without_itself() -> Story:
     return s
 
 
-def ready_unknowing() -> Story:
+def ready_without_membership() -> Story:
     s = Story()
     s.boot(1)
     s.up(1)
@@ -120,7 +120,7 @@ def mount_waits_silently() -> Story:
     return mount_waits(None)
 
 
-def waits_for_nothing_named() -> Story:
+def wait_without_reason() -> Story:
     return mount_waits(Event.WAITING, what="MOUNT", seconds=5)
 
 
@@ -133,7 +133,7 @@ def stopped_silently() -> Story:
     return s
 
 
-def mount_waits_aloud() -> Story:
+def mount_wait_is_reported() -> Story:
     return mount_waits(Event.WAITING, what="MOUNT", seconds=5, cause="n2 has not stopped; it is fenced in 24 s")
 
 
@@ -221,8 +221,8 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         refuses_without_reason,
         remembers_signal,
     ),
-    16: (ready_too_early, ready_without_itself, ready_unknowing, ready_with_wrong_address),
-    17: (mount_waits_silently, change_queued_silently, waits_for_nothing_named, stopped_silently),
+    16: (ready_too_early, ready_without_itself, ready_without_membership, ready_with_wrong_address),
+    17: (mount_waits_silently, change_queued_silently, wait_without_reason, stopped_silently),
     18: (unmount_unanswered, never_leaves),
     21: (resets_another, reset_that_does_nothing),
     22: (loop_blocked, blocked_by_a_wait, slow_callback, imports_late),

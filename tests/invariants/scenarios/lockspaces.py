@@ -52,7 +52,7 @@ def forgotten_and_back() -> Story:
     return s
 
 
-def who_has_left_keeps_its_entry() -> Story:
+def leaver_keeps_its_entry() -> Story:
     s = running()
     call(s, 2, Kernel.ASK, what="leave")
     call(without_n2(s), 1, Kernel.START)
@@ -100,7 +100,7 @@ def answered_twice() -> Story:
     return s
 
 
-def let_in_without_a_start() -> Story:
+def join_accepted_without_a_start() -> Story:
     s = joining()
     call(s, 2, Kernel.ANSWER, result=0)
     return s
@@ -119,10 +119,10 @@ def stop_after_the_leave() -> Story:
     return s
 
 
-KEEPS: tuple[Telling, ...] = (forgotten_and_back, who_has_left_keeps_its_entry, a_closed_monitor_is_a_stop)
+KEEPS: tuple[Telling, ...] = (forgotten_and_back, leaver_keeps_its_entry, a_closed_monitor_is_a_stop)
 BREAKS: dict[int, tuple[Telling, ...]] = {
     5: (monitor_was_not_parked,),
     19: (start_on_the_old_entry, one_sided_start, joiner_starts_alone, unlink_before_the_stop),
-    20: (joining, answered_twice, let_in_without_a_start),
+    20: (joining, answered_twice, join_accepted_without_a_start),
     21: (stop_after_the_leave,),
 }

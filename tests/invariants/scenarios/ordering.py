@@ -218,7 +218,7 @@ def ebusy_refused_as_internal() -> Story:
     return s
 
 
-def link_to_strange_address() -> Story:
+def link_to_unknown_address() -> Story:
     s = Story()
     s.boot(1)
     s.boot(2)
@@ -228,7 +228,7 @@ def link_to_strange_address() -> Story:
     return s
 
 
-def new_life_on_old_address() -> Story:
+def new_boot_on_old_address() -> Story:
     s = Story()
     s.cluster(1, 2)
     s.off(2)
@@ -290,7 +290,7 @@ def removes_a_member_twice() -> Story:
     return s
 
 
-def removes_a_member_that_was_made_anew() -> Story:
+def removes_a_recreated_member() -> Story:
     """n1 had an rmdir in progress, but that cannot excuse one after n3 was recreated."""
     s = Story()
     s.cluster(1, 2)
@@ -398,7 +398,7 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         ebusy_ends_the_daemon,
         ebusy_refused_as_internal,
     ),
-    4: (link_to_strange_address, new_life_on_old_address, old_address_stays),
+    4: (link_to_unknown_address, new_boot_on_old_address, old_address_stays),
     5: (
         restart_tears_down,
         restart_removes_member,
@@ -407,7 +407,7 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         removes_a_member_that_was_back_before_its_unlink,
         removes_a_member_whose_change_was_cancelled,
         removes_a_member_twice,
-        removes_a_member_that_was_made_anew,
+        removes_a_recreated_member,
     ),
 }
 """For each invariant, the scenarios that violate it."""

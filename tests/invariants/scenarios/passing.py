@@ -13,7 +13,7 @@ from tests.invariants.scenarios.cluster import (
     mounted_pair,
     mounted_three,
 )
-from tests.invariants.scenarios.lifecycle import mount_waits_aloud, ready_with_queue, resets_itself
+from tests.invariants.scenarios.lifecycle import mount_wait_is_reported, ready_with_queue, resets_itself
 from tests.invariants.scenarios.ordering import (
     back_while_its_queued_rmdir_is_under_way,
     back_while_its_rmdir_is_under_way,
@@ -116,7 +116,7 @@ def killed_before_the_start_line() -> Story:
     return s
 
 
-def late_lines_of_the_dead() -> Story:
+def late_log_lines_of_a_dead_daemon() -> Story:
     """A last call and a last line of n2 are recorded after its power-off, and are ignored."""
     s = mounted_pair()
     s.off(2)
@@ -197,7 +197,7 @@ def lost_client_that_mounted() -> Story:
     return s
 
 
-def stranger_refused() -> Story:
+def unprivileged_request_refused() -> Story:
     s = mounted_pair()
     s.ask(1, Event.MOUNT_ASKED, G, uid=1000)
     s.ask(1, Event.MOUNT_ANSWERED, G, code=13)
@@ -248,7 +248,7 @@ def leaver_before_the_finish() -> Story:
     return s
 
 
-def all_asked_is_answered() -> Story:
+def all_requests_answered() -> Story:
     """Each kind of answer to a LOCK, and a client that goes away while its MOUNT waits."""
     s = Story()
     s.mono = 0
@@ -265,7 +265,7 @@ def all_asked_is_answered() -> Story:
     return s
 
 
-def questions_to_the_dead() -> Story:
+def requests_to_a_dead_daemon() -> Story:
     """Both daemons are killed with requests pending, which then need no reply."""
     s = Story()
     s.mono = 0
@@ -294,7 +294,7 @@ def two_daemons_of_one_kind() -> Story:
     return s
 
 
-def unknown_life_is_stated_away() -> Story:
+def unknown_boot_ends_by_state_exchange() -> Story:
     """n2's previous boot is unknown. Its current boot announces itself, and mounts."""
     s = mounted_pair()
     s.say("n2", OCFS2, Event.STATED, ring=s.ring, life=s.life(2))
@@ -424,7 +424,7 @@ def classic_back_while_its_second_rmdir_is_under_way() -> Story:
     return s
 
 
-def classic_back_before_the_daemon_hears_of_it() -> Story:
+def classic_back_before_the_daemon_is_notified() -> Story:
     """n1 logs that n2 is created and begins to remove it, before it learns that n2 is configured again."""
     s = classic_mkdir_overtaken()
     s.configured(1, 1, 2)
@@ -434,7 +434,7 @@ def classic_back_before_the_daemon_hears_of_it() -> Story:
     return s
 
 
-def classic_gone_before_the_daemon_hears_of_it() -> Story:
+def classic_gone_before_the_daemon_is_notified() -> Story:
     """n1 logs n2 as created and wanted before it learns otherwise. n2's return then overtakes the rmdir."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
@@ -514,7 +514,7 @@ def joiner_behind() -> Story:
     return s
 
 
-def put_out_with_nothing_mounted() -> Story:
+def expelled_with_nothing_mounted() -> Story:
     """n1's daemon hangs, is expelled, and exits. Its kernel has nothing, so the next daemon may mount."""
     s = Story()
     s.cluster(1)
@@ -530,7 +530,7 @@ def put_out_with_nothing_mounted() -> Story:
     return s
 
 
-def newcomer_that_fits_nobody() -> Story:
+def incompatible_newcomer() -> Story:
     """n3's daemon cannot decode the others' messages. It logs that, and exits without ever being ready."""
     s = mounted_pair()
     s.boot(3)
@@ -547,14 +547,14 @@ KEEPS: tuple[Telling, ...] = (
     classic_dead_at_rest,
     classic_end,
     classic_back_while_its_second_rmdir_is_under_way,
-    classic_back_before_the_daemon_hears_of_it,
-    classic_gone_before_the_daemon_hears_of_it,
+    classic_back_before_the_daemon_is_notified,
+    classic_gone_before_the_daemon_is_notified,
     mounted_pair,
     death_and_recovery,
     return_and_leave,
     killed_before_the_stop_line,
     killed_before_the_start_line,
-    late_lines_of_the_dead,
+    late_log_lines_of_a_dead_daemon,
     pinned_at_rest,
     refused_while_held,
     assumed_and_true,
@@ -563,16 +563,16 @@ KEEPS: tuple[Telling, ...] = (
     replaced_under_mount,
     signals_answered,
     lost_client_that_mounted,
-    stranger_refused,
+    unprivileged_request_refused,
     leaver_while_answering,
     leaver_before_the_finish,
     ready_with_queue,
-    mount_waits_aloud,
+    mount_wait_is_reported,
     resets_itself,
-    all_asked_is_answered,
-    questions_to_the_dead,
+    all_requests_answered,
+    requests_to_a_dead_daemon,
     two_daemons_of_one_kind,
-    unknown_life_is_stated_away,
+    unknown_boot_ends_by_state_exchange,
     unmounted_and_still_in_use,
     unmounted_and_mounted_again,
     waits_that_end_in_time,
@@ -581,8 +581,8 @@ KEEPS: tuple[Telling, ...] = (
     leave_that_missed_its_deadline,
     start_made_again,
     joiner_behind,
-    newcomer_that_fits_nobody,
-    put_out_with_nothing_mounted,
+    incompatible_newcomer,
+    expelled_with_nothing_mounted,
     back_while_its_rmdir_is_under_way,
     back_while_its_queued_rmdir_is_under_way,
 )

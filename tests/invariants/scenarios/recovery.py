@@ -148,7 +148,7 @@ def daemon_death_unlinks() -> Story:
     return s
 
 
-def starts_with_the_away() -> Story:
+def starts_with_a_dead_daemon() -> Story:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
     s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
@@ -157,7 +157,7 @@ def starts_with_the_away() -> Story:
     return s
 
 
-def recovered_goes_on() -> Story:
+def recovered_node_continues() -> Story:
     s = mounted_three()
     s.next_ring()
     for n in (1, 2):
@@ -173,14 +173,14 @@ def recovered_goes_on() -> Story:
     return s
 
 
-def put_out_goes_on() -> Story:
+def expelled_node_continues() -> Story:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.unlink(1, 2)
     return s
 
 
-def put_out_links() -> Story:
+def expelled_node_links() -> Story:
     s = Story()
     s.cluster(1)
     s.kernel("n1", Kernel.MAKE_REGION, fs=F, errno=0)
@@ -189,21 +189,21 @@ def put_out_links() -> Story:
     return s
 
 
-def put_out_finishes() -> Story:
+def expelled_node_finishes() -> Story:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.finish(1, s.lives(1, 2))
     return s
 
 
-def put_out_leaves() -> Story:
+def expelled_node_leaves() -> Story:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     return s
 
 
-def put_out_answers() -> Story:
+def expelled_node_answers() -> Story:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.ask(1, Event.MOUNT_ANSWERED, code=0)
@@ -230,14 +230,14 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         start_twice,
         finish_of_none,
     ),
-    8: (daemon_death_unlinks, starts_with_the_away),
+    8: (daemon_death_unlinks, starts_with_a_dead_daemon),
     9: (
-        recovered_goes_on,
-        put_out_goes_on,
-        put_out_links,
-        put_out_finishes,
-        put_out_leaves,
-        put_out_answers,
+        recovered_node_continues,
+        expelled_node_continues,
+        expelled_node_links,
+        expelled_node_finishes,
+        expelled_node_leaves,
+        expelled_node_answers,
     ),
 }
 """For each invariant, the scenarios that violate it."""

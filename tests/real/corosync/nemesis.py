@@ -130,7 +130,7 @@ def named(what: str, daemon: int) -> str:
 
 def deeds(seed: int, number: int, nodes: Sequence[str]) -> Iterator[Deed]:
     """The actions of a round."""
-    drawn = random.Random(f"{seed}/{number}")  # noqa: S311 (a story, no secret)
+    drawn = random.Random(f"{seed}/{number}")  # noqa: S311 (not for secrets)
 
     def deed(what: str, pause: float, daemon: int | None = None, volume: int | None = None, *first: str) -> Deed:
         return Deed(

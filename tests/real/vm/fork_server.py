@@ -111,7 +111,7 @@ def end_with(run: Callable[[], object]) -> NoReturn:
         code = end.code if isinstance(end.code, int) else int(end.code is not None)
         if isinstance(end.code, str):
             sys.stderr.write(end.code + "\n")
-    except BaseException:  # noqa: BLE001 (whatever it is, it is told, and is this process's end)
+    except BaseException:  # noqa: BLE001 (it is reported, and the process exits)
         traceback.print_exc()
         code = 1
     sys.stdout.flush()

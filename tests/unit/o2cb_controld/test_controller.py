@@ -88,7 +88,7 @@ def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
 def test_step_never_modifies_its_input_state(driver: str) -> None:
     seen = set()
     for seed in range(12):
-        r = random.Random(seed)  # noqa: S311 (a seed is a walk)
+        r = random.Random(seed)  # noqa: S311 (reproducible from the seed)
         state, now, tree = (
             State(driver, 7777, entry_boots=DRIVERS[driver].initial_entry_boots()),
             0.0,

@@ -82,7 +82,7 @@ def test_reader_of_the_pid_file_cannot_block_the_start(tmp_path):
 def test_the_daemon_of_an_older_release_is_seen_by_its_lock_on_the_pid_file(tmp_path):
     path, me = tmp_path / "d.pid", Process.current()
     path.write_text(f"{me.pid} {me.started}\n")
-    with path.open() as older, pytest.raises(AlreadyRunning):  # noqa: PT012 (the lock is part of the scene)
+    with path.open() as older, pytest.raises(AlreadyRunning):  # noqa: PT012 (the lock is part of the scenario)
         fcntl.flock(older, fcntl.LOCK_EX)
         PidFile.take(path)
 

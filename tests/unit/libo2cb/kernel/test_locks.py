@@ -104,7 +104,7 @@ def test_lock_files_are_created_once_for_root_only_and_never_replaced(tmp_path: 
     assert first.st_mode & 0o777 == 0o600
     assert is_free(LockDirectory(run), 7)
     assert (run / "node-7.lock").stat().st_ino == first.st_ino
-    assert os.listdir(run) == ["node-7.lock"]  # noqa: PTH208 (names are what is asked)
+    assert os.listdir(run) == ["node-7.lock"]  # noqa: PTH208 (only names are needed)
 
 
 def test_trap_a_new_inode_would_split_the_lock(locks: LockDirectory, tmp_path: Path) -> None:
@@ -186,7 +186,7 @@ def test_trap_unlock_on_any_copy_frees_the_lock_for_all(locks: LockDirectory) ->
 
 
 def test_locks_never_calls_unlock() -> None:
-    import libo2cb.kernel.locks as module  # noqa: PLC0415 (its text is what is asked)
+    import libo2cb.kernel.locks as module  # noqa: PLC0415 (only its source is read)
 
     source = Path(module.__file__).read_text(encoding="utf-8")
     assert "fcntl.LOCK_UN" not in source
@@ -395,7 +395,7 @@ def test_descriptor_of_an_incomplete_last_record_is_closed_with_the_receiver(loc
 def test_a_broken_connection_is_an_error_and_takes_no_descriptor(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     right.close()
-    with grant(locks, 3) as lock, pytest.raises(OSError) as broken:  # noqa: PT011 (its errno is asked below)
+    with grant(locks, 3) as lock, pytest.raises(OSError) as broken:  # noqa: PT011 (its errno is checked below)
         send_with_descriptor(left, record("LOCKED 1"), lock.fileno())
     assert broken.value.errno == errno.EPIPE
     assert is_free(locks, 3)

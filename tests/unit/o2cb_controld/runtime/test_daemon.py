@@ -92,7 +92,7 @@ def test_hung_kernel_call_blocks_only_other_kernel_changes(tmp_path: Path, monke
         peer.drop(await peer.locked(1))
         with hung(lab):
             lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
-            while not (waits := [w for w in (await peer.report()).waits if w.what == "rmdir of node n2"]):  # noqa: ASYNC110 (what is waited for is what status says)
+            while not (waits := [w for w in (await peer.report()).waits if w.what == "rmdir of node n2"]):  # noqa: ASYNC110 (polls the status)
                 await asyncio.sleep(0.005)
             assert "has not returned" in waits[0].why
             # n2 is wanted again while its rmdir hangs, so its lock is not granted yet.

@@ -126,7 +126,7 @@ class Walk:
 
 @pytest.mark.parametrize("seed", range(50))
 def test_every_request_has_its_one_answer_and_nothing_is_left_behind(seed: int) -> None:
-    r = random.Random(seed)  # noqa: S311 (a seed is a walk)
+    r = random.Random(seed)  # noqa: S311 (reproducible from the seed)
     walk = Walk()
     for _ in range(100):
         walk.do((r.choice(WHATS), r.randrange(4), r.choice(SERVICES)))

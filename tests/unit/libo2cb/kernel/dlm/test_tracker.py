@@ -54,7 +54,7 @@ def read(told: LockspaceTracker, events: list[str], log: list[str]) -> list[str]
 
 @pytest.mark.parametrize("seed", range(200))
 def test_pending_event_is_right_after_every_read(seed: int) -> None:
-    chance = random.Random(seed)  # noqa: S311 (a seed that can be told again)
+    chance = random.Random(seed)  # noqa: S311 (reproducible from the seed)
     said = [line for _ in range(6) for line in life(chance.choice("FG"), refused=chance.random() < 0.5)]
     told, events, log, new = LockspaceTracker(), 0, 0, []
     while events < len(said) or log < len(said):

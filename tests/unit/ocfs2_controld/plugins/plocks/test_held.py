@@ -25,7 +25,7 @@ def test_locks_split_merge_and_conflict_as_in_linux(tmp_path, monkeypatch, few, 
     monkeypatch.setattr(held, "MAX_UNINDEXED", few)
     monkeypatch.setattr(held, "MAX_INDEXED", indexed)
     usage = Usage(Quota())
-    chance, locks = random.Random(few), FileLocks(usage)  # noqa: S311 (a seed is a history)
+    chance, locks = random.Random(few), FileLocks(usage)  # noqa: S311 (reproducible from the seed)
     with ExitStack() as stack:
         files = [stack.enter_context((tmp_path / "file").open("w+")) for _ in range(4)]
         for _ in range(2000):
@@ -48,7 +48,7 @@ def test_locks_split_merge_and_conflict_as_in_linux(tmp_path, monkeypatch, few, 
 
 
 def test_the_interval_tree_agrees_with_a_linear_search():
-    chance, tree, intervals = random.Random(1), IntervalTree(), {}  # noqa: S311 (a seed is a history)
+    chance, tree, intervals = random.Random(1), IntervalTree(), {}  # noqa: S311 (reproducible from the seed)
     for _ in range(3000):
         owner, start = chance.randrange(4), chance.randrange(300)
         end = start + chance.choice((0, 0, 2, 40))

@@ -196,7 +196,7 @@ def test_unlocks_that_split_a_range_always_succeed_and_stay_bounded():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_no_waiter_is_lost_among_many_threads_of_few_owners(seed):
-    rng, manager = random.Random(seed), alone()  # noqa: S311 (a seed is a history)
+    rng, manager = random.Random(seed), alone()  # noqa: S311 (reproducible from the seed)
     table = manager.table
     for _ in range(400):
         start = rng.randrange(4)
