@@ -25,7 +25,8 @@ def is_patient(state: State) -> bool:
     """Whether this node has lost its only peer without fencing it, so that the peer may be fencing this one."""
     if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
         return False
-    return any(x.node in state.last_ring for x in (*needs_fence(state.table), *state.table.unseen))
+    seen = {*state.last_ring, *(life.node for life in state.fencing.machines)}  # by this daemon or its predecessor
+    return any(x.node in seen for x in (*needs_fence(state.table), *state.table.unseen))
 
 
 def statement_due(state: State) -> float | None:

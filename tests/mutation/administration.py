@@ -86,6 +86,13 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "            pass",
     ),
     Mutation("a-disk-is-reserved-beside-a-restarting-node", "invariant 24", VIEW, "now < hold.until", "False"),
+    Mutation(
+        "a-replaced-daemon-is-never-patient",
+        "invariant 23",
+        CROSSING,
+        ", *(life.node for life in state.fencing.machines)}",
+        "}",
+    ),
     Mutation("a-hold-delays-the-reservation-for-ever", "invariant 3", VIEW, "now < hold.until", "True"),
     Mutation(
         "a-start-that-waits-for-another-fence-is-timed",

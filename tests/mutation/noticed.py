@@ -205,6 +205,7 @@ NOTICED: dict[str, str] = {
     "an-earlier-release-must-announce-sbd": "unit ocfs2_controld/fence/test_administration",
     "an-announcement-outlasts-its-boot": "unit ocfs2_controld/fence/test_administration",
     "a-disk-is-reserved-beside-a-restarting-node": "unit ocfs2_controld/fence/test_administration",
+    "a-replaced-daemon-is-never-patient": "unit ocfs2_controld/fence/test_administration",
     "a-hold-delays-the-reservation-for-ever": "unit ocfs2_controld/fence/test_administration",
     "a-start-that-waits-for-another-fence-is-timed": "unit ocfs2_controld/fence/test_administration",
     "a-disk-is-reserved-beside-an-unseen-node": "unit ocfs2_controld/fence/test_administration",

@@ -92,6 +92,8 @@ class Administration(StorageFaults):
         if declared_off:
             self.on_seconds(0.1)
             self.on_replace(peers[0], (O2CB,), RESTART_SECONDS)
+            # The acknowledgement names a node id, so it also declares off a removed machine that had this id.
+            w.strays = [stray for stray in w.strays if stray.life.node != n]
             self.on_acknowledge(peers[0], n, honest=False)
         self._later(n, seconds, lambda: self.on_resume(n, singleton=True))
         return True

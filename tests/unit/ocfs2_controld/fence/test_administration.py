@@ -283,6 +283,17 @@ def test_a_node_whose_switch_port_is_closed_does_not_fence_back():
     assert not cluster.is_on(2)
 
 
+def test_replaced_daemons_of_two_nodes_also_wait_for_their_calls():
+    cluster = Cluster(2, Method.POWER)
+    cluster.on_switch_reboots(90)
+    cluster.on_seconds(0.1)
+    cluster.on_replace(1, (OCFS2,), 7)
+    cluster.on_replace(2, (OCFS2,), 10)
+    cluster.on_seconds(300)
+    assert "n2 ocfs2: fence n1" in cluster.fences()
+    assert (cluster.runs(1), cluster.runs(2)) == (True, True)
+
+
 @pytest.mark.parametrize(("outage", "calls"), [(10, 1), (50, 2)])
 def test_neither_of_two_nodes_resets_for_a_call_that_may_still_fail(outage, calls):
     cluster = Cluster(2, Method.POWER)
