@@ -98,7 +98,7 @@ def parse_dlm_conf(text: str, path: Path) -> DlmConf:
 
 
 def _drop_overridden(conf: DlmConf) -> None:
-    """Of a setting the last line counts. dlm_controld reads no device after a fence_all."""
+    """The last line for a setting counts. dlm_controld reads no device after a fence_all."""
     last = {setting.name: setting.line for setting in conf.settings if setting.name not in _SECTIONS}
     conf.ignored |= {it.line: last[it.name] for it in conf.settings if last.get(it.name, it.line) != it.line}
     conf.settings = [setting for setting in conf.settings if setting.line not in conf.ignored]

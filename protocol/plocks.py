@@ -54,9 +54,7 @@ class LockRecord(NamedTuple):
     """One record. Fields that its verb does not use are zero.
 
     Attributes:
-        verb: a Verb.
         to: the destination node, or EVERYBODY.
-        fsid: the lockspace id.
         serial: identifies a request, and is repeated in its replies.
         number: the filesystem's number for the file.
         start: first byte.

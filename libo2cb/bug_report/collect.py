@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import IO, Final
 
 MAX_OUTPUT_BYTES: Final = 32 << 20
-"""Of one command. The end is kept, because that is the newest part of a log."""
+"""The output limit for one command. The end is kept, because that is the newest part of a log."""
 _KILL_SECONDS: Final = 0.2
 
 

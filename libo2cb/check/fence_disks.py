@@ -27,9 +27,7 @@ def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iter
     """Only what is wrong. The tests of the devices report a disk or an agent that cannot be used at all.
 
     Args:
-        fencing: the table [fencing].
         node: this node's name.
-        run_dir: the daemons'.
     """
     for table in fencing.devices_of(node):
         yield from _check_sbd(table, fencing.timeout) if table.is_sbd else ()

@@ -35,7 +35,6 @@ class FstabLine:
     """One entry of fstab.
 
     Attributes:
-        number: its line number.
         source: LABEL=..., UUID=..., or a path.
         options: the fourth field, split at its commas.
         fstype: the third field.
@@ -177,7 +176,6 @@ def option_mistakes(line: FstabLine, fstype: str, *, driver: str, stack: str) ->
     Args:
         line: the entry.
         fstype: the type of its filesystem.
-        driver: kernel.driver.
         stack: the cluster stack of an OCFS2 volume; empty if it is not known.
     """
     options = mount_options.parse([",".join(line.options)]).data
@@ -205,7 +203,6 @@ def ordering_mistakes(line: FstabLine, *, driver: str, shared_groups: Collection
 
     Args:
         line: an entry that needs the cluster.
-        driver: kernel.driver.
         shared_groups: the volume groups that are known to be shared.
     """
     group = line.volume_group if line.started_groups or line.volume_group in shared_groups else ""

@@ -23,7 +23,6 @@ class Inquiry:
     """Sends the check's questions to the daemons, and collects their answers.
 
     Args:
-        config: the configuration.
         local: this node's number.
         detection: how long corosync may deliver nothing because a node has failed.
     """

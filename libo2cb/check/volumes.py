@@ -142,7 +142,6 @@ def check_volumes(
         seen: what the devices hold.
         fstab: its entries, of any type.
         mounted: paths of the devices that are mounted.
-        driver: kernel.driver.
         cluster: its name; empty if it is not known.
         nodes: how many are configured.
         devices: see `identities`. Other paths with the same UUID count as names of one device.

@@ -77,7 +77,6 @@ def show(command: str, options: argparse.Namespace) -> int:
 
     Args:
         command: the program's name, for messages.
-        options: the parsed command line.
 
     Raises:
         ConfigError: the configuration is missing; or it is invalid, and one volume or the count was requested.

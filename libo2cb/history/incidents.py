@@ -53,7 +53,6 @@ class Lane:
     """One node's part in an incident.
 
     Attributes:
-        node: its name.
         phases: in order; none if its log was not given or shows nothing.
         ended: False if its log does not show the end of the last phase.
         failed: when it failed, if it did.
@@ -74,11 +73,9 @@ class Incident:
     """A failure and the recovery from it.
 
     Attributes:
-        summary: what happened.
         start: seconds since the epoch.
         end: the same; if it has not ended, its last log entry.
         ended: whether the logs show its end.
-        lockspaces: those that were affected.
         lanes: by node name.
         notes: further facts, one sentence each.
         labels: of the volumes, by lockspace, as far as the logs have them.

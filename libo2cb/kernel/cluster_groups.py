@@ -14,7 +14,7 @@ from libo2cb.kernel.superblock import SUPERBLOCK_BLOCK, Superblock
 from protocol.frozen import frozen
 
 _FEATURES: Final = struct.Struct("<220xII36xQ")
-"""Of the superblock: compatible features, incompatible features, and the block of the first group's descriptor."""
+"""Superblock fields: compatible features, incompatible features, and the block of the first group's descriptor."""
 _COMPAT_BACKUP_SUPER: Final = 0x1
 _INCOMPAT_META_ECC: Final = 0x800
 _BACKUP_OFFSETS: Final = tuple(1 << bits for bits in range(30, 41, 2))

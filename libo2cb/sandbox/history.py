@@ -44,11 +44,7 @@ def digest(payload: bytes) -> str:
 
 
 class History:
-    """Appends to the history. Each line is one unbuffered write, so none is lost if the hub is killed.
-
-    Args:
-        path: the file.
-    """
+    """Appends to the history. Each line is one unbuffered write, so none is lost if the hub is killed."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("ab", buffering=0)

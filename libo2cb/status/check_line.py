@@ -26,9 +26,7 @@ class CheckLine:
     """The result of checking one thing.
 
     Attributes:
-        grade: the result.
         topic: one word, for programs too.
-        what: the finding.
         do: what to type, or to change.
     """
 

@@ -17,7 +17,6 @@ class NoAnswer:
     """A daemon that gave no report.
 
     Attributes:
-        daemon: its name.
         why: what happened when it was asked.
         do: what to do about it.
     """

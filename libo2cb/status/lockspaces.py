@@ -53,7 +53,6 @@ def owner(name: str, *, gfs2: bool = False, program: bool = False) -> str:
     """OCFS2, GFS2, LVM, tool (fsck.ocfs2, dlm_tool, any other program) or unknown.
 
     Args:
-        name: of the lockspace.
         gfs2: GFS2 has it on this node.
         program: a program has made it on this node, and no mount.
     """

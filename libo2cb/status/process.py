@@ -23,10 +23,7 @@ class DaemonRun:
     """A running daemon.
 
     Attributes:
-        version: of the program.
-        pid: of this process.
         incarnation: names this run.
-        boot: boot id.
         started: when it started, seconds since the epoch.
     """
 

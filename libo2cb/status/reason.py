@@ -34,7 +34,6 @@ class Reason:
 
     Attributes:
         code: its stable name.
-        why: the cause.
         do: the remedy; may be empty if no operator is needed.
         needs_operator: it does not end unless somebody acts.
     """

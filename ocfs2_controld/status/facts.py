@@ -13,7 +13,6 @@ class Facts:
 
     Attributes:
         process: this run of the daemon.
-        driver: the kernel driver.
         made: when the report is made, seconds since the epoch.
         signals: how often each signal was refused.
         violations: counts of protocol violations by connections, by kind.

@@ -45,7 +45,6 @@ class Wait:
 
     Attributes:
         what: the subject of the wait; the string stays the same for as long as the wait lasts.
-        since: when it began.
         reason: what it waits for.
         fs: the filesystem whose group it concerns, or empty.
         node: the node waited for, or 0.

@@ -24,7 +24,7 @@ UNIT = Path("/etc/systemd/system/sbd.service")
 DEV = Path("/dev")
 MAX_DISKS: Final = 3
 MAX_NAME_BYTES: Final = 63
-"""Of a slot."""
+"""The longest node name that fits into an sbd slot."""
 USED_BYTES: Final = 4 * 1024 * 1024
 """sbd writes 511 sectors, of up to 4 KiB each."""
 WATCHDOG_SECONDS: Final = 15

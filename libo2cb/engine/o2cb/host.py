@@ -25,7 +25,7 @@ from libo2cb.wording import one_line
 READ_INTERVAL: Final = 0.5
 _NO_ADDRESS: Final = "0.0.0.0"  # noqa: S104 (o2cb's value for an unset address)
 _SLOT: Final = struct.Struct("<Q8xQI")
-"""Of struct o2hb_disk_heartbeat_block: hb_seq, hb_generation, hb_dead_ms."""
+"""The fields used of struct o2hb_disk_heartbeat_block: hb_seq, hb_generation, hb_dead_ms."""
 
 
 class Region(NamedTuple):

@@ -27,7 +27,7 @@ from libo2cb.wording import one_line
 from protocol.frozen import frozen
 
 MAX_ATTEMPTS: Final = 4
-"""Of a command. After a change by another node, a disk fails one command for each unit attention that it has queued."""
+"""Tries of one command. After a change by another node, a disk fails one command for each queued unit attention."""
 _NOT_READY: Final = 2
 """The exit code of both tools for the sense key NOT READY."""
 _CONFLICT: Final = 24

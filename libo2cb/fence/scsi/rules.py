@@ -126,7 +126,7 @@ class Cluster:
 
 @frozen
 class Done:
-    """Of unfencing: this node is registered and every disk is reserved. Of a fence: it is proved."""
+    """Unfencing has registered this node and reserved every disk, or a fence has been proved."""
 
 
 @frozen

@@ -14,7 +14,6 @@ def describe(problem: Problem, node: int, engine: Engine) -> tuple[str, Reason]:
     """What is wrong, without the names of the volumes; and the evidence with the remedy.
 
     Args:
-        problem: what was found.
         node: the node that has found it.
         engine: has the nodelist.
     """

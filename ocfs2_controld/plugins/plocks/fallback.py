@@ -40,7 +40,6 @@ class Fallback:
     Args:
         file: the open device. It stays open.
         channel: the channel, not started.
-        local_node: this node's number.
         may_hold: processes of this node may hold locks.
     """
 

@@ -56,7 +56,6 @@ class Journal:
     """One daemon's handle on the journal. Call `create`, or `load` and then `compact`, before anything is appended.
 
     Args:
-        path: the file.
         boot: this node's boot id. Locks end with their kernel, so the journal of another boot is void.
 
     Attributes:

@@ -40,7 +40,6 @@ class Lane:
 
     Attributes:
         key: the lockspace and the file's number. The table keeps the local waiter's request under it.
-        file: the file.
         owed: the ASKs of other nodes. A lock or a reservation blocks each.
         reserved: ranges that have returned from a loan, and were not requested yet.
     """

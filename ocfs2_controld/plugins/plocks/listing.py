@@ -24,7 +24,6 @@ class ListedLock:
         end: last byte.
         exclusive: a write lock.
         node: where its process runs.
-        pid: the process.
         owner: that kernel's identifier of its owner. It is a kernel address, so only root may see it.
         waiting: it is not granted yet.
     """

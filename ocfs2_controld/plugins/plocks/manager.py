@@ -42,7 +42,6 @@ class Volume:
     """A lockspace of this node.
 
     Attributes:
-        peers: its other nodes.
         files: by number.
         contended: those files that have waiters.
     """
@@ -57,7 +56,6 @@ class LockManager:
 
     Args:
         table: what the previous daemon has left. Call `resume` first.
-        local_node: this node's number.
         serial: see Outbox.
         refusing: fail every lock request with ENOLCK. Unlocks and other nodes are served as usual.
 

@@ -33,7 +33,7 @@ class Barrier:
         """Record a node's first start or restart. `members` defaults to all nodes that have not left.
 
         Raises:
-            Broken: a member has not stopped.
+            UnsafeCall: a member has not stopped.
         """
         if any(a == node and (members is None or b in members) for a, b in self.awaited):
             raise UnsafeCall("a member starts before all survivors have stopped", None)

@@ -3,9 +3,9 @@
 Every call returns the next state, or raises OSError with a real kernel's errno. The sandbox stores the state in a file;
 the simulation and the state search keep it in memory.
 
-fs/dlm rejects very little. Where it would accept a call and then corrupt a volume or hang, the model raises Broken. For
-that the caller must report node failures (`lose`, `fence`, `heal`), which a real kernel does not know about. A START
-before all members have stopped cannot be detected on one node; barrier.py checks that.
+fs/dlm rejects very little. Where it would accept a call and then corrupt a volume or hang, the model raises UnsafeCall.
+For that the caller must report node failures (`lose`, `fence`, `heal`), which a real kernel does not know about. A
+START before all members have stopped cannot be detected on one node; barrier.py checks that.
 
 Recovery is instantaneous here, and never fails.
 """

@@ -111,7 +111,7 @@ def execute(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> Dl
 
     Raises:
         OSError: the kernel's error; EAGAIN if another join or leave is in progress.
-        Broken: see model.py.
+        UnsafeCall: see model.py.
     """
     names = tuple(name for name in path.split("/") if name)
     match call:

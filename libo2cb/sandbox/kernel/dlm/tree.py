@@ -164,7 +164,7 @@ def mkdir(kernel: DlmKernel, path: Path) -> DlmKernel:
 
     Raises:
         OSError: EEXIST, ENOENT, ENOTDIR; EPERM where no directory may be created.
-        Broken: see model.py.
+        UnsafeCall: see model.py.
     """
     if not path or path[-1] in directory(kernel, path[:-1]):
         raise refuse(errno.EEXIST)
@@ -185,7 +185,7 @@ def rmdir(kernel: DlmKernel, path: Path) -> DlmKernel:
 
     Raises:
         OSError: ENOENT, ENOTDIR, ENOTEMPTY; EPERM for a directory that may not be removed.
-        Broken: see model.py.
+        UnsafeCall: see model.py.
     """
     directory(kernel, path)
     match path[len(CLUSTERS) :] if path[: len(CLUSTERS)] == CLUSTERS else ():
@@ -205,7 +205,7 @@ def write(kernel: DlmKernel, path: Path, value: bytes) -> DlmKernel:
 
     Raises:
         OSError: ENOENT, ENOTDIR, EISDIR; EACCES for a read-only attribute; or the attribute's own errors.
-        Broken: see model.py.
+        UnsafeCall: see model.py.
     """
     _attribute(kernel, path)
     if path[-1] in READ_ONLY:
