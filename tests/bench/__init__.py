@@ -1,1 +1,1 @@
-"""Benchmarks: each figure beside a baseline of the same run, as JSON. Never part of the tests."""
+"""Benchmarks, which print each figure as JSON next to a baseline from the same run. They are not part of the tests."""

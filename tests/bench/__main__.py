@@ -1,7 +1,7 @@
-"""`python -m tests.bench`: timings beside their floors, in one run on one machine, as JSON.
+"""`python -m tests.bench`: timings and their baselines (floors), from one run on one machine, as JSON.
 
-A floor is what the same kind of work costs with nothing of ours in it; a ratio to it means something on any machine,
-a time alone does not. A ratio to the floor of 0.6 says: 0.6 times as many rounds a second as a bare echo server.
+A floor is the cost of the same kind of work without any of our code. The ratio to it is meaningful on any machine; a
+time alone is not. A ratio of 0.6 means 0.6 times as many round trips per second as a bare echo server.
 """
 
 import argparse
@@ -23,7 +23,7 @@ VOLUME = Path(power.__file__).with_name("volume.img")
 
 
 def serving(home: Path) -> subprocess.Popen[bytes]:
-    """The process of tests/bench/serving.py, ready."""
+    """Start tests/bench/serving.py, and wait until it is ready."""
     command = [sys.executable, "-m", "tests.bench.serving", str(home)]
     process = subprocess.Popen(command, stdin=subprocess.PIPE)
     until("the echo server listens", (home / "e.sock").exists)
@@ -32,7 +32,7 @@ def serving(home: Path) -> subprocess.Popen[bytes]:
 
 
 def in_process(home: Path) -> dict[str, Any]:
-    """The client server with the engine model in its own process, beside the echo server there."""
+    """Measure the client server on the engine model, and the echo server in the same process."""
     daemon, echo = home / "c.sock", home / "e.sock"
     device = home / "volume.img"
     device.write_bytes(VOLUME.read_bytes())

@@ -1,8 +1,8 @@
-"""What the minds need for a mount's cycle: the steps of real cycles, taken again and again.
+"""The controllers' CPU time for a mount cycle, measured by repeating the steps of real cycles.
 
     python -m tests.bench.controllers
 
-A mind is pure, so a step that is taken again does the same work. The least time of many is the step's own, whatever
+A controller is pure, so a repeated step does the same work. The minimum of many runs is the step's own cost, whatever
 else the machine does.
 """
 
@@ -28,7 +28,7 @@ TURNS = 100
 
 
 def recorded(step: Callable[..., Any], steps: list[tuple[Any, ...]]) -> Callable[..., Any]:
-    """The same step, whose arguments are kept."""
+    """Wrap a step function so that its arguments are recorded."""
 
     def stepped(*arguments: Any) -> Any:
         steps.append(arguments)
@@ -38,7 +38,7 @@ def recorded(step: Callable[..., Any], steps: list[tuple[Any, ...]]) -> Callable
 
 
 async def steps_of_cycles(home: Path) -> dict[str, list[tuple[Any, ...]]]:
-    """The arguments of all steps that both minds take in some cycles."""
+    """The arguments of all steps that both controllers take in a few cycles."""
     found: dict[str, list[tuple[Any, ...]]] = {"o2cb_controld": [], "ocfs2_controld": []}
     for daemon, steps in zip((o2cb, ocfs2), found.values(), strict=True):
         daemon.step = recorded(daemon.step, steps)
@@ -58,7 +58,7 @@ async def steps_of_cycles(home: Path) -> dict[str, list[tuple[Any, ...]]]:
 
 
 def least(step: Callable[..., Any], steps: list[tuple[Any, ...]]) -> float:
-    """Seconds of all these steps, each at its best."""
+    """The sum of the minimum times of these steps, in seconds."""
     best = [float("inf")] * len(steps)
     for _ in range(TURNS):
         for number, arguments in enumerate(steps):

@@ -1,15 +1,15 @@
-"""Both daemons on three real corosync nodes, beside bare members of a process group in the same run.
+"""Both daemons on three real corosync nodes, compared with bare CPG members in the same run.
 
     python -m tests.bench.corosync [--quick]
 
-- `mount`: from MOUNT to STATUS, one at a time, into groups that another node is in. A join is four rounds of multicast
-  (join, locks, stopped, started), so the floor is four rounds of a bare member on the same node, one at a time. Target:
-  a millisecond above it, in the median. Beside it the processor time that each daemon uses for one.
-- `node_gone`: a node loses its power; times from the moment at which a bare member on n1 is told NODEDOWN, to the last
-  link gone and to the node gone in the kernel of n1 (its journal's times). Fencing is "none": how long a fence takes is
-  the fence's own. The floor is another bare member on n1: how much later, or sooner, it is told. Targets: the node is
-  gone within 5 ms for one group, within 250 ms for a thousand; growth is linear.
-- `at_rest`: processor time of each daemon while nothing happens, beside corosync's own.
+- `mount`: from MOUNT to STATUS, one at a time, into groups that another node is in. A join takes four multicast rounds
+  (join, locks, stopped, started), so the floor is four successive rounds of a bare member on the same node. Target: a
+  median of one millisecond above the floor. Each daemon's CPU time per mount is also shown.
+- `node_gone`: a node loses power. Times run from when a bare member on n1 receives NODEDOWN until the last link and the
+  node entry are removed from n1's kernel, according to its journal. Fencing is "none", to exclude the device's own
+  time. The floor is how much later or sooner another bare member on n1 is notified. Targets: the node is removed within
+  5 ms for one group and within 250 ms for a thousand, with linear growth.
+- `at_rest`: the CPU time of each idle daemon, compared with corosync's.
 """
 
 import argparse
@@ -33,19 +33,19 @@ from tests.real.corosync.lab import RealLab, Settings
 
 FULL: Final = {1: 30, 10: 30, 100: 10, 1000: 3}
 QUICK: Final = {1: 5, 10: 3, 100: 2}
-"""How many kills for how many groups."""
+"""The number of node failures to measure for each number of groups."""
 ROUNDS: Final = 4
-"""Rounds of multicast of a join into a group that runs."""
+"""The multicast rounds of a join into a running group."""
 MOUNTS: Final = 200
 WORD: Final = 150
-"""Bytes of a word of one group, more or less."""
+"""The approximate size of one group's message, in bytes."""
 _HERTZ: Final = os.sysconf("SC_CLK_TCK")
 REST: Final = 10.0
-"""Seconds of rest that are measured."""
+"""The idle time that is measured, in seconds."""
 
 
 def measure(*, quick: bool = False) -> dict[str, Any]:
-    """All figures; why there are none where no corosync can run."""
+    """Return all figures, or the reason why corosync cannot run here."""
     if why := missing():
         return {"left_out": why}
     with RealLab.of(3, Settings(fencing="none", join_delay=0.0)) as lab:
@@ -56,7 +56,7 @@ def measure(*, quick: bool = False) -> dict[str, Any]:
 
 
 def mounts(lab: RealLab) -> dict[str, Any]:
-    """MOUNT to STATUS on n2, beside the rounds of multicast that it takes."""
+    """The time from MOUNT to STATUS on n2, compared with the multicast rounds that it needs."""
     with Crowd.on(lab, "n1", MOUNTS):
         before = bare_rounds(lab, "n2")
         processor = {f"{name} {daemon}": lab[name].process(daemon).pid for name in ("n1", "n2") for daemon in DAEMONS}
@@ -79,13 +79,13 @@ def mounts(lab: RealLab) -> dict[str, Any]:
 
 
 def bare_rounds(lab: RealLab, name: str) -> list[int]:
-    """Rounds of multicast of a bare member on a node, in ns."""
+    """The multicast round times of a bare member on a node, in ns."""
     with CpgListener.on(lab.cluster, lab.number(name), "bare", "--rounds", str(MOUNTS), str(WORD)) as ear:
         return list(ear.until("the measurement has finished", lambda said: "rounds" in said)["rounds"])
 
 
 def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
-    """So many power-offs of n3, each with so many groups."""
+    """Power n3 off `times` times, each time with `count` groups."""
     links: list[int] = []
     nodes: list[int] = []
     floor: list[int] = []
@@ -117,7 +117,7 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
 
 
 def gone(node: Node, since: int, count: int) -> tuple[int, int]:
-    """When the last link to n3 went after a moment, and when n3 itself did."""
+    """When the last link to n3 was removed after `since`, and when its node entry was."""
     calls = [it for it in journal.effects(journal.read(node.home.log / "kernel.jsonl")) if it["mono"] > since - 10**9]
     ours = {f"demo/heartbeat/{uuid_of(number)}/n3" for number in range(1, count + 1)}
     unlinked = [it["mono"] for it in calls if it["call"] == "unlink" and it["path"] in ours]
@@ -127,7 +127,7 @@ def gone(node: Node, since: int, count: int) -> tuple[int, int]:
 
 
 def at_rest(lab: RealLab) -> dict[str, Any]:
-    """Processor time of each program on n1 while nothing happens, in percent of one processor."""
+    """The CPU time of each idle program on n1, in percent of one processor."""
     number = lab.number("n1")
     pids = {"corosync": lab.cluster.process(number).pid} | {d: lab["n1"].process(d).pid for d in DAEMONS}
     lab.rest()
@@ -152,7 +152,7 @@ def told(nanoseconds: Sequence[int]) -> dict[str, Any]:
 
 
 def main() -> int:
-    """The command."""
+    """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.corosync")
     parser.add_argument("--quick", action="store_true", help="few kills, and no thousand groups")
     print(json.dumps(measure(quick=parser.parse_args().quick), indent=2))

@@ -25,7 +25,7 @@ SCENES = ("idle", "locks", "sandbox")
 
 
 def run_scene(tree, scene):
-    """Run a scene of this tree on the code of another one, and return its rows."""
+    """Run a scenario of this tree on the code of another tree, and return its rows."""
     with tempfile.TemporaryDirectory(prefix="cost") as counts:
         command = (sys.executable, "-P", HERE / "cost_scenes.py", scene, counts)
         environment = {**os.environ, "PYTHONPATH": str(tree), "PYTHONHASHSEED": "0"}
@@ -37,7 +37,7 @@ def run_scene(tree, scene):
 
 
 def measure(trees, scenes):
-    """Return the rows of each tree. The scenes run side by side, since one of them only waits."""
+    """Return the rows of each tree. The scenarios run in parallel, since one of them only waits."""
     for tree in trees:  # or the first run of a module would count its compilation
         packages = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
         subprocess.run((sys.executable, "-m", "compileall", "-q", *packages), cwd=tree, check=True)

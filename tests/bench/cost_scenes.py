@@ -1,4 +1,4 @@
-"""The scenes of cost.py: `cost_scenes.py SCENE COUNTS` prints the rows of one as JSON.
+"""The scenarios of cost.py: `cost_scenes.py SCENE COUNTS` prints the rows of one as JSON.
 
 This file is run on the code of other commits too, so it keeps to names that releases since 35223fe have.
 """
@@ -56,7 +56,7 @@ def calls(pid):
 
 
 def at_rest(*pids):
-    """The calls of these processes, once they make no more."""
+    """The call count of these processes, once it has stopped growing."""
     before = -1
     while before != (before := sum(map(calls, pids))):
         time.sleep(0.25)
@@ -107,14 +107,14 @@ def _commands(node, volume):
 
 
 def locks():
-    # Without real-time priority and a spinning token, which would only take the processor from the other scenes.
+    # No real-time priority and no spinning token, which would only take CPU time from the other scenarios.
     settings = Settings(token=30000, system=("sched_rr: no",), totem=("seqno_unchanged_const: 2",))
     with Cluster.up(2, settings) as cluster:
         return {"local lock": _ping_pong(cluster, 1), "hand-over": _ping_pong(cluster, 2)}
 
 
 def _ping_pong(cluster, nodes):
-    """Play the kernel of each node, and return the calls of the first one's service for each round."""
+    """Act as the kernel of each node, and return the calls that the first node's service makes per round."""
     with ExitStack() as stack:
         kernels = []
         for node in range(1, nodes + 1):
@@ -164,7 +164,7 @@ def _rounds(kernel, pid, first, size):
 
 
 async def service(node, nodes):
-    """One node of `locks`. Its input stands for the device, on which it first sends its pid."""
+    """One node of `locks`. Its standard input replaces the device, and it first sends its pid there."""
     for module, name in SLOWED:
         with suppress(ImportError, AttributeError):
             found = import_module(f"ocfs2_controld.plugins.plocks.{module}")

@@ -53,7 +53,7 @@ class CountedCluster(StockCluster):
         super()._corosync(number)
 
     def power_off(self, number: int) -> None:
-        """Kill a guest, and let the clock go on without it."""
+        """Kill a guest, and let the shared clock continue without it."""
         super().power_off(number)
         with self._clock.open("r+b") as clock:
             clock.seek((number - 1) * _GUEST_BYTES)

@@ -1,4 +1,4 @@
-"""A node dies in a large cluster: how long the change takes, from statements as they come off the channel."""
+"""A node dies in a large cluster: the time to compute the membership change from the state exchange messages."""
 
 import statistics
 import time
@@ -28,12 +28,12 @@ ROUNDS = 5
 
 
 def statements(groups: int, nodes: int, members: int) -> tuple[View, list[Statement]]:
-    """What the survivors say after the death of the last node, each as its own objects, as the channel gives them.
+    """The survivors' state exchange messages after the last node dies, each decoded separately as if received by CPG.
 
     Args:
-        groups: of the cluster.
-        nodes: of the cluster; all but the last are here.
-        members: of each group, spread evenly over the nodes.
+        groups: the number of groups.
+        nodes: the number of nodes; all but the last survive.
+        members: the members of each group, spread evenly over the nodes.
     """
     lives = [Life(n, f"boot{n}") for n in range(1, nodes + 1)]
     after, start = Ring(12, 1), StartName(Ring(8, 1), 1)
@@ -77,7 +77,7 @@ def _through_the_channel(statement: Statement) -> Statement:
 
 
 def change(groups: int, nodes: int, members: int) -> dict[str, Any]:
-    """Reconciling the statements of a failure, in processor time: nothing of it waits."""
+    """The CPU time of reconciling the state exchange messages after a failure; it involves no waiting."""
     view, said = statements(groups, nodes, members)
     outcome = reconcile(view, said, LINKS.rules)
     gone = Life(nodes, f"boot{nodes}")

@@ -3,7 +3,7 @@
 Three sandbox nodes with the driver dlm share a volume. User nobody floods n1, n3 loses power, and the time is taken
 until n1 has restarted the lockspace. The target is at most twice the time without a flood. It needs root.
 
-n1 runs the real plugins for POSIX locks and dlm_tool. A socket stands for /dev/dlm_plock.
+n1 runs the real plugins for POSIX locks and dlm_tool. A socket replaces /dev/dlm_plock.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""An engine and a kernel for daemons in one process with them: the pure models, behind the daemons' own ports."""
+"""An engine and a kernel that run in the daemons' process: the pure models, behind the daemons' own ports."""
 
 from asyncio import AbstractEventLoop
 from collections.abc import Callable
@@ -16,12 +16,12 @@ CLUSTER = "demo"
 
 
 class Engine:
-    """The engine model of one node; what it hands out is delivered by the loop, one event a turn.
+    """The engine model of one node. The event loop delivers its events, one per iteration.
 
     Args:
         loop: the loop of the daemons.
         cluster: the model.
-        node: whose engine this is.
+        node: the node that this engine belongs to.
     """
 
     def __init__(self, loop: AbstractEventLoop, cluster: Cluster, node: int) -> None:
@@ -36,7 +36,7 @@ class Engine:
         self.stirred()
 
     def stirred(self) -> None:
-        """Something may wait."""
+        """Schedule the delivery of pending events."""
         if not self._turn:
             self._turn = True
             self._loop.call_soon(self._deliver)
@@ -56,16 +56,16 @@ class Membership:
         self._engine, self._listener = engine, listener
 
     async def start(self, sink: Callable[[MembershipEvent], None]) -> None:
-        """Begin to deliver."""
+        """Start delivering events."""
         self._engine.cluster.listen(self._engine.node, self._listener)
         self._engine.hears(self._listener, Stream.MEMBERSHIP, sink)
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
-        """Answer a question."""
+        """Answer a shutdown request."""
         self._engine.cluster.answer_shutdown(self._engine.node, self._listener, question, allow=allow, reason=reason)
 
     def evict(self, node: int, reason: str) -> None:  # noqa: ARG002 (the port's signature)
-        """Put a node out."""
+        """Evict a node."""
         self._engine.cluster.evict(self._engine.node, node)
 
     async def close(self) -> None:
@@ -81,7 +81,7 @@ class Channel:
         self._joined = False
 
     async def start(self, sink: Callable[[ChannelEvent], None]) -> None:
-        """Join, and begin to deliver."""
+        """Join, and start delivering events."""
         self._engine.cluster.join(self._engine.node, self._listener, self._pid)
         self._joined = True
         self._engine.hears(self._listener, Stream.CHANNEL, sink)
@@ -116,7 +116,7 @@ class Kernel:
             raise KernelRefusal(call, CLUSTER, refusal.errno) from refusal
 
     def boot_id(self) -> str:
-        """This life."""
+        """The current boot id."""
         return "b1"
 
     def clusters(self) -> list[str]:
@@ -124,11 +124,11 @@ class Kernel:
         return [self._model.cluster] if self._model.cluster else []
 
     def create_cluster(self, cluster: str) -> None:
-        """Make it."""
+        """Create the cluster."""
         self._do("mkdir", lambda k: k.create_cluster(cluster))
 
     def remove_cluster(self, cluster: str) -> None:
-        """Remove it."""
+        """Remove the cluster."""
         self._do("rmdir", lambda k: k.remove_cluster(cluster))
 
     def nodes(self, cluster: str) -> list[NodeEntry]:  # noqa: ARG002 (the port's signature)
@@ -143,11 +143,11 @@ class Kernel:
         return found.number
 
     def make_node(self, cluster: str, name: str) -> None:  # noqa: ARG002
-        """The bare node."""
+        """Create a node without attributes."""
         self._do("mkdir", lambda k: k.make_bare_node(name))
 
     def set_node(self, cluster: str, name: str, attribute: str, value: str) -> None:  # noqa: ARG002
-        """One attribute. The model takes all at once: with the last one, "local" or what stands for it."""
+        """Set one attribute. The model takes them all at once, when the last one ("local" or its equivalent) is set."""
         half = self._half.setdefault(name, {})
         half[attribute] = value
         if {"num", "ipv4_address", "ipv4_port", "local"} <= half.keys():
@@ -156,7 +156,7 @@ class Kernel:
             self._do("write", lambda k: k.complete_node(identity, half["local"].strip() == "1"))
 
     def remove_node(self, cluster: str, name: str) -> None:  # noqa: ARG002
-        """Remove it."""
+        """Remove a node."""
         self._do("rmdir", lambda k: k.remove_node(name))
 
     def regions(self, cluster: str) -> list[str]:  # noqa: ARG002
@@ -164,31 +164,31 @@ class Kernel:
         return sorted(self._model.regions)
 
     def create_region(self, cluster: str, region: str) -> None:  # noqa: ARG002
-        """Make one."""
+        """Create a region."""
         self._do("mkdir", lambda k: k.create_region(region))
 
     def remove_region(self, cluster: str, region: str) -> None:  # noqa: ARG002
-        """Remove one."""
+        """Remove a region."""
         self._do("rmdir", lambda k: k.remove_region(region))
 
     def links(self, cluster: str, region: str) -> list[str]:  # noqa: ARG002
-        """Nodes that it links."""
+        """The nodes that a region links."""
         return sorted(name for r, name in self._model.links if r == region)
 
     def link(self, cluster: str, region: str, name: str) -> None:  # noqa: ARG002
-        """Link one."""
+        """Link a node."""
         self._do("symlink", lambda k: k.link(region, name))
 
     def unlink(self, cluster: str, region: str, name: str) -> None:  # noqa: ARG002
-        """Unlink one."""
+        """Unlink a node."""
         self._do("unlink", lambda k: k.unlink(region, name))
 
     def linked(self, cluster: str, name: str) -> list[str]:  # noqa: ARG002
-        """What pins a node."""
+        """The regions that pin a node."""
         return list(self._model.linked(name))
 
     def power_off(self, why: str) -> None:
-        """Nothing here may come to that.
+        """Fail, because no benchmark should reset the node.
 
         Raises:
             AssertionError: always.

@@ -1,4 +1,4 @@
-"""Real daemons of a sandbox: their start, what they take at rest, and a mount's cycle through all of it."""
+"""Real daemons in a sandbox: their start-up time, their idle cost, and a complete mount cycle."""
 
 import re
 import statistics
@@ -14,12 +14,12 @@ from tests.process.lab import DAEMONS, Daemon, Lab, Node, until
 
 STARTS = 5
 REST_SECONDS = 12.0
-"""Longer than whatever wakes up each ten seconds."""
+"""Longer than the ten-second period of the slowest timer."""
 SETTLING_SECONDS = 3.0
 
 
 def empty_python() -> float:
-    """Seconds of a Python that does nothing, the floor of each start."""
+    """The run time of an empty Python program in seconds, which is the floor for each start."""
     found = []
     for _ in range(STARTS):
         began = time.perf_counter()
@@ -29,13 +29,13 @@ def empty_python() -> float:
 
 
 def _used(process: Process) -> float:
-    """Seconds of processor time since its start."""
+    """The CPU seconds that a process has used since it started."""
     fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / 100
 
 
 def _start(node: Node, daemon: Daemon) -> tuple[float, float]:
-    """Kill a daemon and start it again: seconds from its exec to READY, and of processor time until then."""
+    """Kill and restart a daemon. Return the wall-clock and CPU seconds from its exec to READY."""
     node.kill(daemon)
     node.mark()
     began = time.monotonic_ns()
@@ -46,7 +46,7 @@ def _start(node: Node, daemon: Daemon) -> tuple[float, float]:
 
 
 def starts(node: Node) -> dict[str, Any]:
-    """From exec to ready, beside an empty Python."""
+    """The time from exec to ready, compared with an empty Python program."""
     floor = empty_python()
     result: dict[str, Any] = {"floor_empty_python_s": round(floor, 3)}
     for daemon in DAEMONS:
@@ -68,13 +68,13 @@ def _status(path: Path, key: str) -> int:
 
 
 def _wakes(process: Process) -> int:
-    """How often the threads of a process have gone to sleep, and so how often they woke up."""
+    """How often the threads of a process have gone to sleep, which equals how often they woke up."""
     threads = Path(f"/proc/{process.pid}/task").iterdir()
     return sum(_status(thread / "status", "voluntary_ctxt_switches") for thread in threads)
 
 
 def rest(node: Node) -> dict[str, Any]:
-    """What both daemons take while nothing happens: memory, and wake-ups of their threads."""
+    """The idle cost of both daemons: memory, and wake-ups of their threads."""
     processes = {daemon: node.process(daemon) for daemon in DAEMONS}
     time.sleep(SETTLING_SECONDS)
     before = {daemon: _wakes(process) for daemon, process in processes.items()}
@@ -91,7 +91,7 @@ def rest(node: Node) -> dict[str, Any]:
 
 
 def measure(echo: Path) -> dict[str, Any]:
-    """A sandbox of one node: its starts, its rest, its cycles beside bare rounds of the echo server."""
+    """Measure start-up, idle cost and mount cycles on one sandbox node, compared with the echo server."""
     with Lab.up(1) as lab:
         node = lab["n1"]
         volume = lab.volume("bench")

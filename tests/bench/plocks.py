@@ -1,7 +1,7 @@
 """`python -m tests.bench.plocks [SIZE...]`: time and memory of POSIX locks as ranges and waiters grow.
 
-It runs the workloads of tests/plocks/workloads.py on the lock manager alone, each in a child process. Times are
-processor time, without the garbage collector. The longest step is how long the event loop would stand still.
+It runs the workloads of tests/plocks/workloads.py on the lock manager alone, each in a child process. Times are CPU
+time, without the garbage collector. The longest step is how long the event loop would be blocked.
 """
 
 import gc

@@ -1,4 +1,4 @@
-"""Rounds of a blocking client, beside the same rounds of a bare echo server, in turns."""
+"""Round trips of a blocking client, alternating with the same round trips to a bare echo server."""
 
 import socket
 import statistics
@@ -12,21 +12,21 @@ from protocol import client
 from protocol.framing import RECORD
 
 TURNS = 15
-"""Each of the two has so many turns, one after the other, so that what slows the machine down slows both."""
+"""The number of alternating turns for each of the two, so that load on the machine slows both equally."""
 
 Round = Callable[[], object]
 
 
 @dataclass(frozen=True, slots=True)
 class Both:
-    """Median seconds of a round, ours and of the floor; and the least of ours, when nobody else worked."""
+    """The median seconds of a round trip for our server and for the floor, and our minimum."""
 
     ours: float
     floor: float
     least: float
 
     def told(self, target: float | None = None) -> dict[str, Any]:
-        """For the report: rounds a second, and what part of the floor's they are."""
+        """The figures for the report: round trips per second, and their ratio to the floor."""
         found = {
             "median_us": round(self.ours * 1e6, 1),
             "least_us": round(self.least * 1e6, 1),
@@ -39,7 +39,7 @@ class Both:
 
 
 def beside(ours: Round, floor: Round, rounds: int, turns: int = TURNS) -> Both:
-    """Measure both in turns; the median of all rounds of each, after a turn that does not count."""
+    """Measure both in alternating turns, and return the median of each, excluding a warm-up turn."""
     found: dict[Round, list[float]] = {ours: [], floor: []}
     for turn in range(turns + 1):
         for work, seconds in found.items():
@@ -59,7 +59,7 @@ def connect(path: Path) -> socket.socket:
 
 
 def exchange(sock: socket.socket, record: bytes, answers: int = 1) -> bytes:
-    """Say a record and read so many; all that was answered."""
+    """Send a record, and read and return this many records."""
     sock.sendall(record)
     answer = sock.recv(answers * RECORD)
     while len(answer) < answers * RECORD:
@@ -70,7 +70,7 @@ def exchange(sock: socket.socket, record: bytes, answers: int = 1) -> bytes:
 
 
 def queries(daemon: Path, echo: Path) -> Both:
-    """LISTCLUSTERS on one connection: three records answer it. The floor sends one record back."""
+    """LISTCLUSTERS on one connection, which is answered by three records. The floor sends one record back."""
     record = client.encode(client.ListClusters())
     with connect(daemon) as ours, connect(echo) as bare:
         return beside(lambda: exchange(ours, record, 3), lambda: exchange(bare, record), 200)

@@ -1,7 +1,7 @@
 """A process for `tests.bench`: both daemons over an engine and a kernel in the same process, and a bare echo server.
 
-`python -m tests.bench.serving DIR` serves until its standard input ends, and says "ready" once the daemons are. Each
-part is what the daemons run, but for what is behind the ports; the log goes to a file, as JSON.
+`python -m tests.bench.serving DIR` serves until its standard input is closed, and prints "ready" once the daemons are
+ready. It runs the daemons' real code, except for what is behind the ports. The log goes to a file, as JSON.
 """
 
 import asyncio
@@ -45,22 +45,22 @@ format = "json"
 
 
 class Echo(asyncio.Protocol):
-    """The floor: sends back what comes, and decides nothing."""
+    """The floor: a server that echoes what it receives."""
 
     transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Somebody connected."""
+        """Accept a connection."""
         assert isinstance(transport, asyncio.Transport)
         self.transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Back."""
+        """Echo the data."""
         self.transport.write(data)
 
 
 async def serve(home: Path, until: int = 0) -> None:
-    """Until this descriptor ends, standard input unless another is given."""
+    """Serve until EOF on this descriptor, which is standard input by default."""
     loop = asyncio.get_running_loop()
     (home / "run").mkdir()
     (home / "mounts").mkdir()
@@ -95,7 +95,7 @@ async def serve(home: Path, until: int = 0) -> None:
     if waiting not in done:
         sys.exit("a daemon ended; see its log")
     echo.close()
-    os._exit(0)  # what was measured needs no good end
+    os._exit(0)  # a benchmark needs no clean shutdown
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """`python -m tests.bench.stock [ROW...]`: our daemons beside Debian's dlm_controld, in turns, in the same guests.
 
-The last node comes and goes; the others keep their volumes mounted. No daemon's log is believed. The rows:
+The last node joins and leaves; the others keep their volumes mounted. No figure comes from a daemon's log. The rows:
 
     mount           mount(2) and umount(2) of one volume, and the pause of the other nodes for that join: from a
                     kernel's STOP to the end of its recovery, by kprobes
@@ -72,7 +72,10 @@ class Plan:
 
     @property
     def turns(self) -> list[tuple[str, int]]:
-        """Whose turn it is, and for how many runs. Ours come first and last, so that a drift of the host cancels."""
+        """Which daemon runs in each turn, and how often.
+
+        Ours is first and last, so that a drift of the host cancels out.
+        """
         turns = [(OURS, self.runs - self.runs // 2), (THEIRS, self.runs), (OURS, self.runs // 2)]
         return [(control, runs) for control, runs in turns if runs]
 
@@ -98,7 +101,7 @@ def join_pauses(trace: str) -> Iterator[float]:
 
 
 def visits(cluster: StockCluster, runs: int) -> Samples:
-    """The last node mounts and unmounts. Its first visit does not count: an emulator runs new code slowly."""
+    """The last node mounts and unmounts. Its first mount is not counted, because an emulator runs new code slowly."""
     *members, visitor = cluster.on
     # How long the kernels' recovery sleeps depends on the phase between their timer ticks, which each boot draws anew.
     # Clocks that differ by some hundred ppm take it through all values within a few visits.
@@ -177,9 +180,9 @@ def summary(samples: Samples) -> dict[str, Any]:
 
 
 def measure(plan: Plan) -> dict[str, Any]:
-    """The summary of each row, or why this machine cannot tell."""
+    """Return the summary of each row, or the reason why this machine cannot measure it."""
     rows: dict[str, Samples] = defaultdict(lambda: {OURS: [], THEIRS: []})
-    # A counted guest never misses the token for want of a processor.
+    # A counted guest never misses the token for lack of CPU time.
     token = 1000 if plan.counted else 3000
     rig = Rig(nodes=plan.nodes, volumes=plan.volumes, megabytes=128, slots=plan.nodes, suite=plan.suite, token=token)
     try:

@@ -11,7 +11,7 @@ _OPERATIONS = {"r": LOCK, "w": LOCK, "R": LOCK, "W": LOCK, "u": UNLOCK, "c": UNL
 
 
 def drain(steps):
-    """Run sliced work to its end, and return the number of slices."""
+    """Run sliced work to completion, and return the number of slices."""
     return sum(1 for _ in steps)
 
 

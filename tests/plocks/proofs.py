@@ -92,7 +92,7 @@ def _chase(rng, cells, number, at):
 
 
 def _chasers(rng):
-    """Programs of which most go hand over hand, and the calls after which they follow each other."""
+    """Programs that mostly lock hand over hand, and the initial calls that make them follow each other."""
     nodes, files = rng.choice((2, 2, 2, 3, 4)), rng.choice((1, 1, 1, 2))
     cells = nodes + rng.choice((1, 1, 2, 4))
     programs = [[_chase(rng, cells, number, n) for number in range(files)] for n in range(nodes)]
@@ -103,7 +103,7 @@ def _chasers(rng):
 
 
 def simulate(seed):
-    """Run one history of two to five nodes, and return its number of steps. Those of odd seeds are about lanes."""
+    """Run one history of two to five nodes, and return its number of steps. Odd seeds exercise lanes."""
     rng = random.Random(seed)  # noqa: S311 (reproducible from the seed)
     nodes, cells, files = rng.choice((2, 2, 2, 3, 3, 5)), rng.choice((1, 2, 5)), rng.choice((1, 1, 2, 5))
     programs = [[_program(rng, cells, files) for _ in range(rng.randint(1, 3))] for _ in range(nodes)]
@@ -137,7 +137,7 @@ def simulate(seed):
 
 def _key(cluster):
     pickler = pickle.Pickler(data := io.BytesIO())
-    pickler.fast = True  # by value: which objects are the same one makes no other state
+    pickler.fast = True  # pickle by value, so that object identity does not distinguish states
     pickler.dump(cluster)
     names = {}
     renamed = _SERIAL.sub(lambda found: names.setdefault(found[0], b"<%d>" % len(names)), data.getvalue())
@@ -163,5 +163,5 @@ def search(name):
         except AssertionError as error:
             error.add_note(f"{name}: {(*history, move)}")
             raise
-    TopologicalSorter(seen).prepare()  # a cycle: nodes that ask each other for ever
+    TopologicalSorter(seen).prepare()  # a cycle means that nodes send each other requests forever
     return len(seen)

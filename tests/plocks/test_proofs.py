@@ -1,4 +1,4 @@
-"""Simulation and search of POSIX locks; and that they fail when a rule is removed from the lock manager."""
+"""Simulation and search of POSIX locks, and checks that they fail when a rule is removed from the lock manager."""
 
 import inspect
 import sys
@@ -86,17 +86,17 @@ RARE = {
 
 
 @pytest.mark.parametrize("name", SHORT)
-def test_search(name):
+def test_search_finds_no_violation(name):
     assert search(name) > 30
 
 
-def test_simulation():
+def test_simulation_finds_no_violation():
     assert sum(map(simulate, range(50))) > 10_000
 
 
 @pytest.mark.apart
 @pytest.mark.parametrize("name", BREAKS)
-def test_a_broken_rule_is_noticed(monkeypatch, name):
+def test_a_removed_rule_is_detected(monkeypatch, name):
     kind, method, old, new = BREAKS[name]
     source, made = textwrap.dedent(inspect.getsource(getattr(kind, method))), {}
     assert source.count(old) == 1

@@ -1,8 +1,8 @@
 """A model cluster with real lock managers. `moves` lists the possible events; `do` applies one and checks the locks.
 
-The channel is weaker than corosync's: it keeps the order between two nodes only, and a partition drops all in flight.
-The group table is assumed correct: each node learns of a fence or a leave at its own time, and of a join before the
-joiner's mount returns.
+The channel is weaker than corosync's: it only keeps the order between each pair of nodes, and a partition drops all
+messages in flight. The group table is assumed correct: each node learns of a fence or a leave at its own time, and of a
+join before the joiner's mount returns.
 """
 
 from collections import Counter
@@ -266,7 +266,7 @@ class LockCluster:
         self._act(n, node)
 
     def _engine(self, n, node, why=Reason.PROCDOWN):
-        """Corosync stops cleanly: to the others that looks like the daemon's end."""
+        """Corosync stops cleanly, which looks to the others like an exit of the daemon."""
         self._send(n, why)
         node.view = ()
         for m in self.nodes.keys() - {n}:

@@ -1,4 +1,4 @@
-"""The import rule: daemons -> libo2cb -> protocol, no daemon imports the other, and what decides is pure."""
+"""The import rules: daemons -> libo2cb -> protocol, no daemon imports the other, and decision code is pure."""
 
 import ast
 import re
@@ -92,7 +92,7 @@ SHELLS = {
     "ocfs2_controld.plugins.peer_check",
     "ocfs2_controld.plugins.quorum_device",
 }
-"""The modules of the daemons that may touch the world. Everything else in them is a mind."""
+"""The modules of the daemons that may do I/O. All their other modules are pure decision code."""
 
 PURE_LIBRARY = {
     "libo2cb.engine.corosync.assembler",
@@ -123,13 +123,13 @@ IMPURE = frozenset(
     shutil signal socket socketserver ssl structlog subprocess sys syslog tempfile termios threading time tty uuid
     """.split()  # noqa: SIM905 (fifty words on separate lines would be hard to read)
 )
-"""Input and output, clocks, chance, threads, and what would read them."""
+"""I/O, clocks, randomness, threads, and the modules that use them."""
 
 FINDER = "libo2cb.moved"
 """Old names of modules. It is imported with the package, uses importlib for nothing else, and decides nothing."""
 
 HARMLESS = frozenset({"os.fsdecode", "os.fsencode", "os.fspath", "os.strerror"})
-"""Functions of a module above that only turn one value into another."""
+"""Functions of the modules above that only convert values."""
 
 
 @cache
@@ -143,7 +143,7 @@ def modules() -> dict[str, Path]:
 
 
 def imported(source: str, module: str, *, is_package: bool = False) -> Iterator[str]:
-    """The full names that a module's source imports, wherever in it; "from a import b" gives a and a.b."""
+    """The full names that a module imports anywhere in its source; "from a import b" gives a and a.b."""
     tree = ast.parse(source)
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
@@ -163,7 +163,7 @@ def imported(source: str, module: str, *, is_package: bool = False) -> Iterator[
 
 
 def uses(tree: ast.AST) -> Iterator[str]:
-    """What a module that imports os uses of it; os as a whole where it is more than the owner of an attribute."""
+    """The attributes of os that a module uses, or os itself if the module does more than access attributes."""
     owners = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute)]
     attributes = [node for node in owners if isinstance(node.value, ast.Name) and node.value.id == "os"]
     yield from (f"os.{node.attr}" for node in attributes)
@@ -178,7 +178,7 @@ def imports_of(module: str) -> frozenset[str]:
 
 
 def ours(names: frozenset[str]) -> set[str]:
-    """The modules of the project among these names, with the packages that are imported on the way to them."""
+    """The project's modules among these names, and the packages that importing them also imports."""
     found = set()
     for name in names:
         parts = name.split(".")
@@ -191,7 +191,7 @@ def top(name: str) -> str:
 
 
 def upward(module: str, names: frozenset[str]) -> list[str]:
-    """What a module of this name may not import of ours."""
+    """The names among these that this module may not import."""
     mine = top(module)
     if module == "protocol":
         names -= {"libo2cb", FINDER}
@@ -201,7 +201,7 @@ def upward(module: str, names: frozenset[str]) -> list[str]:
 
 
 def impurities(module: str) -> list[str]:
-    """Ways from a module to something impure, through modules of ours."""
+    """The import chains from a module through our own modules to something impure."""
     paths: dict[str, str] = {module: module}
     todo = [module]
     found = []
@@ -261,7 +261,7 @@ def test_imports_run_downwards_only_and_no_daemon_imports_the_other(module: str)
 
 
 @pytest.mark.parametrize("module", pure())
-def test_what_decides_imports_no_io_no_clock_and_no_chance(module: str) -> None:
+def test_decision_code_imports_no_io_clock_or_randomness(module: str) -> None:
     assert impurities(module) == []
 
 
@@ -280,7 +280,7 @@ def test_the_layers_of_ocfs2_controld_import_downwards_only() -> None:
         ("drivers.dlm.admission", "drivers.links.mounts"),
     ],
 )
-def test_the_rule_sees_a_broken_layer(module: str, name: str) -> None:
+def test_the_check_detects_a_broken_layer(module: str, name: str) -> None:
     assert against_layers(f"ocfs2_controld.{module}", [f"ocfs2_controld.{name}"])
 
 
@@ -298,7 +298,7 @@ def test_no_two_parts_of_libo2cb_import_each_other() -> None:
 
 
 @pytest.mark.parametrize(("module", "name"), [("kernel.mounts", "sandbox.kernel"), ("fence.scsi", "check.line")])
-def test_the_rule_sees_a_broken_layer_of_libo2cb(module: str, name: str) -> None:
+def test_the_check_detects_a_broken_layer_of_libo2cb(module: str, name: str) -> None:
     assert against_library_layers(f"libo2cb.{module}", [f"libo2cb.{name}"])
 
 
@@ -319,7 +319,7 @@ def test_the_project_has_its_four_packages() -> None:
         ("ocfs2_controld.x", "import o2cb_controld.state as s"),
     ],
 )
-def test_the_rule_sees_an_import_upwards(module: str, source: str) -> None:
+def test_the_check_detects_an_upward_import(module: str, source: str) -> None:
     assert upward(module, frozenset(imported(source, module)))
 
 
@@ -336,16 +336,16 @@ def test_the_rule_sees_an_import_upwards(module: str, source: str) -> None:
         "__import__('os')",
     ],
 )
-def test_the_rule_sees_what_is_impure(source: str) -> None:
+def test_the_check_detects_impure_imports(source: str) -> None:
     assert {top(name) for name in set(imported(source, "protocol.x")) - HARMLESS} & IMPURE
 
 
 @pytest.mark.parametrize("source", ["import os\nos.strerror(2)", "from os import fsencode", "import errno"])
-def test_the_rule_lets_pass_what_only_turns_one_value_into_another(source: str) -> None:
+def test_the_check_allows_functions_that_only_convert_values(source: str) -> None:
     assert not {top(name) for name in set(imported(source, "protocol.x")) - HARMLESS} & IMPURE
 
 
-def test_the_rule_follows_imports_through_our_own_modules() -> None:
+def test_the_check_follows_imports_through_our_own_modules() -> None:
     ways = impurities("libo2cb.daemon.ordering")
     assert any(way.startswith("libo2cb.daemon.ordering -> libo2cb.daemon.stream -> ") for way in ways)
 
@@ -369,7 +369,10 @@ def test_no_test_module_is_imported():
 
 
 def test_no_source_uses_wait_for_which_can_lose_a_cancellation() -> None:
-    """On Python 3.11, a task whose cancellation meets its result runs on. `asyncio.timeout` has no such fault."""
+    """On Python 3.11, a task that is cancelled as its result arrives keeps running.
+
+    `asyncio.timeout` has no such fault.
+    """
     sources = [path for top in ("libo2cb", "o2cb_controld", "ocfs2_controld") for path in (ROOT / top).rglob("*.py")]
     assert sources
     assert [path for path in sources if "asyncio.wait_for(" in path.read_text()] == []

@@ -1,4 +1,4 @@
-"""ocfs2_hb_ctl against real records on real sockets, in a sandbox home, and how a daemon is asked."""
+"""ocfs2_hb_ctl with real records on real sockets in a sandbox directory, and how it queries a daemon."""
 
 import errno
 import io
@@ -30,7 +30,9 @@ def run(node: Node, *arguments: str) -> int:
     return hb_ctl.main([*arguments, "--config", str(node.config)])
 
 
-def test_status_is_the_merged_screen_with_its_exit_code(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_prints_the_merged_screen_and_returns_its_exit_code(
+    node: Node, capsys: pytest.CaptureFixture[str]
+) -> None:
     node.tells(samples.healthy()).start()
     assert run(node, "-I") == 0
     assert capsys.readouterr().out.splitlines() == screens.status(samples.healthy())
@@ -39,7 +41,7 @@ def test_status_is_the_merged_screen_with_its_exit_code(node: Node, capsys: pyte
     assert capsys.readouterr().out.startswith("STOPPED 42 s  vm-images on n1 n2")
 
 
-def test_with_v_what_passes_is_told_beside_the_answer(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_verbose_mode_prints_the_exchanged_records_to_stderr(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.healthy()).start()
     assert run(node, "-I", "--count", "-v") == 0
     told = capsys.readouterr()
@@ -47,7 +49,7 @@ def test_with_v_what_passes_is_told_beside_the_answer(node: Node, capsys: pytest
     assert f"o2cb: -> {node.home}/c 256 bytes: REPORT" in told.err.splitlines()
 
 
-def test_json_says_the_same(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.dead()).start()
     assert run(node, "-I", "--json") == 2
     document = json.loads(capsys.readouterr().out)
@@ -58,7 +60,7 @@ def test_json_says_the_same(node: Node, capsys: pytest.CaptureFixture[str]) -> N
     assert document["ocfs2"]["groups"][0]["lost"][0]["attempts"] == 3
 
 
-def test_count_is_a_number_and_nothing_else(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_count_prints_only_a_number(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.healthy()).start()
     assert run(node, "-I", "--count") == 0
     assert capsys.readouterr().out == "2\n"
@@ -74,7 +76,7 @@ def stand(node: Node) -> None:
     node.mounts.enter(image(node), "/srv/demo", UUID)
 
 
-def test_silent_daemons_leave_what_the_kernel_and_the_mount_table_say(
+def test_without_daemons_status_shows_the_kernel_and_the_mount_table(
     node: Node, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stand(node)
@@ -92,7 +94,7 @@ def test_silent_daemons_leave_what_the_kernel_and_the_mount_table_say(
     assert capsys.readouterr().out.startswith(f"{UUID}: 0 refs\n")
 
 
-def test_one_filesystem_by_device_and_by_uuid(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_one_filesystem_is_shown_by_device_and_by_uuid(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     group = samples.vm(fs=UUID, label="demo")
     node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(group,)))).start()
     refs = SandboxRefs(node.home)
@@ -124,7 +126,7 @@ def test_one_filesystem_by_device_and_by_uuid(node: Node, capsys: pytest.Capture
         "-P -n many",
     ],
 )
-def test_wrong_usage_ends_with_1_as_the_original(arguments: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_usage_error_exits_with_1_like_the_original(arguments: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert hb_ctl.main(arguments.split()) == 1
     assert "usage: ocfs2_hb_ctl" in capsys.readouterr().err
 
@@ -134,7 +136,7 @@ def test_priority_is_refused_with_its_reason(node: Node, capsys: pytest.CaptureF
     assert "no disk heartbeat thread" in capsys.readouterr().err
 
 
-def test_a_region_started_by_hand_is_mounted_and_never_mounts(node: Node) -> None:
+def test_a_manually_started_region_is_registered_without_mounting(node: Node) -> None:
     node.start()
     assert run(node, "-S", "-d", image(node), "my own service") == 0
     assert node.seen == [
@@ -144,7 +146,7 @@ def test_a_region_started_by_hand_is_mounted_and_never_mounts(node: Node) -> Non
     assert node.mounts.mounts() == []
 
 
-def test_a_refused_region_tells_the_daemons_sentence(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_refused_region_prints_the_daemons_message(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.script.mount = (16, "Another mount is in progress")
     node.start()
     assert run(node, "-S", "-d", image(node), "svc") == 1
@@ -161,7 +163,7 @@ def test_a_uuid_finds_the_device_that_the_daemon_knows(node: Node, capsys: pytes
     assert f"no device on this node has the UUID {samples.BK}" in capsys.readouterr().err
 
 
-def test_the_kernels_call_at_umount_needs_no_service(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_kernels_call_at_umount_needs_no_service_name(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.start()
     assert run(node, "-K", "-u", UUID) == 0
     assert run(node, "-K", "-d", image(node), "svc") == 0
@@ -172,15 +174,15 @@ def test_the_kernels_call_at_umount_needs_no_service(node: Node, capsys: pytest.
 
 
 @pytest.mark.parametrize("text", ["short", UUID[:-1] + "g", UUID + "0"])
-def test_what_is_no_uuid_is_said_so(node: Node, text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_invalid_uuid_is_reported(node: Node, text: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(node, "-K", "-u", text) == 1
     assert "is not a UUID" in capsys.readouterr().err
 
 
-def test_a_fence_is_acknowledged_by_a_program_only_if_it_is_sure(
+def test_a_fence_acknowledgement_without_a_terminal_needs_the_confirmation_option(
     node: Node, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sys, "stdin", io.StringIO("n3\noff\n"))  # a pipe is no terminal
+    monkeypatch.setattr(sys, "stdin", io.StringIO("n3\noff\n"))  # a pipe is not a terminal
     node.tells(samples.dead()).start()
     assert run(node, "--fenced", "n3") == 1
     assert "--yes-i-am-sure" in capsys.readouterr().err
@@ -189,14 +191,14 @@ def test_a_fence_is_acknowledged_by_a_program_only_if_it_is_sure(
     assert node.seen[-1] == client.Fenced("n3", samples.BOOT)
 
 
-def test_who_is_not_lost_cannot_be_acknowledged(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_node_that_has_not_failed_cannot_be_acknowledged(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.dead()).start()
     assert run(node, "--fenced", "n2", "--yes-i-am-sure") == 1
     assert "n2 does not await fencing" in capsys.readouterr().err
     assert node.words() == []
 
 
-def test_a_life_that_nobody_has_seen_is_acknowledged_without_a_boot_id(node: Node) -> None:
+def test_an_unseen_boot_is_acknowledged_without_a_boot_id(node: Node) -> None:
     lost = Lost(name="n 3", number=3, life="3/unknown")
     node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,)))).start()
     assert run(node, "--fenced", "n 3", "--yes-i-am-sure") == 0
@@ -204,10 +206,10 @@ def test_a_life_that_nobody_has_seen_is_acknowledged_without_a_boot_id(node: Nod
 
 
 @pytest.mark.parametrize("settled", [True, False])
-def test_two_lives_of_a_node_are_one_word_of_an_operator(
+def test_one_acknowledgement_covers_two_boots_of_a_node(
     node: Node, capsys: pytest.CaptureFixture[str], *, settled: bool
 ) -> None:
-    """The word for the first settles the second too, as the daemon's next report shows; the second word is refused."""
+    """Acknowledging the first boot settles the second too, as the next report shows; the second request is refused."""
     lives = Lost(name="n3", number=3, life="3/unknown"), Lost(name="n3", number=3, life=f"3/{samples.BOOT}")
     node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=lives))).start()
 
@@ -226,7 +228,7 @@ def test_two_lives_of_a_node_are_one_word_of_an_operator(
 
 
 @pytest.mark.parametrize(("typed", "sent"), [("n3\noff\n", True), ("n3\ny\n", False), ("yes\noff\n", False)])
-def test_on_a_terminal_a_fence_is_asked_twice(node: Node, typed: str, sent: bool) -> None:
+def test_on_a_terminal_a_fence_acknowledgement_is_confirmed_twice(node: Node, typed: str, sent: bool) -> None:
     node.tells(samples.dead()).start()
     ours, theirs = pty.openpty()
     os.write(ours, typed.encode())
@@ -240,7 +242,9 @@ def test_on_a_terminal_a_fence_is_asked_twice(node: Node, typed: str, sent: bool
 
 @pytest.mark.parametrize(("typed", "sent"), [("n3\noff\nnone\n", True), ("n3\noff\noff\n", False)])
 @pytest.mark.parametrize("lowered", [True, False])
-def test_without_a_majority_a_fence_is_asked_once_more(node, monkeypatch, capsys, *, typed, sent, lowered):
+def test_without_a_majority_a_fence_acknowledgement_needs_a_further_confirmation(
+    node, monkeypatch, capsys, *, typed, sent, lowered
+):
     report = samples.dead().ocfs2
     engine = report.engine.model_copy(update={"quorate": lowered})
     node.tells(Facts(samples.o2cb(), report.model_copy(update={"engine": engine, "votes_lowered": lowered}))).start()
@@ -264,14 +268,12 @@ def test_replace_asks_both_daemons_or_the_one_named(node: Node, capsys: pytest.C
     assert "ocfs2_controld will not be replaced: only root may" in capsys.readouterr().err
 
 
-def test_no_configuration_names_both_ways_to_go_on(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_missing_configuration_names_both_ways_to_continue(capsys: pytest.CaptureFixture[str]) -> None:
     assert hb_ctl.main(["-I", "--config", "/nowhere/controld.toml"]) == 1
     assert "o2cb_sandbox up" in capsys.readouterr().err
 
 
-def test_a_mistake_in_the_configuration_hides_no_daemon_and_is_told(
-    node: Node, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_configuration_error_is_reported_and_hides_no_daemon(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.healthy()).start()
     node.config.write_text(f"{node.config.read_text()}[cluster]\nprot = 7777\n[log]\nlevel = 3\n")
     assert run(node, "-I") == 2
@@ -291,7 +293,7 @@ def test_a_mistake_in_the_configuration_hides_no_daemon_and_is_told(
 
 
 @pytest.mark.parametrize("text", ["[engine\n", '[engine]\nkind = "heartbeat"\n'])
-def test_of_a_configuration_that_says_too_little_the_mistake_is_told(
+def test_a_configuration_too_incomplete_to_find_the_daemons_is_reported(
     node: Node, text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     node.config.write_text(text)
@@ -302,7 +304,7 @@ def test_of_a_configuration_that_says_too_little_the_mistake_is_told(
     )
 
 
-def test_with_the_classic_driver_nothing_is_asked_of_the_daemon_that_does_not_run(
+def test_with_the_classic_driver_ocfs2_controld_is_not_queried(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "cluster/prod/heartbeat/F").mkdir(parents=True)
@@ -331,10 +333,10 @@ def test_with_the_classic_driver_nothing_is_asked_of_the_daemon_that_does_not_ru
     assert "systemctl start o2cb_controld; until then mounts keep working" in text
 
 
-# asking
+# Querying a daemon.
 
 
-def test_a_stranger_on_the_socket_is_not_believed(node: Node) -> None:
+def test_a_socket_owned_by_another_user_is_not_trusted(node: Node) -> None:
     node.tells(samples.healthy()).start()
     with pytest.raises(Unanswered, match="not trusted"):
         ask_report(Ocfs2Report, str(node.home / "c"), frozenset({os.geteuid() + 1}))
@@ -352,21 +354,21 @@ def test_only_the_sandbox_trusts_our_own_user(node: Node) -> None:
     ("report", "says"),
     [("{}", "has schema None"), ("nonsense", "not valid JSON"), (None, "sent nothing for 0.2 s")],
 )
-def test_a_report_that_cannot_be_read_counts_as_silence(node: Node, report: str | None, says: str) -> None:
+def test_an_unreadable_report_counts_as_no_answer(node: Node, report: str | None, says: str) -> None:
     node.script.o2cb = report
     node.start()
     with pytest.raises(Unanswered, match=says):
         ask_report(O2cbReport, str(node.home / "o"), server_uids(common.configuration(str(node.config))), 0.2)
 
 
-def test_a_report_without_end_is_left(node: Node) -> None:
+def test_an_endless_report_is_abandoned(node: Node) -> None:
     node.script.o2cb = "x" * 100_000
     node.start()
     with pytest.raises(Unanswered, match="too long"):
         ask_report(O2cbReport, str(node.home / "o"), frozenset({os.geteuid()}), DEADLINE, max_bytes=10_000)
 
 
-def test_the_daemon_that_is_asked_is_the_one_that_is_blamed(node: Node) -> None:
+def test_the_error_names_the_daemon_that_was_queried(node: Node) -> None:
     with pytest.raises(Unanswered) as silence:
         ask_report(O2cbReport, str(node.home / "o"), frozenset({0}))
     assert (silence.value.daemon, silence.value.do) == ("o2cb_controld", "start it")
@@ -399,7 +401,7 @@ def test_a_fence_is_acknowledged_by_the_node_id_or_as_status_marks_the_name(node
     assert client.Fenced("n3", samples.BOOT) in node.seen
 
 
-def test_an_id_that_two_machines_have_had_names_no_node(node, capsys):
+def test_an_id_that_two_machines_have_had_is_refused(node, capsys):
     facts = samples.dead()
     peers = (samples.peer(1), samples.peer(2), samples.peer(3, name="new"))
     node.tells(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"nodes": peers}))).start()

@@ -1,7 +1,7 @@
 """ocfs2_ctl history, on logs recorded in a sandbox and on scenarios written with the daemon's own log format.
 
-In the recording (tests/data/history) n3 loses power and comes back; then n2 is cut off and fenced. The volume's
-label was added to it afterwards.
+In the recording (tests/data/history) n3 loses power and returns; then n2 is partitioned and fenced. The volume's label
+was added to it afterwards.
 """
 
 import gzip
@@ -235,12 +235,12 @@ def test_a_real_journal_is_read_across_boots_and_only_our_units_count(history, t
     ],
     ids=["unfenced", "healed", "corosync", "stall", "daemon", "startup", "restart", "reset", "kernel"],
 )
-def test_each_kind_of_incident(history, records, summary, ended, steps):
+def test_each_kind_of_incident_is_recognized(history, records, summary, ended, steps):
     [incident] = history(records=records)
     assert (incident["summary"], incident["ended"], list(phases(incident))) == (summary, ended, steps)
 
 
-def test_a_fence_on_request(history):
+def test_a_requested_fence_is_an_incident(history):
     asked = [
         record(0, "linked", number=3, name="n3"),
         *(record(0, it, life="3/a") for it in ("fence_requested", "fence_begun")),
@@ -369,13 +369,13 @@ def test_time_grows_in_proportion_to_the_log():
     ],
 )
 @pytest.mark.parametrize("form", [lambda line: human(line).decode(), lambda line: f"{json.dumps(line)}\n"])
-def test_our_lines_are_read_behind_any_prefix(history, tmp_path, prefix, form):
+def test_our_lines_are_read_after_any_prefix(history, tmp_path, prefix, form):
     records = [*loses_n3(0), *recovers(2)]
     (tmp_path / "saved").write_text("".join(prefix + form(line) for line in records), "utf-8")
     assert history(tmp_path / "saved") == history(records=records) != []
 
 
-def test_volumes_go_by_their_labels(history):
+def test_volumes_are_named_by_their_labels(history):
     stops = [
         record(0, "group_stopped", fs=c * 32, label=x) for c, x in zip("ABCD", ("db", "db", "web", ""), strict=True)
     ]

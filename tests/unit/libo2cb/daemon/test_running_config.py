@@ -1,4 +1,4 @@
-"""A command takes the configuration from the running daemon, but only if that has accepted the very same text."""
+"""A command takes the configuration from the running daemon, but only if that accepted exactly the same text."""
 
 import json
 import os
@@ -27,7 +27,7 @@ secrets = "/etc/secret"
 
 @pytest.fixture
 def daemon(tmp_path):
-    """The file of a running daemon, and the stack that ends it."""
+    """The configuration file of a running daemon, and the exit stack that stops the daemon."""
     path = tmp_path / "controld.toml"
     path.write_text(TEXT.format(run=tmp_path))
     with ExitStack() as running, running_config.published(load(path), DAEMON, text=path.read_text()):

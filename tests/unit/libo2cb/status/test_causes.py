@@ -71,7 +71,7 @@ def test_internals_appear_only_on_request(internal):
     assert internal not in "\n".join(screens.status(failed_node(2)))
 
 
-def test_one_of_two_nodes_cannot_tell_a_failure_from_a_partition():
+def test_one_of_two_nodes_cannot_distinguish_a_failure_from_a_partition():
     facts = samples.dead()
     two = tuple(ListedNode(name=f"n{n}", number=n, address="-") for n in (1, 3))
     engine = facts.ocfs2.engine.model_copy(update={"members": (1,), "nodelist": two})
@@ -80,7 +80,7 @@ def test_one_of_two_nodes_cannot_tell_a_failure_from_a_partition():
     assert found.mentions("power off only one of the two")
 
 
-def test_a_silent_o2cb_controld_is_one_cause():
+def test_an_unresponsive_o2cb_controld_is_one_cause():
     ocfs2 = samples.ocfs2(ready=False, reason="it cannot be reached", code="o2cb_controld_absent")
     facts = Facts(ocfs2=ocfs2, silent=(NoAnswer("o2cb_controld", "it was killed", "start it"),))
     assert [finding.code for finding in findings(facts)] == ["no_answer", "o2cb_controld_absent"]

@@ -21,14 +21,14 @@ def problem(kind, *lockspaces, do="repair it"):
         ("node_silent", None, "CHANGING", 1),
     ],
 )
-def test_a_problem_is_line_one(kind, do, first, code):
+def test_a_kernel_problem_is_shown_in_the_first_line(kind, do, first, code):
     facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(problem(kind, samples.VM, do=do),)))
     assert screens.status(facts)[:2] == [f"{first} 9 s  W  [{kind}]", "  why  Y"]
     assert exit_code(findings(facts)) == code
 
 
 @pytest.mark.parametrize(("affected", "running"), [((samples.VM,), ["backup"]), ((samples.VM, samples.BK), [])])
-def test_only_a_filesystem_without_the_problem_is_said_to_run(affected, running):
+def test_only_filesystems_without_the_problem_are_shown_as_running(affected, running):
     facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(problem("port_blocked", *affected),)))
     assert [
         line.split()[0] for line in screens.status(facts)[3:] if line.startswith(("backup ", "vm")) and "  " not in line
@@ -43,7 +43,7 @@ def test_no_firewall_is_blamed_for_a_link_that_is_down():
     assert finding.head.startswith("link 0 to n2")
 
 
-def test_a_replay_that_runs_is_a_change_and_a_finished_one_is_history():
+def test_a_running_replay_is_shown_as_a_change_and_a_finished_one_as_history():
     running = JournalReplay(lockspace=samples.VM, node="n3", done=False, seconds=4)
     done = [JournalReplay(lockspace=samples.BK, node="n3", done=True, seconds=1.25, ago=ago) for ago in (30, 900)]
     lines = screens.status(Facts(samples.o2cb(), samples.ocfs2(journal_replays=(running, *done))))

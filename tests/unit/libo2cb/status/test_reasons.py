@@ -28,7 +28,7 @@ def unseen_node():
 
 
 def scene(name):
-    """A function that gives the facts of all nodes in a situation."""
+    """Return a function that gives the facts of all nodes in a situation."""
     if name == "unseen_node":
         return unseen_node
     if name in NODE_SCENES.split():
@@ -67,13 +67,13 @@ def test_a_wait_that_needs_an_operator_is_not_hidden_behind_one_that_does_not():
     ("code", "seconds", "verdict"),
     [("mounting", 599, Verdict.CHANGING), ("mounting", 600, Verdict.ACTION), ("daemon_absent", 900, Verdict.CHANGING)],
 )
-def test_nothing_but_a_countdown_is_changing_for_good(code, seconds, verdict):
+def test_only_a_countdown_stays_changing_indefinitely(code, seconds, verdict):
     wait = Wait(what="x", seconds=seconds, why="y", code=code, needs_operator=False)
     [found] = findings(Facts(ocfs2=samples.ocfs2(waits=(wait,))))
     assert (found.verdict, "do" in dict(found.lines)) == (verdict, verdict is Verdict.ACTION)
 
 
-def test_an_older_daemons_wait_for_corosync_is_not_told_twice():
+def test_an_older_daemons_wait_for_corosync_is_not_shown_twice():
     down = samples.EngineState(up=False, reason="connection refused")
     wait = Wait(what="the membership change", seconds=9.0, why="the membership layer: connection refused", do="start")
     found = findings(Facts(ocfs2=samples.ocfs2(engine=down, groups=(), waits=(wait,))))

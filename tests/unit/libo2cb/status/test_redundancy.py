@@ -47,11 +47,11 @@ def test_a_dead_node_stays_in_the_table_and_only_the_strict_exit_code_changes():
         (Facts(samples.o2cb(engine={"up": False})), "unknown"),
     ],
 )
-def test_node_states(facts, state):
+def test_each_node_state_is_derived_from_the_facts(facts, state):
     assert node_states(facts)["n3"] == state
 
 
-def test_a_quorum_device_without_a_vote_degrades():
+def test_a_quorum_device_without_a_vote_degrades_the_cluster():
     assert degraded(Facts(None, samples.ocfs2(quorum_device=QuorumDevice()))) == ()
     facts = Facts(None, samples.ocfs2(quorum_device=QuorumDevice(no_vote_for=(2,))))
     assert degraded(facts) == ("the quorum device gives no vote to n2",)
@@ -71,7 +71,7 @@ def test_a_quorum_device_without_a_vote_degrades():
         (Votes(shrinking=True), 3, 5, set()),
     ],
 )
-def test_whose_failure_would_lose_quorum(votes, members, configured, critical):
+def test_critical_nodes_are_those_whose_failure_would_lose_quorum(votes, members, configured, critical):
     here, nodes = range(1, members + 1), range(1, configured + 1)
     assert critical_nodes(votes, here, nodes, two_node=False) == critical
     assert critical_nodes(votes, here, nodes, two_node=True) == set()

@@ -1,4 +1,4 @@
-"""The screens against checked-in texts, and the judgement beneath them."""
+"""The status screens, compared with checked-in texts, and the verdicts behind them."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -42,16 +42,16 @@ def silent() -> Facts:
         ("silent", silent, 3),
     ],
 )
-def test_a_screen_is_the_expected_text_and_its_exit_code(name: str, facts: Callable[[], Facts], code: int) -> None:
+def test_each_screen_has_the_expected_text_and_exit_code(name: str, facts: Callable[[], Facts], code: int) -> None:
     check(name, screens.status(facts()))
     assert exit_code(findings(facts())) == code
 
 
-def test_a_waiting_mount_says_for_what_how_long_yet_and_the_way_out() -> None:
+def test_a_waiting_mount_shows_its_reason_its_remaining_time_and_the_remedy() -> None:
     check("joining", screens.joining(samples.joining(), samples.VM, 7.4))
 
 
-def test_a_queued_node_names_what_links_it_and_else_says_what_the_daemon_does() -> None:
+def test_a_queued_node_shows_what_links_it_or_else_the_daemons_reason() -> None:
     facts = samples.queued()
     assert facts.o2cb is not None
     waiting = facts.o2cb.nodes[2].model_copy(
@@ -71,7 +71,7 @@ def test_a_queued_node_names_what_links_it_and_else_says_what_the_daemon_does() 
     assert shown(links=()) == shown(tree="unfit") == said + held
 
 
-def test_broken_rules_and_refused_signals_are_shown_by_daemon() -> None:
+def test_protocol_violations_and_refused_signals_are_shown_by_daemon() -> None:
     facts = samples.healthy()
     assert facts.o2cb is not None
     assert facts.ocfs2 is not None
@@ -86,7 +86,7 @@ def test_broken_rules_and_refused_signals_are_shown_by_daemon() -> None:
     ]
 
 
-def test_one_filesystem_keeps_the_line_that_scripts_know() -> None:
+def test_the_screen_of_one_filesystem_keeps_the_line_that_scripts_parse() -> None:
     lines = screens.filesystem(samples.dead(), samples.VM, 1)
     assert lines[0] == f"{samples.VM}: 1 refs"
     check("filesystem", lines)
@@ -132,8 +132,11 @@ def test_loss_of_quorum_stops_every_group_and_says_so_first() -> None:
     assert exit_code(findings(facts)) == 2
 
 
-def test_without_quorum_nobody_is_to_be_switched_off() -> None:
-    """n1 is cut off: n2 and n3 are well, recover it, and would be destroyed by whoever believes n1."""
+def test_without_quorum_status_never_advises_powering_a_node_off() -> None:
+    """n1 is partitioned.
+
+    n2 and n3 are healthy and recover it; following advice from n1 to fence them would destroy them.
+    """
     facts = samples.dead()
     assert facts.ocfs2 is not None
     conditions = (
@@ -158,7 +161,7 @@ def test_without_quorum_nobody_is_to_be_switched_off() -> None:
         assert "fence ack" not in "\n".join(lines)
 
 
-def test_a_dead_engine_needs_somebody_also_without_groups() -> None:
+def test_an_unavailable_engine_needs_action_even_without_groups() -> None:
     down = EngineState(up=False, reason="connection refused")
     facts = Facts(samples.o2cb(engine=down), samples.ocfs2(engine=down, groups=()))
     found = findings(facts)
@@ -166,7 +169,7 @@ def test_a_dead_engine_needs_somebody_also_without_groups() -> None:
     assert exit_code(found) == 2
 
 
-def test_a_wait_that_nothing_else_explains_is_told_and_its_do_makes_it_an_action() -> None:
+def test_an_unexplained_wait_is_shown_and_needs_action_if_it_has_a_remedy() -> None:
     wait = Wait(what="MOUNT of scratch", seconds=8.0, why="the device cannot be read", do="look at the cable")
     facts = Facts(samples.o2cb(), samples.ocfs2(waits=(wait,)))
     found = findings(facts)
@@ -180,7 +183,7 @@ def test_a_wait_that_nothing_else_explains_is_told_and_its_do_makes_it_an_action
     assert exit_code(findings(quiet)) == 1
 
 
-def test_a_wait_of_a_group_that_is_told_already_adds_its_do_there() -> None:
+def test_a_wait_of_a_listed_group_adds_its_remedy_to_that_finding() -> None:
     wait = Wait(what="MOUNT of vm-images", seconds=9.0, why="n2 refuses", do="upgrade n2", fs=samples.VM)
     group = samples.vm(state="joining", mount_points=(), waits_for="n2, which refuses")
     found = findings(Facts(samples.o2cb(), samples.ocfs2(groups=(group,), waits=(wait,))))
@@ -189,14 +192,14 @@ def test_a_wait_of_a_group_that_is_told_already_adds_its_do_there() -> None:
     assert exit_code(found) == 2
 
 
-def test_an_unfit_node_names_its_reason() -> None:
+def test_an_invalid_node_shows_its_reason() -> None:
     unfit = samples.node(9, address="fe80::9", tree="unfit", queue="its address is IPv6", links=())
     found = findings(Facts(samples.o2cb(nodes=(samples.node(1), unfit)), samples.ocfs2()))
     assert found[0].verdict is Verdict.ACTION
     assert ("why", "its address is IPv6") in found[0].lines
 
 
-def test_lives_never_seen_block_the_first_mount_and_are_told() -> None:
+def test_unseen_boots_block_the_first_mount_and_are_shown() -> None:
     lost = Lost(name="n3", number=3, life="3/unknown")
     manual = Fencing(kind="manual", alone=False, sentence="an operator acknowledges")
     found = findings(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,), fencing=manual)))
@@ -204,7 +207,7 @@ def test_lives_never_seen_block_the_first_mount_and_are_told() -> None:
     assert "first mounts wait" in found[0].head
 
 
-def test_what_is_stopped_comes_before_a_silent_daemon_but_the_exit_code_says_incomplete() -> None:
+def test_a_stopped_volume_is_listed_before_an_unresponsive_daemon_but_the_exit_code_is_incomplete() -> None:
     facts = samples.dead()
     both = Facts(None, facts.ocfs2, (NoAnswer("o2cb_controld", "nobody listens", "start it"),), KernelView())
     found = findings(both)
@@ -221,7 +224,7 @@ def test_a_name_cannot_forge_a_line_or_move_the_cursor() -> None:
     assert "n3\\nOK  all is well" in text
 
 
-def test_colour_is_only_for_a_terminal_that_wants_it() -> None:
+def test_colour_is_used_only_on_a_terminal_that_supports_it() -> None:
     xterm = {"TERM": "xterm"}
     assert screens.wants_colour(xterm, terminal=True)
     assert not screens.wants_colour(xterm, terminal=False)
@@ -252,11 +255,11 @@ def test_colour_adds_nothing_but_escapes() -> None:
         (9 * 86400, "9 days", "9 days", "9d"),
     ],
 )
-def test_times(seconds: float, since: str, until: str, short: str) -> None:
+def test_durations_are_formatted_for_people(seconds: float, since: str, until: str, short: str) -> None:
     assert (human.since(seconds), human.until(seconds), human.short(seconds)) == (since, until, short)
 
 
-def test_a_time_that_is_none_is_shown_as_it_came() -> None:
+def test_an_invalid_time_is_shown_unchanged() -> None:
     assert human.moment("soon") == "soon"
     assert human.moment_before("soon", 5) == "5 s before this report"
 

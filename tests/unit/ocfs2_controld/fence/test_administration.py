@@ -1,6 +1,6 @@
 """Fencing while administrators change the cluster: one scenario for each rule.
 
-The simulated cluster raises as soon as a healthy node is lost, or a volume starts beside a machine that still writes.
+The simulated cluster raises as soon as a healthy node is lost, or a volume starts while a removed machine still writes.
 """
 
 from dataclasses import replace
@@ -60,7 +60,7 @@ class Cluster(Administration):
         self.on_seconds(0.1)
 
 
-# A fence is owed to a boot of a machine.
+# A fence applies to one boot of one machine.
 
 
 @pytest.mark.parametrize("hands_over", [True, False])
@@ -128,7 +128,7 @@ def test_a_machine_that_takes_the_name_is_not_fenced_in_place_of_the_old_one():
     assert cluster.runs(1)
 
 
-def test_the_fence_of_a_replaced_machine_says_nothing_of_its_successor():
+def test_the_fence_of_a_replaced_machine_does_not_count_for_its_successor():
     cluster = Cluster(3, Method.MANUAL)
     cluster.cut_off_and_remove(3)
     cluster.on_heal()
@@ -238,7 +238,7 @@ def test_no_disk_is_reserved_while_the_daemon_of_a_mounted_node_is_down():
     assert [(disk.reserved, disk.keys) for disk in cluster.world.san.disks] == [(True, {1, 2})]
 
 
-# A fence harms nobody but its target.
+# A fence harms only its target.
 
 
 def test_a_scsi_fence_keeps_the_key_of_a_node_whose_corosync_restarts():
@@ -466,7 +466,7 @@ def test_a_minority_with_lowered_votes_is_not_told_to_power_the_majority_off():
     ]
 
 
-def test_status_comes_to_rest_while_nothing_waits_for_the_fence_of_an_absent_node():
+def test_status_is_ok_while_nothing_waits_for_the_fence_of_an_absent_node():
     cluster = Cluster(3, Method.POWER)
     cluster.on_power_loss(3, connecting=False)
     cluster.on_seconds(10)
@@ -507,7 +507,7 @@ def test_a_kernel_that_stays_stuck_costs_its_node_but_never_the_quorum():
     assert "n3 is not expelled yet" in cluster.waits(1)
 
 
-def test_a_silent_daemon_is_not_expelled_if_the_others_need_its_vote():
+def test_an_unresponsive_daemon_is_not_expelled_if_the_others_need_its_vote():
     cluster = Cluster(3, Method.POWER)
     cluster.on_pause(2, OCFS2)
     cluster.on_power_loss(3, connecting=False)

@@ -1,4 +1,4 @@
-"""What ocfs2_controld says of a wait, where no report of a running cluster comes to."""
+"""The reasons that ocfs2_controld gives for waits that the reports of a running cluster do not reach."""
 
 from dataclasses import replace
 from errno import EPERM
@@ -40,7 +40,7 @@ def test_corosync_is_not_blamed_within_its_own_timeouts() -> None:
     assert findings(Facts(ocfs2=report(world, 3)))[0].tells("KILL corosync")
 
 
-def test_on_o2cb_the_wait_is_not_put_down_to_corosync() -> None:
+def test_on_o2cb_the_wait_is_not_blamed_on_corosync() -> None:
     world = hung()
     state = world.nodes[3].ocfs2
     state.engine = replace(state.engine, detection=66.0, votes=Votes(single_partition=True))
@@ -48,7 +48,7 @@ def test_on_o2cb_the_wait_is_not_put_down_to_corosync() -> None:
     assert findings(Facts(ocfs2=report(world, 3)))[0].tells("O2CB takes up to 66 s")
 
 
-def test_an_engine_that_hangs_is_named_once_it_owes_a_word_for_too_long() -> None:
+def test_a_hung_engine_is_named_once_a_message_is_undelivered_for_too_long() -> None:
     world = hung()
     world.wait(4)
     (group,) = report(world, 3).groups
@@ -66,7 +66,7 @@ def test_an_engine_that_hangs_is_named_once_it_owes_a_word_for_too_long() -> Non
     assert any("corosync-quorumtool" in text for key, text in action.lines if key == "do")
 
 
-def test_a_word_that_has_come_back_is_owed_no_more() -> None:
+def test_a_delivered_message_ends_the_wait() -> None:
     world = hung()
     world.wait(6)
     world.engine.resume(3)
@@ -75,7 +75,7 @@ def test_a_word_that_has_come_back_is_owed_no_more() -> None:
     assert [g.state for g in report(world, 3).groups if g.fs == uuid("G")] == ["running"]
 
 
-def test_whose_own_statement_has_not_come_back_waits_for_the_engine() -> None:
+def test_an_undelivered_own_state_exchange_message_is_a_wait_for_the_engine() -> None:
     state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
     own = "the membership layer: it has not delivered this node's messages"
     assert reasons.exchange_wait(state, 0.0).why == own
@@ -85,7 +85,7 @@ def test_whose_own_statement_has_not_come_back_waits_for_the_engine() -> None:
     assert reasons.exchange_wait(state, 0.0).why == "an answer from ocfs2_controld on n3"
 
 
-def test_a_name_with_a_blank_is_quoted_in_what_is_to_be_typed() -> None:
+def test_a_name_with_a_space_is_quoted_in_advised_commands() -> None:
     world = cluster(1, fencing=FencingKind.MANUAL)
     world.settle()
     state = world.nodes[1].ocfs2
@@ -107,13 +107,13 @@ def test_without_its_engine_a_node_is_told_to_start_it_and_not_to_look_for_other
     assert ("why", "the engine died") in stopped.lines
     assert [text for key, text in stopped.lines if key == "do"] == [START_ENGINE]
     assert _daemon(found, 2) == "unknown"
-    # What else waits for the engine is not told once more.
+    # Other waits for the engine are not reported again.
     world.wait(6)
     assert report(world, 1).waits
     assert [f.verdict for f in findings(Facts(ocfs2=report(world, 1)))] == [Verdict.STOPPED]
 
 
-def test_a_group_whose_members_are_all_lost_is_on_no_node() -> None:
+def test_a_group_whose_members_have_all_failed_is_on_no_node() -> None:
     world = cluster(3)
     world.manual_fences = True
     world.client(3, "F")
@@ -125,8 +125,8 @@ def test_a_group_whose_members_are_all_lost_is_on_no_node() -> None:
     )
 
 
-def test_a_node_that_was_never_away_is_not_said_to_be_back() -> None:
-    """Its address was changed in the configuration while it lives and has something mounted."""
+def test_a_node_that_never_left_is_not_shown_as_returned() -> None:
+    """Its address was changed in the configuration while it runs and has a volume mounted."""
     facts = samples.queued()
     assert facts.ocfs2 is not None
     groups = tuple(group.model_copy(update={"lost": ()}) for group in facts.ocfs2.groups)
@@ -135,7 +135,7 @@ def test_a_node_that_was_never_away_is_not_said_to_be_back() -> None:
     assert then.endswith("(it has a new address in the configuration; its mount waits)")
 
 
-def test_a_leave_that_the_kernel_refuses_names_the_link_that_stays() -> None:
+def test_a_leave_that_the_kernel_refuses_names_the_remaining_link() -> None:
     world = mounted()
     world.nodes[1].refusals["UNLINK", "n1", ""] = EPERM
     world.umount(1, "F")

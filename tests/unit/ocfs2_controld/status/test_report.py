@@ -1,4 +1,4 @@
-"""The report of ocfs2_controld, of states that the mind really comes to: the simulated cluster's."""
+"""The report of ocfs2_controld, for states that its controller really reaches in the simulated cluster."""
 
 import json
 from dataclasses import replace
@@ -26,7 +26,7 @@ def only(found: Ocfs2Report) -> Group:
     return group
 
 
-def test_a_peers_uptime_is_its_own_if_it_tells_when_it_started() -> None:
+def test_a_peers_uptime_comes_from_its_announced_start_time() -> None:
     world = cluster(3)
     state = world.nodes[1].ocfs2
     started = started_of(standard(7777, started=int(STARTED) - 5000).blocks())
@@ -37,7 +37,7 @@ def test_a_peers_uptime_is_its_own_if_it_tells_when_it_started() -> None:
 
 @pytest.fixture
 def mounted() -> World:
-    """n1 and n2 have F mounted; n3 is there. A node that dies is fenced when the test says so."""
+    """n1 and n2 have F mounted, and n3 is up. A node that dies is fenced only when the test completes the fence."""
     world = cluster(3)
     world.manual_fences = True
     world.client(1, "F")
@@ -62,7 +62,7 @@ def test_a_daemon_that_has_just_started_says_what_it_waits_for() -> None:
     assert found.local is None
 
 
-def test_a_running_group(mounted: World) -> None:
+def test_a_running_group_is_reported(mounted: World) -> None:
     found = report(mounted, 1)
     group = only(found)
     assert found.ready
@@ -88,7 +88,7 @@ def test_a_running_group(mounted: World) -> None:
     assert findings(Both(ocfs2=found)) == ()
 
 
-def test_a_group_of_other_nodes_is_shown_and_is_not_here(mounted: World) -> None:
+def test_a_group_of_other_nodes_is_shown_as_not_local(mounted: World) -> None:
     group = only(report(mounted, 3))
     assert not group.here
     assert group.state == "running"
@@ -97,8 +97,8 @@ def test_a_group_of_other_nodes_is_shown_and_is_not_here(mounted: World) -> None
     assert group.mount_points == ()
 
 
-def test_lives_are_named_whole(mounted: World) -> None:
-    """An operator's FENCED repeats the boot id from the report; a shortened one would fit no life."""
+def test_boot_ids_are_reported_in_full(mounted: World) -> None:
+    """An operator's FENCED repeats the boot id from the report; a shortened one would match no boot."""
     mounted.power_off(2)
     mounted.settle()
     (lost,) = only(report(mounted, 1)).lost
@@ -108,7 +108,7 @@ def test_lives_are_named_whole(mounted: World) -> None:
     assert life_text(long) == "3/0b0a0d0c-1111-4222-8333-444455556666"
 
 
-def test_a_dead_node_that_is_not_fenced_yet(mounted: World) -> None:
+def test_a_dead_node_is_reported_until_it_is_fenced(mounted: World) -> None:
     mounted.power_off(2)
     mounted.wait(7)
     found = report(mounted, 1)
@@ -141,18 +141,18 @@ def test_a_dead_node_that_is_not_fenced_yet(mounted: World) -> None:
     assert "n2 has failed and is not yet fenced" in first.head
 
 
-def test_nothing_that_waits_for_less_than_five_seconds_is_named(mounted: World) -> None:
+def test_waits_shorter_than_five_seconds_are_not_reported(mounted: World) -> None:
     mounted.power_off(2)
     mounted.wait(4)
     assert report(mounted, 1).waits == ()
 
 
-def test_a_wait_that_is_over_and_begins_again_before_any_tick_is_said_again() -> None:
+def test_a_wait_that_ends_and_begins_again_between_ticks_is_logged_again() -> None:
     desk = ManualCluster(2)
     desk.client(1, "F")
     desk.settle()
     for times in (1, 2):
-        # The votes of two more nodes, which are off, are missing, and then they are not: the same ring all the while.
+        # The votes of two more nodes, which are off, are added and removed again, on the same ring.
         for number in (3, 4):
             desk.engine.add_node(ConfiguredNode(number, f"n{number}", f"10.0.0.{10 + number}"))
         desk.settle()
@@ -166,7 +166,7 @@ def test_a_wait_that_is_over_and_begins_again_before_any_tick_is_said_again() ->
         assert desk.local.running
 
 
-def test_a_fence_that_failed_says_how_and_when_it_is_tried_again(mounted: World) -> None:
+def test_a_failed_fence_shows_its_error_and_the_next_attempt(mounted: World) -> None:
     mounted.power_off(2)
     mounted.settle()
     mounted.fence_done(0, ok=False, text="connection timed out")
@@ -179,7 +179,7 @@ def test_a_fence_that_failed_says_how_and_when_it_is_tried_again(mounted: World)
     assert "ocfs2_ctl fence ack n2" in screen
 
 
-def test_a_recovered_death_is_remembered(mounted: World) -> None:
+def test_a_recovered_failure_stays_in_the_report(mounted: World) -> None:
     mounted.power_off(2)
     mounted.wait(3)
     mounted.fence_done(0, ok=True)
@@ -194,8 +194,11 @@ def test_a_recovered_death_is_remembered(mounted: World) -> None:
     assert found.last_death.stopped_for == pytest.approx(3)
 
 
-def test_who_still_has_to_stop_for_a_loss_is_named(mounted: World) -> None:
-    """n2's daemon is away, and the others run on until its node is given up. n3 hears nothing of that."""
+def test_members_that_still_have_to_stop_for_a_failure_are_named(mounted: World) -> None:
+    """n2's daemon is down, and the others keep running until its node counts as failed.
+
+    n3 receives no event about that.
+    """
     mounted.client(3, "F")
     mounted.settle()
     mounted.kill_ocfs2(2)
@@ -208,7 +211,7 @@ def test_who_still_has_to_stop_for_a_loss_is_named(mounted: World) -> None:
     assert group.change.owing == ("n3",)
 
 
-def test_a_daemon_that_is_away_has_a_time_until_its_node_is_fenced(mounted: World) -> None:
+def test_a_daemon_that_is_down_shows_the_time_until_its_node_is_fenced(mounted: World) -> None:
     mounted.kill_ocfs2(2)
     mounted.client(3, "F")
     mounted.wait(6)
@@ -236,7 +239,7 @@ def test_without_quorum_the_group_stops_and_says_so(mounted: World) -> None:
     assert report(mounted, 1).engine.votes == "1/3"
 
 
-def test_a_mount_that_waits_is_a_joiner_with_its_deadline(mounted: World) -> None:
+def test_a_waiting_mount_is_shown_as_a_joiner_with_its_deadline(mounted: World) -> None:
     mounted.power_off(2)
     mounted.settle()
     mounted.client(3, "F")
@@ -275,7 +278,7 @@ def test_a_tool_that_holds_the_filesystem_is_named() -> None:
     assert holder.pid == 1000 + connection
 
 
-def test_nodes_that_nobody_has_seen_block_the_first_mount_and_are_listed() -> None:
+def test_unseen_nodes_block_the_first_mount_and_are_listed() -> None:
     world = World(3)
     world.manual_fences = True
     for number in (1, 2):
@@ -291,13 +294,13 @@ def test_nodes_that_nobody_has_seen_block_the_first_mount_and_are_listed() -> No
     ("kind", "word", "alone"),
     [(FencingKind.NONE, "none", True), (FencingKind.MANUAL, "manual", False), (FencingKind.COMMAND, "command", True)],
 )
-def test_how_a_lost_node_is_made_safe(kind: FencingKind, word: str, alone: bool) -> None:
+def test_the_fencing_method_is_described(kind: FencingKind, word: str, alone: bool) -> None:
     fencing = report(cluster(1, fencing=kind), 1).fencing
     assert (fencing.kind, fencing.alone) == (word, alone)
     assert ("UNSAFE" in fencing.sentence) == (kind is FencingKind.NONE)
 
 
-def test_with_manual_fencing_nobody_acts_and_no_try_is_counted() -> None:
+def test_with_manual_fencing_no_node_acts_and_no_attempt_is_counted() -> None:
     world = cluster(2, fencing=FencingKind.MANUAL, two_node=True)
     world.client(1, "F")
     world.settle()
@@ -306,7 +309,7 @@ def test_with_manual_fencing_nobody_acts_and_no_try_is_counted() -> None:
     world.power_off(2)
     world.wait(6)
     lost = only(report(world, 1)).lost
-    # Either of two has quorum alone, so that a life of n2 which nobody here has seen is in doubt too. It is one node.
+    # Either of two nodes has quorum alone, so an unseen boot of n2 also needs fencing. It is still one node.
     assert [it.life for it in lost] == [f"2/{world.nodes[2].boot}"]
     assert "n2 is lost" in (only(report(world, 1)).waits_for or "")
     assert all((it.by, it.attempts, it.next_try) == (None, 0, None) for it in lost)
@@ -317,7 +320,7 @@ STRAY = "the mount group of /mnt/a"
 
 
 def stray() -> ManualCluster:
-    """n1 has mounted F by a client that asked nobody; n2 has it by one that did."""
+    """n1 has mounted F without asking the daemon; n2 has mounted it normally."""
     desk = ManualCluster(2)
     desk.client(2, "F")
     desk.settle()
@@ -325,7 +328,7 @@ def stray() -> ManualCluster:
     return desk
 
 
-def test_a_mount_whose_client_asked_nobody_is_told_after_five_seconds_until_it_is_gone() -> None:
+def test_an_unmanaged_mount_is_reported_after_five_seconds_until_it_is_gone() -> None:
     desk = stray()
     desk.wait(4)
     assert report(desk, 1).waits == ()
@@ -343,7 +346,7 @@ def test_a_mount_whose_client_asked_nobody_is_told_after_five_seconds_until_it_i
     assert not desk.state.unmanaged_mounts
 
 
-def test_a_mount_that_is_asked_for_after_all_is_no_stray() -> None:
+def test_a_mount_that_is_registered_later_is_no_longer_unmanaged() -> None:
     desk = stray()
     desk.wait(6)
     caller = desk.call()
@@ -353,7 +356,7 @@ def test_a_mount_that_is_asked_for_after_all_is_no_stray() -> None:
     assert not desk.state.unmanaged_mounts
 
 
-def test_the_mounts_of_an_earlier_run_are_no_strays_and_one_that_asked_nobody_still_is() -> None:
+def test_a_restart_keeps_managed_and_unmanaged_mounts_apart() -> None:
     desk = stray()
     desk.client(1, "G")
     desk.settle()
@@ -364,14 +367,14 @@ def test_the_mounts_of_an_earlier_run_are_no_strays_and_one_that_asked_nobody_st
     assert list(desk.state.locals) == [uuid("G")]
 
 
-def test_what_the_shell_counts_is_passed_on(mounted: World) -> None:
+def test_the_event_loops_counters_are_reported(mounted: World) -> None:
     found = report(mounted, 1, signals={"SIGTERM": 3}, violations={"half_record": 2})
     assert found.signals_refused == {"SIGTERM": 3}
     assert found.violations["half_record"] == 2
 
 
-def test_no_two_nodes_reports_of_any_state_contradict_the_schema(mounted: World) -> None:
-    """Each step of a recovery, seen from both survivors, is a document that the tools' reader takes."""
+def test_reports_in_every_state_of_a_recovery_match_the_schema(mounted: World) -> None:
+    """At each step of a recovery, the tools' parser accepts the reports of both survivors."""
     mounted.client(3, "F")
     mounted.power_off(2)
     states = set()
@@ -391,7 +394,7 @@ def test_no_two_nodes_reports_of_any_state_contradict_the_schema(mounted: World)
     assert [m.phase for m in only(report(mounted, 1)).members] == ["running", "running"]
 
 
-def test_beside_dlm_controld_status_names_it_and_advises_no_fence() -> None:
+def test_with_dlm_controld_running_status_names_it_and_advises_no_fence() -> None:
     world = World(3, fencing=FencingKind.MANUAL)
     for number in (1, 2):
         world.power_on(number)

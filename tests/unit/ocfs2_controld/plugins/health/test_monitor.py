@@ -37,7 +37,7 @@ def test_a_replay_is_not_lost_with_a_sample_during_which_the_lockspaces_changed(
 
 
 @pytest.mark.parametrize("starts", [True, False], ids=["it starts again", "it stays stopped"])
-def test_a_sample_waits_for_a_stopped_lockspace_but_not_for_ever(monkeypatch, starts):
+def test_a_sample_waits_for_a_stopped_lockspace_but_not_forever(monkeypatch, starts):
     monkeypatch.setattr(monitor, "REPLAY_INTERVAL", 0.001)
     monkeypatch.setattr(monitor, "MAX_DELAY", 2 * PATIENCE if starts else 0.001)
     sampled, judged = [], asyncio.Event()

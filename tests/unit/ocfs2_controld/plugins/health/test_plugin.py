@@ -1,7 +1,7 @@
 """The plugin on two nodes of the sandbox's engine, with real SYN probes on the loopback network.
 
-A directory stands for each kernel, and a listening socket for its DLM. A port where nothing listens answers with a
-reset, as a firewall that rejects does.
+A directory replaces each kernel, and a listening socket its DLM. A port where nothing listens answers with a reset,
+like a firewall that rejects.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""What is a problem and what is not, judged on files that were captured from Debian's Linux 6.1.
+"""Which states count as problems, checked on files that were captured from Debian's Linux 6.1.
 
-The capture is of the healthy node 1 of two, with one OCFS2 on dm-0, another on vdb, and a GFS2 on vdc. The faults are
-edits of it, after the kernel's source.
+The capture is from node 1 of a healthy two-node cluster, with one OCFS2 on dm-0, another on vdb, and a GFS2 on vdc. The
+faults are edits of it, based on the kernel's source.
 """
 
 import re
@@ -52,7 +52,7 @@ EDITS = {
 
 @pytest.fixture
 def captured(tmp_path):
-    """Gives the sample of a capture, with all its lockspaces running."""
+    """Return a function that reads the sample of a capture, with all its lockspaces running."""
 
     def read(name, peers=(2,)):
         root = tmp_path / name
@@ -79,21 +79,21 @@ def captured(tmp_path):
 
 
 def after(seconds, lockspaces, sample, step=INTERVAL, **probes):
-    """The problems when things have been like this for so long. `sample` may be a function of the time."""
+    """The problems after this state has lasted for `seconds`. `sample` may be a function of the time."""
     finder = ProblemFinder()
     for now in range(0, int(seconds) + 1, int(step)):
         found = finder.judge(now, lockspaces, sample(now) if callable(sample) else sample, **probes)
     return {(problem.kind, problem.peer) for problem in found}
 
 
-def test_a_healthy_node_has_no_problem_however_long_it_stays_so(captured):
+def test_a_healthy_node_never_has_a_problem(captured):
     lockspaces, sample = captured("healthy")
     assert sample.disks[DEVICE].title == "/dev/mapper/vol"
     assert (sample.endpoints.port, sample.endpoints.addresses) == (7777, {1: "10.9.0.1", 2: "10.9.0.2"})
     assert after(600, lockspaces, sample) == set()
 
 
-def test_stuck_recovery_and_a_dead_connection_are_problems_once_they_last(captured):
+def test_stuck_recovery_and_a_dead_connection_are_problems_once_they_persist(captured):
     lockspaces, sample = captured("stuck")
     assert after(6, lockspaces, sample) == set()
     assert after(10, lockspaces, sample) == {(Kind.RECOVERY_STUCK, 2), (Kind.CONNECTION_DEAD, 2)}
@@ -109,11 +109,11 @@ def test_a_pause_of_this_machine_is_not_counted(captured):
     ("name", "kind"),
     [("aborted", Kind.JOURNAL_ABORTED), ("corrupt", Kind.FILESYSTEM_ERROR), ("withdrawn", Kind.WITHDRAWN)],
 )
-def test_a_filesystem_that_has_given_up_is_a_problem_at_once(captured, name, kind):
+def test_a_filesystem_that_has_aborted_or_withdrawn_is_a_problem_at_once(captured, name, kind):
     assert after(0, *captured(name)) == {(kind, 0)}
 
 
-def test_a_journal_that_was_aborted_before_this_mount_is_no_problem(captured):
+def test_a_journal_that_was_aborted_before_this_mount_is_not_a_problem(captured):
     disks, aborts = captured("healthy")[1].disks, Ocfs2Log()
     aborts.read("Aborting journal on device dm-0-24.")
     assert aborts.aborted(disks) == {DEVICE}
@@ -255,7 +255,7 @@ def test_a_replay_that_never_ends_is_a_problem_on_ocfs2_and_gfs2(captured):
     assert after(400, {name: replace(space, start=None) for name, space in lockspaces.items()}, sample) == set()
 
 
-def test_messages_of_other_versions_and_garbage_are_ignored_and_long_ones_are_cut():
+def test_messages_of_other_versions_and_garbage_are_ignored_and_long_ones_are_truncated():
     problem = Problem(Kind.WITHDRAWN, ("web",))
     good = health.encode(Problems((problem,)))
     assert health.decode(good.replace(b"withdrawn", b"new_kind")) == Problems(())

@@ -24,7 +24,7 @@ from tests.support.full_disk import fill_file_system
 
 
 class Killed(BaseException):
-    """Stands for SIGKILL: nothing catches it."""
+    """Replaces SIGKILL: nothing catches it."""
 
 
 class Wired(PlockKernel):
@@ -123,9 +123,9 @@ def scene(kernel, rounds):
 
 
 def play(path, kill_at=None, *, version_1):
-    """Play the scene, kill the daemon at a line, and check its successor.
+    """Run the scenario, kill the daemon at a line, and check its successor.
 
-    Without a line, return those before which the files or the kernel have changed: dying elsewhere is no different.
+    Without a line, return the lines before which the files or the kernel changed; a kill anywhere else is equivalent.
     """
     lines, states = count(), []
 
@@ -162,7 +162,7 @@ def play(path, kill_at=None, *, version_1):
 
 
 @pytest.mark.parametrize("version_1", [False, True])
-def test_a_successor_goes_on_from_any_line(tmp_path, monkeypatch, version_1):
+def test_a_successor_recovers_from_a_kill_at_any_line(tmp_path, monkeypatch, version_1):
     monkeypatch.setattr(device, "SPARE_SLOTS", 16)
     lines = play(tmp_path / "journal", version_1=version_1)
     assert len(lines) > 30
@@ -229,7 +229,7 @@ def test_a_journal_that_is_lost_under_the_daemon_is_written_again(node, harm):
     assert node.held() == {(2, 0, 0)}
 
 
-def test_every_changed_byte_and_every_cut_is_noticed(node):
+def test_every_changed_byte_and_every_truncation_is_detected(node):
     node.restart()
     node.calls_return([("w", 1), ("W", 2), ("w", 3, 5, 5)])
     path, used = node.journal.path, (node.journal.used + 1) * SLOT
@@ -256,7 +256,7 @@ def test_version_1_is_migrated_with_its_locks_and_waiters(node, monkeypatch, roo
     assert node.held() == {(2, 0, 0)}
 
 
-def test_version_1_of_another_boot_is_void_and_a_cut_one_is_damaged(node):
+def test_version_1_of_another_boot_is_ignored_and_a_truncated_one_is_damaged(node):
     entries = [(EntryKind.HELD, 0, record("w", 1, n, n, n)) for n in range(1000)]
     write_version_1(node.journal.path, entries, b"another")
     with pytest.raises(JournalMissing):
@@ -268,7 +268,7 @@ def test_version_1_of_another_boot_is_void_and_a_cut_one_is_damaged(node):
 
 
 def hand_over(path, kill_at=None):
-    """A lock is granted in a lane, and the daemon is killed at a line. Return whether it came that far."""
+    """A lock is granted in a lane, and the daemon is killed at a line. Return whether it finished before that line."""
     lines = count()
 
     def trace(frame, event, _):
@@ -306,6 +306,6 @@ def hand_over(path, kill_at=None):
     return survived
 
 
-def test_a_successor_goes_on_from_any_line_of_a_hand_over(tmp_path, monkeypatch):
+def test_a_successor_recovers_from_a_kill_at_any_line_of_a_hand_over(tmp_path, monkeypatch):
     monkeypatch.setattr(device, "SPARE_SLOTS", 64)
     assert next(line for line in count() if hand_over(tmp_path / "journal", line)) > 25

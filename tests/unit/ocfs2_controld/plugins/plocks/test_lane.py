@@ -1,4 +1,4 @@
-"""Lanes, beyond what simulation and search judge: messages, limits, status, the real journal and real corosync."""
+"""What simulation and search do not check about lanes: messages, limits, status, the real journal and real corosync."""
 
 import asyncio
 import errno
@@ -92,7 +92,7 @@ def reserved_for_n1():
     return cluster
 
 
-def test_a_range_that_is_reserved_in_vain_is_given_at_the_second_check():
+def test_an_unused_reserved_range_is_given_up_at_the_second_check():
     cluster = reserved_for_n1()
     for waits in (True, False):
         cluster.do(("sweep", 1))
@@ -116,7 +116,7 @@ def test_f_setlk_never_waits_for_a_reservation():
     assert (1, 0, 0) in cluster.nodes[2].kernel.holds
 
 
-def test_a_lock_that_is_kept_for_good_opens_no_lane():
+def test_a_long_held_lock_opens_no_lane():
     cluster = LockCluster([], [], before="1:W9 1:W0 1:u0 2:W0 1:W0")
     assert cluster.nodes[1].manager.table.undecided
 
@@ -143,7 +143,7 @@ def test_a_loan_ends_when_a_third_node_asks_for_its_range():
     assert manager.try_fast_message(3, message) == message
 
 
-def test_a_loan_does_not_stand_for_the_right_of_another_node_that_was_forgotten():
+def test_a_loan_does_not_replace_the_dropped_right_of_another_node():
     cluster = LockCluster([], [], [], before=f"{CHASING} 2:W1 2:u0 1:W0 1:u2 2:W2 2:u1 1:W1 1:u0")
     manager = cluster.nodes[1].manager
     assert (2, 2) in manager.lanes[FSID, 0]._loans
