@@ -207,7 +207,7 @@ class Judged(InvariantWorld):
         """Invariant 8: if A's daemon dies but A does not, no node may treat A as failed during the grace time.
 
         The exception: A had already failed by a partition, and its fence is in progress. A's next daemon learns that
-        anew.
+        again.
         """
         self.given_up.add(name)
         for life, (since, ring) in self.fallen.items():

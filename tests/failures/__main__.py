@@ -1,6 +1,6 @@
 """Inject failures into real clusters, and check their data. Needs root on Debian.
 
-A seed stands for a series: a cluster of User-Mode Linux guests, and its rounds. Each series that ends is added to the
+A seed determines a series: a cluster of User-Mode Linux guests, and its rounds. Each series that ends is added to the
 ledger, and the next run goes on with the seeds that are not in it. Ctrl-C lets each series finish its round and its
 fsck; a second one ends them at once, unrecorded. The exit code is 1 if a round has failed.
 """

@@ -1,4 +1,4 @@
-"""What a seed stands for: one cluster, and the rounds that it goes through. Pure."""
+"""What a seed determines: one cluster, and the rounds that it goes through. Pure."""
 
 import random
 from collections.abc import Sequence

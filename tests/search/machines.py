@@ -271,7 +271,7 @@ class Machines(JudgedWorld):
             self.o2cb(number, event)  # type: ignore[arg-type]  # the membership's
         elif isinstance(event, Delivered):
             sender = ViewMember(event.sender.node, event.sender.pid)
-            self.ocfs2(number, ocev.MessageDelivered(sender, event.payload.envelope))  # type: ignore[attr-defined]  # what was said
+            self.ocfs2(number, ocev.MessageDelivered(sender, event.payload.envelope))  # type: ignore[attr-defined]  # a sent message
         else:
             self.ocfs2(number, event)
 

@@ -44,7 +44,7 @@ def living(queue: tuple[QueuedEvent, ...], *, expulsions: bool) -> Iterator[bool
         elif isinstance(event, ChannelMembers):
             members = tuple(sorted(ViewMember(m.node, m.pid) for m in event.members))
         elif isinstance(event, Delivered):
-            yield _counts(event.payload.view, ring, members, expulsions)  # type: ignore[attr-defined]  # what was said
+            yield _counts(event.payload.view, ring, members, expulsions)  # type: ignore[attr-defined]  # a sent message
             continue
         yield True
 

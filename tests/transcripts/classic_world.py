@@ -3,7 +3,7 @@
 It is like ordering_world, and every fact goes through the invariant checkers. Further commands:
 
     running n1 n2 ...         a cluster of these with disk heartbeat, all is ready
-    drop n3 | add n4 [ADDR]   the configuration is read anew, without n3; with n4, by a number that is new
+    drop n3 | add n4 [ADDR]   the configuration is reloaded, without n3; with n4, by a number that is new
     mounts F | unmounts F     create or remove F's region, in which this node heartbeats
     beats F/n3 | silent F/n3  start or stop n3's heartbeat on the disk of F
     debugfs off | debugfs on  whether the heartbeats can be read

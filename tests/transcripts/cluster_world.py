@@ -30,7 +30,7 @@ beginning with "#" are comments. The invariants are checked at each step, and on
     engine n1 start without waiting    as with two_node and wait_for_all: 0
     cut n1 n2 | n3 losing n2           the sides of the network; optionally the last messages of n2 are lost
     heal                               one network again
-    readdress n2 ADDRESS | enlist 4 | strike 4     the configuration is read anew; nodes with a bare number never boot
+    readdress n2 ADDRESS | enlist 4 | strike 4     the configuration is reloaded; nodes with a bare number never boot
     pin n1 n2 | unpin n1 n2            on n1, something besides links holds n2
     refuse n1 LINK n2 | accept n1      on n1, the kernel says ENOMEM
     fenced n2 | fence fails n2 | acknowledge n1 n2     the fencing device answers; an operator on n1 says n2 is off

@@ -9,7 +9,7 @@ A transcript is a text file of blocks: commands, a line "----", and the exact re
     members n1 n2                       the membership is exactly this
     fail n2 | back n2 [ADDRESS]         n2 leaves the membership; it is back, perhaps with a new address
     restarts n2 [ADDRESS]               n2 was reset faster than the engine notices: left and joined in one event
-    reload n2=ADDRESS ...               the configuration is read anew
+    reload n2=ADDRESS ...               the configuration is reloaded
     signal SIGTERM | shutdown asked     the daemon, or the engine through it, is asked to end
     o2cb starts | o2cb killed | o2cb replaced
     o2cb killed in mkdir                the next mkdir of a node is the last thing it does

@@ -265,7 +265,7 @@ def _reread(statement: Statement) -> Envelope | None:
     return got
 
 
-def test_a_statement_with_too_many_groups_claims_or_lives_expels_its_sender(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_statement_with_too_many_groups_claims_or_boots_expels_its_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     most = _statement(3)
     monkeypatch.setattr(codec, "MAX_GROUPS", 3)
     assert _reread(most) == Envelope(None, (most,))

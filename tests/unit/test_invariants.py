@@ -283,7 +283,7 @@ def test_empty_directory_exits_with_2(tmp_path: Path, capsys: pytest.CaptureFixt
     assert "nothing is recorded" in capsys.readouterr().err
 
 
-def test_without_a_mount_table_the_log_stands_in(tmp_path: Path) -> None:
+def test_without_a_mount_table_the_log_is_used(tmp_path: Path) -> None:
     logs = tmp_path / "n1/log"
     logs.mkdir(parents=True)
     stamp = {"boot": "", "node": "n1", "daemon": OCFS2, "incarnation": "i1", "level": "info"}

@@ -82,7 +82,7 @@ def test_all_shared_disks_get_one_table_with_stable_names_in_one_order(machine, 
     assert [lun["log"] for lun in luns] == [[], [], []]
 
 
-def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
+def test_a_path_of_a_multipath_device_selects_that_device(machine, tmp_path):
     path, _ = machine.disk("sda", "1"), machine.disk("sdb", "1")
     machine.mapped("dm-0", "mpath-31", "sda", "sdb")
     Lun(machine.dev / "dm-0").set(type5=False)  # as mpathpersist can wrongly report

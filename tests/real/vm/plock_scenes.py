@@ -248,7 +248,7 @@ def sqlite_alone(c: StockCluster) -> None:
 
 
 def death(c: StockCluster) -> None:
-    """n2 dies with a lock and a waiter, and stays off. With our daemons its lock stands until the fence."""
+    """n2 dies with a lock and a waiter, and stays off. With our daemons its lock remains until the fence."""
     file = new_file()
     dead, holder, heir, behind = (Locker(c, node, file) for node in (2, 1, 1, 1))
     assert (dead("w 0 1"), holder("w 1 1")) == ("ok", "ok")

@@ -22,7 +22,7 @@ COMMAND_LINE: Final = (
     "console=ttyS0 quiet panic=-1 oops=panic mitigations=off nokaslr random.trust_cpu=on audit=0 "
     # On a busy host a guest may get no time for half a minute: that is no fault of its kernel, nor of its timer.
     "rcupdate.rcu_cpu_stall_suppress=1 nowatchdog no_timer_check "
-    # With random addresses an emulator translates each program's libraries anew, and a start takes three times as long.
+    # With random addresses an emulator translates each program's libraries again, and starts take three times as long.
     "tsc=reliable norandmaps"
 )
 """An oops becomes a panic, a panic a reset, and a reset the end of QEMU: a guest never hangs in one."""

@@ -432,7 +432,7 @@ def test_client_dying_after_114_does_not_affect_the_others(mounted: bool, servic
 
 
 def test_mount_may_appear_in_the_table_after_the_client_has_exited() -> None:
-    """The device is still in use, so the group is kept until the table is read, and then for good."""
+    """The device is still in use, so the group is kept until the table is read, and then permanently."""
     desk = ManualCluster()
     caller = told_caller(desk)
     desk.here.busy.add("F")
