@@ -24,7 +24,8 @@ _KEYS: Final = frozenset({"why", "do", "at", "but", "now", "then"})
 
 def causes(facts: Facts, found: Sequence[Finding]) -> list[Finding]:
     """One finding for each cause, worst first."""
-    stopped = any(finding.verdict in {Verdict.FROZEN, Verdict.STOPPED} for finding in found)
+    reported = {finding.group for finding in found}
+    stopped = any(group.state == "stopped" and group.fs in reported for group in facts.groups)
     told = {finding.code for finding in found if finding.needs_operator} | (_CONSEQUENCES if stopped else set())
     alike: defaultdict[tuple[str, ...], list[Finding]] = defaultdict(list)
     for finding in found:

@@ -48,7 +48,7 @@ def replayed(facts: Facts, within: float = math.inf) -> list[str]:
     for journal, replays in by_journal.items():
         if len(replays) > _SEPARATE_REPLAYS:
             ago, longest = min(x.ago for x in replays.values()), max(x.seconds for x in replays.values())
-            lines.append(f"{some(list(replays))}: {journal} was replayed {since(ago)} ago, in up to {took(longest)}")
+            lines.append(f"{some(list(replays))}: {journal} was replayed {since(ago)} ago, each within {took(longest)}")
         else:
             lines += (
                 f"{n}: {journal} was replayed {since(x.ago)} ago, in {took(x.seconds)}" for n, x in replays.items()

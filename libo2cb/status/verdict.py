@@ -52,7 +52,10 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += timeout_findings(facts)
     found += _other_waits(facts, tuple(found), explained)
     found += kernel_findings(facts)
-    return tuple(sorted(map(_overdue, found), key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
+    if not any(group.state in {"stopped", "starting"} for group in facts.groups):
+        # A recovery has deadlines of its own, and the age of what it holds up includes the wait for the fence.
+        found = [_overdue(finding) for finding in found]
+    return tuple(sorted(found, key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
 
 
 def exit_code(found: tuple[Finding, ...]) -> int:

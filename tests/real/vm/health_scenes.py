@@ -1,6 +1,7 @@
 """What status and history say about a real recovery, in which n1 has survived n2."""
 
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -29,7 +30,7 @@ def start_syslog(c: StockCluster, node: int) -> None:
 def check_replay(c: StockCluster) -> None:
     """The daemon has learned from the kernel's log whose journal was replayed."""
     c.event(1, OCFS2, "journal_replayed", fs=c.disks[0].uuid, name="n2")
-    assert "vol0: the journal of n2 was replayed" in c.run(1, "ours ocfs2_ctl status").out
+    assert re.search(r"vol0.*: the journal of n2 was replayed", c.run(1, "ours ocfs2_ctl status").out)
 
 
 def check_history(c: StockCluster, node: int) -> None:

@@ -6,7 +6,7 @@ from libo2cb.status import screens
 from libo2cb.status.causes import causes
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.schema import JournalReplay, KernelProblem, ListedNode, Wait
-from libo2cb.status.verdict import findings
+from libo2cb.status.verdict import exit_code, findings
 from tests.unit import samples
 
 
@@ -85,3 +85,15 @@ def test_an_unresponsive_o2cb_controld_is_one_cause():
     facts = Facts(ocfs2=ocfs2, silent=(NoAnswer("o2cb_controld", "it was killed", "start it"),))
     assert [finding.code for finding in findings(facts)] == ["no_answer", "o2cb_controld_absent"]
     assert [finding.code for finding in causes(facts, findings(facts))] == ["no_answer"]
+
+
+@pytest.mark.parametrize(("fenced", "code"), [(False, 2), (True, 1)])
+def test_a_long_wait_for_the_fence_adds_no_alarm_of_its_own(fenced, code):
+    facts = failed_node(20)
+    lost = (facts.groups[0].lost[0].model_copy(update={"fenced": fenced}),)
+    groups = tuple(g.model_copy(update={"stopped_for": 3600.0, "lost": lost}) for g in facts.groups[:-1])
+    nodes = (*facts.nodes[:2], facts.nodes[2].model_copy(update={"queue_seconds": 3600.0}))
+    facts = Facts(facts.o2cb.model_copy(update={"nodes": nodes}), facts.ocfs2.model_copy(update={"groups": groups}))
+    assert exit_code(findings(facts)) == code
+    assert len(causes(facts, findings(facts))) == 1
+    assert len(screens.status(facts)) <= 15
