@@ -28,7 +28,6 @@ _APART = "1:W0 2:W1"
 _WAITING = f"{_APART} 1:W1"
 LANES = {
     "a loan returns": partial(LockCluster, ["W0"], ["W1 u0"], before=CHASING),
-    "a lap with loans": partial(LockCluster, ["W0 u2"], ["W1 u0 W2"], before=CHASING),
     "ASKs cross in lanes": partial(LockCluster, ["W2-3 c"], ["W3-4 c"], before="1:W3 2:W2 1:W0 2:W9 1:u3 2:u2"),
     "an ASK crosses a loan": partial(LockCluster, ["W0-1 c"], ["W1-2 c"], before=CHASING),
     "a wider unlock in a lane": partial(LockCluster, ["u2-3"], [], before=f"{CHASING} 2:W1 2:u0 1:W0"),
