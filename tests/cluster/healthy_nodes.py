@@ -123,10 +123,17 @@ class HealthyNodes(Hosts):
 
     # Removed machines.
 
+    def _is_locked_out(self, stray):
+        return all(disk.reserved and stray.key not in disk.keys for disk in self.san.disks)
+
+    def wipe(self):
+        """A removed machine that has lost its key has no quorum either, so it resets itself."""
+        self.strays = [stray for stray in self.strays if not self._is_locked_out(stray)]
+        super().wipe()
+
     def _judge_start(self, node, fields):
         for stray in self.strays if node.life not in self.lied else ():
-            locked_out = all(disk.reserved and stray.key not in disk.keys for disk in self.san.disks)
-            if (node.life, fields["fs"]) in stray.linked_by and not locked_out:
+            if (node.life, fields["fs"]) in stray.linked_by and not self._is_locked_out(stray):
                 raise Broken(f"invariant 11: n{node.number} starts without the removed {stray.host.name}, which writes")
         if set(fields["members"]) & set(fields["lost"]):
             raise Broken(f"invariant 9: n{node.number} starts with a member that is also listed as failed")
