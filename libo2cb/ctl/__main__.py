@@ -23,14 +23,14 @@ def main(argv: Sequence[str] | None = None) -> int:
         from libo2cb.ctl import hb_ctl  # noqa: PLC0415 (--help should not wait for it)
 
         return hb_ctl.main(arguments, COMMAND)
-    with permanent() if argv is None else nullcontext():  # the parser imports the subcommand
-        try:
-            options = build(arguments).parse_args(arguments)
-        except SystemExit as done:  # --help, --version or a usage error
-            return int(done.code or 0)
+    try:
+        options = build(arguments).parse_args(arguments)
+    except SystemExit as done:  # --help, --version or a usage error
+        return int(done.code or 0)
+    with permanent() if argv is None else nullcontext():
         from libo2cb.tools import helper  # noqa: PLC0415 (the same)
 
-    module = import_module(options.module)
+        module = import_module(options.module)
     action = partial(helper.traced, module.run, options)
     interrupted = getattr(module, "INTERRUPTED", "interrupted")
     return helper.guarded(COMMAND, options.usage(), action, failed=1, interrupted=(interrupted, 1))

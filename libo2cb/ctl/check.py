@@ -1,10 +1,4 @@
-"""Check that this node can mount, and can recover from another node's failure.
-
-Examines the configuration, the kernel, corosync, the other nodes, fencing, the
-volumes and /etc/fstab. It changes nothing. Run it as root on every node.
-
-Exit status: 0 if no check fails, 2 otherwise.
-"""
+"""`ocfs2_ctl check`, which usage/check.py describes."""
 
 import argparse
 import asyncio
@@ -12,7 +6,6 @@ import os
 import socket
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final
 
 from libo2cb.check import cluster, fencing, o2cb, volumes
 from libo2cb.check.fence_disks import check_fence_disks
@@ -23,7 +16,6 @@ from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError, find_config
 from libo2cb.ctl import fence_test
 from libo2cb.ctl.check_output import print_lines
-from libo2cb.ctl.parser import add_json
 from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
@@ -35,13 +27,6 @@ from libo2cb.fence.methods import is_testable
 from libo2cb.status.check_line import CheckLine, Grade, failed, passed, skipped
 from libo2cb.status.facts import Facts
 from libo2cb.tools import common
-
-EXAMPLES: Final = "ocfs2_ctl check"
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    add_json(parser)
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,33 +1,18 @@
-"""Print the configuration with all its defaults, and without secrets.
-
-The output is TOML. Comments at its top say whether the running daemons use
-these values; only root is told that. The arguments of a fence command, and the
-options of fence agents other than addresses, plugs and timeouts, are shown as
-REDACTED.
-"""
+"""`ocfs2_ctl config`, which usage/config.py describes."""
 
 import argparse
 import json
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any
 
 from libo2cb.bug_report.secrets import Censor
 from libo2cb.config import Config, find_config
-from libo2cb.ctl.parser import COMMAND, add_json
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup.config_edit import toml_pairs
 from libo2cb.daemon import running_config
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean
 from libo2cb.tools import common
-
-EXAMPLES: Final = """\
-ocfs2_ctl config
-ocfs2_ctl config --json"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    add_json(parser)
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,9 +1,4 @@
-"""Translate o2cb's cluster.conf, or dlm_controld's dlm.conf.
-
-For cluster.conf it prints corosync.conf, controld.toml and the steps of the
-migration. For dlm.conf it prints controld.toml, with a comment on each option,
-and names the options that have no equivalent. It changes nothing.
-"""
+"""`ocfs2_ctl convert`, which usage/convert.py describes."""
 
 import argparse
 import asyncio
@@ -21,7 +16,7 @@ from libo2cb.config import Config, Engine, Kernel, system_files
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
 from libo2cb.ctl.convert_dlm import translate
-from libo2cb.ctl.parser import nonempty
+from libo2cb.ctl.usage.convert import DEFAULTS
 from libo2cb.dlm_conf import is_dlm_conf, parse_dlm_conf
 from libo2cb.engine.advice import TWO
 from libo2cb.engine.corosync.nodelist import MAX_RING_MEMBERS
@@ -29,15 +24,7 @@ from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
 
-EXAMPLES: Final = "ocfs2_ctl convert /etc/ocfs2/cluster.conf\nocfs2_ctl convert /etc/dlm/dlm.conf"
-DEFAULTS: Final = (Path("/etc/ocfs2/cluster.conf"), Path("/etc/dlm/dlm.conf"))
 DLM_DEFAULTS: Final = Path("/etc/default/dlm")
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    default = f"default: {DEFAULTS[0]}, or {DEFAULTS[1]} if only that exists"
-    parser.add_argument("file", metavar="FILE", nargs="?", type=nonempty, help=default)
 
 
 def run(options: argparse.Namespace) -> int:

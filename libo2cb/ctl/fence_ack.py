@@ -1,17 +1,12 @@
-"""Confirm that a failed node is powered off, so that recovery can start.
-
-Make sure that the node really is off. If it is still running and writes to a
-volume after the others have recovered it, the volume will be corrupted.
-"""
+"""`ocfs2_ctl fence ack`, which usage/fence_ack.py describes."""
 
 import argparse
 import sys
-from typing import Final
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
 from libo2cb.ctl.operands import reported_node
-from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.drivers import traits
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
@@ -19,14 +14,6 @@ from libo2cb.status.schema import Lost, Ocfs2Report
 from libo2cb.tools import common
 from libo2cb.tools.common import OCFS2, Failure
 from protocol import client
-
-EXAMPLES: Final = "ocfs2_ctl fence ack n3"
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument("node", metavar="NODE", type=nonempty, help="the failed node's name or id")
-    parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true", help="do not ask for confirmation")
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,9 +1,4 @@
-"""Fence a node now, with the configured fence devices.
-
-Use it to prove that fencing works, to remove a node that has lost its disk,
-and to fence a node when quorum comes only from lowered expected votes. The
-node is powered off or cut off from the storage, even if it is healthy.
-"""
+"""`ocfs2_ctl fence now`, which usage/fence_now.py describes."""
 
 import argparse
 import shlex
@@ -13,7 +8,6 @@ from typing import Final
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
 from libo2cb.ctl.operands import reported_node
-from libo2cb.ctl.parser import nonempty
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
 from libo2cb.status.older_daemons import is_unknown_request
@@ -22,15 +16,8 @@ from libo2cb.tools import common
 from libo2cb.tools.common import OCFS2, Failure
 from protocol import client
 
-EXAMPLES: Final = "ocfs2_ctl fence now n3"
 MAX_SECONDS: Final = 86400.0
 """The daemon bounds each call of an agent, and always answers. How long that takes depends on the agents' options."""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument("node", metavar="NODE", type=nonempty, help="the node's name or id")
-    parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true", help="do not ask for confirmation")
 
 
 def run(options: argparse.Namespace) -> int:

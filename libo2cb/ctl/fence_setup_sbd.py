@@ -1,10 +1,4 @@
-"""Set up fencing by sbd, with a small shared disk and a watchdog.
-
-Prepares the disk if it is blank, writes /etc/default/sbd and a unit for sbd,
-starts sbd, adds one device table for all nodes to controld.toml, and restarts
-the daemons. It shows its changes and asks first, and never overwrites a disk
-that holds data. Run it on every node, one after the other, while corosync runs.
-"""
+"""`ocfs2_ctl fence setup sbd`, which usage/fence_setup_sbd.py describes."""
 
 import argparse
 import asyncio
@@ -17,7 +11,7 @@ from typing import Final
 from libo2cb.check.cluster import ask_engine
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, find_config
-from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, sbd
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.fence import pacemaker
@@ -29,27 +23,8 @@ from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 
-EXAMPLES: Final = """\
-ocfs2_ctl fence setup sbd /dev/sdc
-ocfs2_ctl fence setup sbd --watchdog /dev/watchdog1 /dev/mapper/sbd"""
 _SECONDS: Final = range(5, 121)
 """The start of sbd waits twice this long, and so does every fence."""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument(
-        "devices", metavar="DEVICE", nargs="+", type=nonempty, help="one to three shared disks of 4 MiB"
-    )
-    parser.add_argument("--watchdog", metavar="DEVICE", default="", help="default: /dev/watchdog, or else softdog")
-    parser.add_argument(
-        "--watchdog-timeout",
-        metavar="SECONDS",
-        type=int,
-        help="a node that cannot read the disk for this long resets "
-        f"(default: {sbd.WATCHDOG_SECONDS}, with multipath {sbd.MULTIPATH_WATCHDOG_SECONDS})",
-    )
-    changes.add_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:

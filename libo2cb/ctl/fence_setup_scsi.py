@@ -1,36 +1,18 @@
-"""Set up fencing by SCSI-3 persistent reservations on the shared disks.
-
-Checks that the disks support reservations, chooses fence_scsi or fence_mpath,
-and adds one device table for all nodes to controld.toml. Disks that are
-configured already, or that hold a shared volume known to this node, are
-included. It then restarts the daemons. It shows its changes and asks first, and
-writes no data to the disks. Run it on every node.
-"""
+"""`ocfs2_ctl fence setup scsi`, which usage/fence_setup_scsi.py describes."""
 
 import argparse
 import asyncio
 import shlex
-from typing import Final
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.config import find_config
-from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, scsi
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
 from libo2cb.tools import common
-
-EXAMPLES: Final = """\
-ocfs2_ctl fence setup scsi /dev/sdb /dev/sdc
-ocfs2_ctl fence setup scsi --dry-run /dev/mapper/mpatha"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
-    changes.add_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,7 +1,4 @@
-"""Test the fence devices without fencing a node.
-
-Exit status: 0 if every device passes, 2 otherwise.
-"""
+"""`ocfs2_ctl fence test`, which usage/fence_test.py describes."""
 
 import argparse
 import asyncio
@@ -10,14 +7,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
-from typing import Final
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.fencing import check_device_test, check_typed_options
 from libo2cb.config import Config, Fencing, find_config
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.operands import node_name
-from libo2cb.ctl.parser import add_json, nonempty
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import METHODS, is_testable, method_for
@@ -27,22 +22,6 @@ from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
-
-EXAMPLES: Final = """\
-ocfs2_ctl fence test
-ocfs2_ctl fence test n2"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument(
-        "node",
-        metavar="NODE",
-        nargs="?",
-        type=nonempty,
-        help="test only this node's devices (default: all other nodes)",
-    )
-    add_json(parser)
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,16 +1,7 @@
-"""Restore this node's access to the storage after a reboot.
-
-Applies to fence devices that cut a node off from the storage instead of
-powering it off. Refused while a volume is in use on this node.
-
-With SCSI reservations ocfs2_controld does this by itself. Run it only when
-status asks for it: after the storage has lost its keys (also under mounts), or
-to confirm that an absent node whose key is still registered is powered off.
-"""
+"""`ocfs2_ctl fence unfence`, which usage/fence_unfence.py describes."""
 
 import argparse
 import asyncio
-from typing import Final
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.config import Config
@@ -22,8 +13,6 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
-
-EXAMPLES: Final = "ocfs2_ctl fence unfence"
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,10 +1,4 @@
-"""Grow a shared logical volume and the OCFS2 or GFS2 filesystem on it.
-
-Run it on one node that has the filesystem mounted. It extends the logical
-volume, has every node refresh it, and then grows the filesystem. Without -L or
--l it grows the filesystem to the logical volume's current size. For any other
-device, enlarge it, rescan it on every node, and then give --rescanned.
-"""
+"""`ocfs2_ctl grow`, which usage/grow.py describes."""
 
 import argparse
 import os
@@ -21,7 +15,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.client.connection import Connection
 from libo2cb.config import Config
 from libo2cb.ctl.operands import mount_point
-from libo2cb.ctl.parser import nonempty
+from libo2cb.ctl.usage.grow import add_arguments
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel import block
@@ -35,10 +29,6 @@ from libo2cb.tools import common, helper
 from libo2cb.tools.common import Failure
 from protocol import client, framing, grow
 
-EXAMPLES: Final = """\
-ocfs2_ctl grow -L +10G /srv/vm
-ocfs2_ctl grow -l +100%FREE shared/vm
-ocfs2_ctl grow --rescanned /srv/vm"""
 COMMAND: Final = "ocfs2_grow"
 USAGE: Final = f"""\
 usage: ocfs2_grow [-L SIZE | -l EXTENTS | --rescanned] [--config FILE] (MOUNTPOINT | DEVICE)
@@ -55,17 +45,6 @@ INTERRUPTED: Final = f"interrupted; {_FINISH}"
 
 _Grower = Callable[[str, int], object]
 """Grows a filesystem, given its device and the new size in bytes."""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments that ocfs2_grow and `ocfs2_ctl grow` share."""
-    size = parser.add_mutually_exclusive_group()
-    size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
-    size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
-    size.add_argument(
-        "--rescanned", action="store_true", help="it is not a logical volume, and all nodes see its new size"
-    )
-    parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, label, device or VG/LV")
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:

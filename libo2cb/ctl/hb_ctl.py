@@ -19,9 +19,10 @@ from libo2cb.client.join import begin_group_join, complete_group_join, group_lea
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config, find_config
-from libo2cb.ctl import fence_ack, operands, status, watch
+from libo2cb.ctl import fence_ack, operands, status
 from libo2cb.ctl.replace import replace
 from libo2cb.ctl.status import document
+from libo2cb.ctl.usage.status import SECONDS, seconds
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.status.human import clean
 from libo2cb.status.schema import Ocfs2Report
@@ -77,7 +78,7 @@ def _parser() -> common.Arguments:
     parser.add_argument("--count", action="store_true")
     parser.add_argument("--details", action="store_true")
     parser.add_argument("--strict", action="store_true")
-    parser.add_argument("--watch", metavar="SECONDS", nargs="?", const=watch.SECONDS, type=watch.seconds)
+    parser.add_argument("--watch", metavar="SECONDS", nargs="?", const=SECONDS, type=seconds)
     parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true")
     parser.add_argument("-v", dest="verbose", action="store_true")
     parser.add_argument("--config")

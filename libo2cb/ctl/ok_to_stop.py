@@ -1,21 +1,12 @@
-"""Say whether the other nodes would keep quorum and their volumes without a node.
-
-The question is about a clean shutdown of that node, now. It changes nothing and
-reserves nothing: of two nodes that are each safe to stop, stop only one.
-
-Exit status: 0 yes, 2 no, 3 not known because a daemon or corosync does not
-answer, 1 on an error.
-"""
+"""`ocfs2_ctl ok-to-stop`, which usage/ok_to_stop.py describes."""
 
 import argparse
 import asyncio
 import json
 from collections.abc import Collection, Iterator
-from typing import Final
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.ctl.operands import node_name
-from libo2cb.ctl.parser import add_json, nonempty
 from libo2cb.engine.advice import critical_nodes, device_without_vote
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.status.check_line import CheckLine
@@ -25,9 +16,6 @@ from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.tools import common
 from protocol.frozen import frozen
 
-EXAMPLES: Final = """\
-ocfs2_ctl ok-to-stop
-ocfs2_ctl ok-to-stop --json n2"""
 YES, NO, UNKNOWN = 0, 2, 3
 
 
@@ -46,12 +34,6 @@ class Answer:
     code: int
     reasons: tuple[str, ...]
     notes: tuple[str, ...] = ()
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument("node", metavar="NODE", nargs="?", type=nonempty, help="a name or id (default: this node)")
-    add_json(parser)
 
 
 def run(options: argparse.Namespace) -> int:

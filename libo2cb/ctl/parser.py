@@ -1,15 +1,16 @@
 """The command line of `ocfs2_ctl`. Its --help, man pages and completion all come from this parser.
 
-A subcommand is one line in SUBCOMMANDS and one module of this package, named by its words joined with "_"
-(`fence test` is `fence_test`). The module provides:
+A subcommand is one line in SUBCOMMANDS and two modules, named by its words joined with "_" (`fence test` is
+`fence_test`). The one in the package `usage` provides:
 
     its docstring            the description in --help and in the man page
     EXAMPLES                 command lines, one per line
     add_arguments(parser)    optional: its own arguments. --config and -v are added for it
+
+The one in this package is imported only to run the subcommand, so that nothing else pays for its libraries:
+
     run(options) -> int      the exit code; raises libo2cb.tools.common.Failure to report an error
     INTERRUPTED              optional: the message after Ctrl-C
-
-Only the module of the subcommand being run is imported, so one subcommand never pays for another's libraries.
 """
 
 import argparse
@@ -95,6 +96,13 @@ def add_json(parser: "argparse._ActionsContainer") -> None:
     parser.add_argument("--json", action="store_true", help="print one JSON object instead of text")
 
 
+def add_confirmation(parser: argparse.ArgumentParser) -> None:
+    """Add --yes and --dry-run."""
+    how = parser.add_mutually_exclusive_group()
+    how.add_argument("--yes", "--yes-i-am-sure", action="store_true", help="do not ask for confirmation")
+    how.add_argument("--dry-run", action="store_true", help="only show what would change")
+
+
 def build(arguments: Sequence[str] | None = None) -> Parser:
     """The parser: complete, or with only the options of the subcommand that these arguments name."""
     top = Parser(prog=COMMAND, description=_DESCRIPTION, epilog=_EPILOG)
@@ -119,13 +127,14 @@ def _subparsers(parser: Parser) -> "argparse._SubParsersAction[Parser]":
 
 
 def _load(parser: Parser, name: str) -> None:
-    module = import_module(f"{__package__}.{name.replace(' ', '_').replace('-', '_')}")
+    stem = name.replace(" ", "_").replace("-", "_")
+    module = import_module(f"{__package__}.usage.{stem}")
     parser.description = module.__doc__
     parser.epilog = f"examples:\n{textwrap.indent(module.EXAMPLES, '  ')}"
     if hasattr(module, "add_arguments"):
         module.add_arguments(parser)
     _add_common(parser)
-    parser.set_defaults(module=module.__name__, usage=parser.format_usage)
+    parser.set_defaults(module=f"{__package__}.{stem}", usage=parser.format_usage)
 
 
 def _add_common(parser: Parser) -> None:

@@ -1,11 +1,6 @@
-"""Make the daemons exit for an update or a new configuration, keeping all mounts.
-
-The daemons leave their state in the kernel, and the next ones take it over.
-Under systemd the next ones are started automatically.
-"""
+"""`ocfs2_ctl replace`, which usage/replace.py describes."""
 
 import argparse
-from typing import Final
 
 from libo2cb.choose import choose_setup
 from libo2cb.client.report import Unanswered, ask, server_uids
@@ -16,15 +11,6 @@ from libo2cb.tools import common
 from libo2cb.tools.common import O2CB, OCFS2, Failure
 from libo2cb.tools.no_answer import explain
 from protocol import client
-
-EXAMPLES: Final = """\
-ocfs2_ctl replace
-ocfs2_ctl replace ocfs2_controld"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument("daemon", nargs="?", default="both", choices=("both", O2CB, OCFS2), help="default: %(default)s")
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,12 +1,4 @@
-"""Write one archive for a bug report.
-
-It holds status, check, history, configuration, logs, versions and kernel
-state. It works while a volume is frozen or a daemon is dead: whatever does not
-answer in time is noted in index.txt and skipped. Run it as root on each node.
-
-Passwords and keys are left out or masked. Host names, addresses, and the names
-of disks and mount points are not.
-"""
+"""`ocfs2_ctl report`, which usage/report.py describes."""
 
 import argparse
 import io
@@ -17,7 +9,7 @@ import tarfile
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import IO, Final
+from typing import IO
 
 from libo2cb import choose
 from libo2cb.bug_report import contents
@@ -25,27 +17,11 @@ from libo2cb.bug_report.collect import run_all
 from libo2cb.bug_report.secrets import Censor
 from libo2cb.client.report import Unanswered, ask_dump, server_uids
 from libo2cb.config import Config, ConfigError, find_config, load
-from libo2cb.ctl.parser import COMMAND, nonempty, positive
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.ctl.usage.report import DIRECTORY
 from libo2cb.status.human import clean
 from libo2cb.tools import common
-
-EXAMPLES: Final = """\
-ocfs2_ctl report
-ocfs2_ctl report --days 30 -o /root/n1.tar.gz"""
-DIRECTORY: Final = Path("/var/tmp")  # noqa: S108 (the file is created exclusively)
-"""Not the working directory, which may be on the frozen volume."""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument(
-        "-o", "--output", metavar="FILE", type=nonempty, help=f"default: {DIRECTORY}/ocfs2-report-HOST-TIME.tar.gz"
-    )
-    parser.add_argument("--days", metavar="N", type=positive, default=7, help="days of logs (default: %(default)s)")
-    parser.add_argument(
-        "--timeout", metavar="SECONDS", type=positive, default=60, help="how long to wait (default: %(default)s)"
-    )
 
 
 def run(options: argparse.Namespace) -> int:

@@ -1,22 +1,10 @@
-"""Mount a shared OCFS2 or GFS2 volume, now and at every boot.
-
-Adds the volume to /etc/fstab, mounts it, and checks the node. DEVICE is a disk
-that all nodes see, or a logical volume in a shared volume group. It shows its
-changes and asks first, and can be repeated. Run it on every node, one after the
-other; for a new disk, add --format on the first.
-
---format takes only a blank disk. There is no option to overwrite one.
-
-Exit status: 0 on success, 1 on an error, 2 if the volume is mounted but the
-check has failed.
-"""
+"""`ocfs2_ctl setup volume`, which usage/setup_volume.py describes."""
 
 import argparse
 import asyncio
 import os
 import shlex
 from pathlib import Path
-from typing import Final
 
 import psutil
 
@@ -26,7 +14,7 @@ from libo2cb.check.volumes import shared_volume_groups
 from libo2cb.choose import in_sandbox
 from libo2cb.config import DEFAULT_PATH, Config, find_config
 from libo2cb.ctl.check import check
-from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, proxmox, volume
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.drivers import traits
@@ -43,23 +31,6 @@ from libo2cb.status.verdict import Verdict, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure, UsageError
 from libo2cb.wording import describe_invisible
-
-EXAMPLES: Final = """\
-ocfs2_ctl setup volume --format /dev/disk/by-id/wwn-0x5000 /srv/vm
-ocfs2_ctl setup volume /dev/disk/by-id/wwn-0x5000 /srv/vm
-ocfs2_ctl setup volume --format --type gfs2 /dev/shared/web /srv/web"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    parser.add_argument("device", metavar="DEVICE", type=nonempty, help="a shared disk or logical volume")
-    parser.add_argument("directory", metavar="MOUNTPOINT", type=nonempty, help="an empty or new directory")
-    parser.add_argument("--format", action="store_true", help="first create the volume, if the disk is blank")
-    parser.add_argument("--type", choices=("ocfs2", "gfs2"), help="with --format: the filesystem (default: ocfs2)")
-    parser.add_argument(
-        "--small-files", action="store_true", help="with --format: lay out OCFS2 for many small files, not disk images"
-    )
-    changes.add_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:

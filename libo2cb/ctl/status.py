@@ -1,8 +1,4 @@
-"""Show whether I/O can proceed on this node; if not, why, and what to do.
-
-Exit status: 0 healthy, 1 a change is in progress, 2 I/O is stopped or action
-is needed, 3 a daemon does not answer.
-"""
+"""`ocfs2_ctl status`, which usage/status.py describes."""
 
 import argparse
 import json
@@ -11,13 +7,12 @@ import sys
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from functools import partial
-from typing import Final
 
 from libo2cb.choose import choose_refs
 from libo2cb.config import Config, ConfigError
 from libo2cb.ctl import operands, watch
 from libo2cb.ctl.lockspaces import with_uses
-from libo2cb.ctl.parser import COMMAND, add_json, nonempty
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.daemon import running_config, running_stack
 from libo2cb.drivers import traits
@@ -31,35 +26,6 @@ from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
-
-EXAMPLES: Final = """\
-ocfs2_ctl status
-ocfs2_ctl status --strict --json
-ocfs2_ctl status --watch 1
-ocfs2_ctl status vm-images"""
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments of this subcommand."""
-    volume = parser.add_mutually_exclusive_group()
-    volume.add_argument(
-        "volume", metavar="VOLUME", nargs="?", type=nonempty, help="show only this one: a label, mount point or UUID"
-    )
-    volume.add_argument("-d", dest="device", type=nonempty, help="show only the OCFS2 volume on this device")
-    volume.add_argument("-u", dest="uuid", type=nonempty, help="the same as VOLUME")
-    parser.add_argument("--strict", action="store_true", help="exit with 1 instead of 0 if the cluster is degraded")
-    parser.add_argument("--details", action="store_true", help="show every volume, and the daemons' internal state")
-    form = parser.add_mutually_exclusive_group()
-    add_json(form)
-    form.add_argument("--count", action="store_true", help="print only the number of lockspaces in use on this node")
-    form.add_argument(
-        "--watch",
-        metavar="SECONDS",
-        nargs="?",
-        const=watch.SECONDS,
-        type=watch.seconds,
-        help=f"refresh every SECONDS (default: {watch.SECONDS:g}) until Ctrl-C",
-    )
 
 
 def run(options: argparse.Namespace) -> int:

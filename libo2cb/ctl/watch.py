@@ -1,6 +1,5 @@
 """`ocfs2_ctl status --watch`: redraws the status until Ctrl-C."""
 
-import argparse
 import importlib.util
 import os
 import signal
@@ -8,30 +7,14 @@ import sys
 import time
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import Final, TextIO
+from typing import TextIO
 
 from libo2cb.kernel.verbose import Scope, verbose
 from libo2cb.status import screens
 from libo2cb.tools import common
 
-SECONDS: Final = 2.0
-"""The default interval."""
-MIN_SECONDS: Final = 0.1
-MAX_SECONDS: Final = 3600.0
-
 Screen = tuple[list[str], int]
 """The lines of one screen, and the exit code that goes with them."""
-
-
-def seconds(text: str) -> float:
-    """Parse the argument of --watch, or raise ArgumentTypeError."""
-    try:
-        value = float(text)
-    except ValueError:
-        value = 0.0
-    if not MIN_SECONDS <= value <= MAX_SECONDS:
-        raise argparse.ArgumentTypeError(f'"{text}" is not a number of seconds from {MIN_SECONDS:g} to {MAX_SECONDS:g}')
-    return value
 
 
 def watch(command: str, picture: Callable[[], Screen], every: float, stream: TextIO | None = None) -> int:

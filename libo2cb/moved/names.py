@@ -201,13 +201,74 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "given": "require_nonempty",
         "say": "print_stderr",
     },
+    "libo2cb.ctl.check": {
+        "EXAMPLES": "libo2cb.ctl.usage.check:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.check:add_arguments",
+    },
+    "libo2cb.ctl.convert": {
+        "EXAMPLES": "libo2cb.ctl.usage.convert:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.convert:add_arguments",
+    },
+    "libo2cb.ctl.fence_ack": {
+        "EXAMPLES": "libo2cb.ctl.usage.fence_ack:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.fence_ack:add_arguments",
+    },
+    "libo2cb.ctl.fence_now": {
+        "EXAMPLES": "libo2cb.ctl.usage.fence_now:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.fence_now:add_arguments",
+    },
+    "libo2cb.ctl.fence_setup_sbd": {
+        "EXAMPLES": "libo2cb.ctl.usage.fence_setup_sbd:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.fence_setup_sbd:add_arguments",
+    },
+    "libo2cb.ctl.fence_setup_scsi": {
+        "EXAMPLES": "libo2cb.ctl.usage.fence_setup_scsi:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.fence_setup_scsi:add_arguments",
+    },
+    "libo2cb.ctl.fence_test": {
+        "EXAMPLES": "libo2cb.ctl.usage.fence_test:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.fence_test:add_arguments",
+    },
+    "libo2cb.ctl.fence_unfence": {"EXAMPLES": "libo2cb.ctl.usage.fence_unfence:EXAMPLES"},
+    "libo2cb.ctl.grow": {"EXAMPLES": "libo2cb.ctl.usage.grow:EXAMPLES"},
+    "libo2cb.ctl.history": {
+        "EXAMPLES": "libo2cb.ctl.usage.history:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.history:add_arguments",
+    },
+    "libo2cb.ctl.metrics": {
+        "EXAMPLES": "libo2cb.ctl.usage.metrics:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.metrics:add_arguments",
+    },
+    "libo2cb.ctl.replace": {
+        "EXAMPLES": "libo2cb.ctl.usage.replace:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.replace:add_arguments",
+    },
+    "libo2cb.ctl.report": {
+        "EXAMPLES": "libo2cb.ctl.usage.report:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.report:add_arguments",
+    },
+    "libo2cb.ctl.setup_o2cb": {
+        "EXAMPLES": "libo2cb.ctl.usage.setup_o2cb:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.setup_o2cb:add_arguments",
+    },
+    "libo2cb.ctl.status": {
+        "EXAMPLES": "libo2cb.ctl.usage.status:EXAMPLES",
+        "add_arguments": "libo2cb.ctl.usage.status:add_arguments",
+    },
     "libo2cb.ctl.lockspaces": {"COUNTING": "COUNT_SECONDS"},
     "libo2cb.tools.mount": {"Signals.came": "received"},
     "libo2cb.tools.mount_dlm": {"complaints_of": "kernel_errors_of"},
     "libo2cb.tools.mount_options": {"strange": "unknown_option"},
     "libo2cb.tools.no_answer": {"unserved": "describe_failure"},
     "libo2cb.tools.waiting": {"Waiting": "WaitDisplay"},
-    "libo2cb.ctl.watch": {"LEAST": "MIN_SECONDS", "MOST": "MAX_SECONDS", "Picture": "Screen"},
+    "libo2cb.ctl.watch": {
+        "LEAST": "libo2cb.ctl.usage.status:MIN_SECONDS",
+        "MOST": "libo2cb.ctl.usage.status:MAX_SECONDS",
+        "Picture": "Screen",
+        "SECONDS": "libo2cb.ctl.usage.status:SECONDS",
+        "seconds": "libo2cb.ctl.usage.status:seconds",
+    },
+    "libo2cb.ctl.setup.changes": {"add_arguments": "libo2cb.ctl.parser:add_confirmation"},
     "libo2cb.wording": {"errno_words": "errno_text", "os_words": "os_error_text", "unseen": "describe_invisible"},
     "protocol.client": {
         "Worded": "protocol.lists:HasKeyword",

@@ -1,6 +1,5 @@
 """What every setup does with its plan: show it, ask, and carry it out without losing a file's old content."""
 
-import argparse
 import difflib
 import os
 import shlex
@@ -67,13 +66,6 @@ class Command:
 
 
 Change: TypeAlias = FileChange | Command
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add --yes and --dry-run."""
-    how = parser.add_mutually_exclusive_group()
-    how.add_argument("--yes", "--yes-i-am-sure", action="store_true", help="do not ask for confirmation")
-    how.add_argument("--dry-run", action="store_true", help="only show what would change")
 
 
 def is_installed(program: str) -> bool:

@@ -14,6 +14,7 @@ from libo2cb.config import ConfigError, parse
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.ctl.setup.o2cb_settings import RunningCluster
+from libo2cb.ctl.usage.setup_o2cb import DEFAULT_MOUNT_POINT
 from libo2cb.daemon import running_stack
 from libo2cb.errors import NotThere
 from libo2cb.kernel.configfs import RealFs
@@ -21,7 +22,6 @@ from libo2cb.kernel.superblock import NotOcfs2, Superblock, read_superblock
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.tools.common import Failure
 
-DEFAULT_MOUNT_POINT: Final = Path("/srv/ocfs2-control")
 _DAEMONS: Final = ("o2cb_controld", "ocfs2_controld")
 _USE_LVMLOCKD: Final = re.compile(r'(?m)^([^#\n]*?)\buse_lvmlockd[ \t]*=[ \t]*"?\d+"?')
 _COMMENTED: Final = re.compile(r"(?m)^([ \t]*)#[ \t]*use_lvmlockd[ \t]*=[ \t]*\d+")

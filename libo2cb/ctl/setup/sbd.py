@@ -12,6 +12,7 @@ from typing import Final
 from libo2cb.config import Fencing, system_files
 from libo2cb.config.system_files import Assignment
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
+from libo2cb.ctl.usage.fence_setup_sbd import MULTIPATH_WATCHDOG_SECONDS, WATCHDOG_SECONDS
 from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi.multipath import maps
@@ -27,9 +28,6 @@ MAX_NAME_BYTES: Final = 63
 """The longest node name that fits into an sbd slot."""
 USED_BYTES: Final = 4 * 1024 * 1024
 """sbd writes 511 sectors, of up to 4 KiB each."""
-WATCHDOG_SECONDS: Final = 15
-MULTIPATH_WATCHDOG_SECONDS: Final = 60
-"""A node resets when it cannot read the disk for this long, so it must outlast the failover of a path."""
 DELAY_MARGIN_SECONDS: Final = 15
 
 _USUAL: Final = sbd.Header(WATCHDOG_SECONDS, 2 * WATCHDOG_SECONDS + 5)

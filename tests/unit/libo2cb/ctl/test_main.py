@@ -112,7 +112,7 @@ def test_every_help_has_an_example(capsys, name):
 @pytest.mark.parametrize("name", LEAVES)
 def test_every_example_is_accepted(name):
     parser = build()
-    module = f"libo2cb.ctl.{name.replace(' ', '_').replace('-', '_')}"
+    module = f"libo2cb.ctl.usage.{name.replace(' ', '_').replace('-', '_')}"
     for example in import_module(module).EXAMPLES.splitlines():
         words = shlex.split(example.partition("ocfs2_ctl ")[2].partition(" >")[0].partition(" |")[0], comments=True)
         assert parser.parse_args(words).module.startswith("libo2cb.ctl."), example
@@ -133,7 +133,7 @@ def test_version_names_the_release_and_the_protocols(capsys):
 
 @pytest.mark.parametrize(
     ("arguments", "unneeded"),
-    [(["--help"], {"pydantic", "asyncio"}), (["status", "--help"], {"prometheus_client", "libo2cb.ctl.check"})],
+    [([*name.split(), "--help"], {"pydantic", "asyncio"}) for name in ("", *LEAVES)],
 )
 def test_only_what_the_subcommand_needs_is_imported(arguments, unneeded):
     code = f"import sys; from libo2cb.ctl.__main__ import main; main({arguments}); print(*sys.modules)"

@@ -12,6 +12,7 @@ from libo2cb.check.volumes import check_volumes
 from libo2cb.config import ConfigError, load, parse
 from libo2cb.ctl.setup import o2cb as setup_o2cb
 from libo2cb.ctl.setup.changes import Command, FileChange, apply
+from libo2cb.ctl.usage.setup_o2cb import DEFAULT_MOUNT_POINT
 from libo2cb.daemon import running_stack
 from libo2cb.events import Event, log
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
@@ -21,7 +22,7 @@ from tests.support.manual import DOCS, ROOT, blocks, rows
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 VOLUME = Superblock("AB" * 16, "control", 4096, 4096, 4, "o2cb", "prod", False)
-POINT = setup_o2cb.DEFAULT_MOUNT_POINT
+POINT = DEFAULT_MOUNT_POINT
 
 
 class Machine:

@@ -17,7 +17,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from libo2cb.ctl import hb_ctl, watch
+from libo2cb.ctl import hb_ctl
+from libo2cb.ctl.usage.status import seconds
 from tests.unit import samples
 from tests.unit.tool_daemons import DEADLINE, Node, node
 
@@ -165,7 +166,7 @@ def test_watching_an_unsupported_command_is_a_usage_error(
 
 
 def test_an_interval_out_of_range_is_refused() -> None:
-    assert watch.seconds("0.5") == 0.5
+    assert seconds("0.5") == 0.5
     for text in ("0.01", "nan", "-1", "1e9"):
         with pytest.raises(argparse.ArgumentTypeError, match=re.escape(text)):
-            watch.seconds(text)
+            seconds(text)

@@ -1,0 +1,23 @@
+"""Set up fencing by SCSI-3 persistent reservations on the shared disks.
+
+Checks that the disks support reservations, chooses fence_scsi or fence_mpath,
+and adds one device table for all nodes to controld.toml. Disks that are
+configured already, or that hold a shared volume known to this node, are
+included. It then restarts the daemons. It shows its changes and asks first, and
+writes no data to the disks. Run it on every node.
+"""
+
+import argparse
+from typing import Final
+
+from libo2cb.ctl.parser import add_confirmation, nonempty
+
+EXAMPLES: Final = """\
+ocfs2_ctl fence setup scsi /dev/sdb /dev/sdc
+ocfs2_ctl fence setup scsi --dry-run /dev/mapper/mpatha"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
+    add_confirmation(parser)

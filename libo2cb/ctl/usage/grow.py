@@ -1,0 +1,28 @@
+"""Grow a shared logical volume and the OCFS2 or GFS2 filesystem on it.
+
+Run it on one node that has the filesystem mounted. It extends the logical
+volume, has every node refresh it, and then grows the filesystem. Without -L or
+-l it grows the filesystem to the logical volume's current size. For any other
+device, enlarge it, rescan it on every node, and then give --rescanned.
+"""
+
+import argparse
+from typing import Final
+
+from libo2cb.ctl.parser import nonempty
+
+EXAMPLES: Final = """\
+ocfs2_ctl grow -L +10G /srv/vm
+ocfs2_ctl grow -l +100%FREE shared/vm
+ocfs2_ctl grow --rescanned /srv/vm"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments that ocfs2_grow and `ocfs2_ctl grow` share."""
+    size = parser.add_mutually_exclusive_group()
+    size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
+    size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
+    size.add_argument(
+        "--rescanned", action="store_true", help="it is not a logical volume, and all nodes see its new size"
+    )
+    parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, label, device or VG/LV")

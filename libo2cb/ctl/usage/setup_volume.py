@@ -1,0 +1,34 @@
+"""Mount a shared OCFS2 or GFS2 volume, now and at every boot.
+
+Adds the volume to /etc/fstab, mounts it, and checks the node. DEVICE is a disk
+that all nodes see, or a logical volume in a shared volume group. It shows its
+changes and asks first, and can be repeated. Run it on every node, one after the
+other; for a new disk, add --format on the first.
+
+--format takes only a blank disk. There is no option to overwrite one.
+
+Exit status: 0 on success, 1 on an error, 2 if the volume is mounted but the
+check has failed.
+"""
+
+import argparse
+from typing import Final
+
+from libo2cb.ctl.parser import add_confirmation, nonempty
+
+EXAMPLES: Final = """\
+ocfs2_ctl setup volume --format /dev/disk/by-id/wwn-0x5000 /srv/vm
+ocfs2_ctl setup volume /dev/disk/by-id/wwn-0x5000 /srv/vm
+ocfs2_ctl setup volume --format --type gfs2 /dev/shared/web /srv/web"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("device", metavar="DEVICE", type=nonempty, help="a shared disk or logical volume")
+    parser.add_argument("directory", metavar="MOUNTPOINT", type=nonempty, help="an empty or new directory")
+    parser.add_argument("--format", action="store_true", help="first create the volume, if the disk is blank")
+    parser.add_argument("--type", choices=("ocfs2", "gfs2"), help="with --format: the filesystem (default: ocfs2)")
+    parser.add_argument(
+        "--small-files", action="store_true", help="with --format: lay out OCFS2 for many small files, not disk images"
+    )
+    add_confirmation(parser)

@@ -1,0 +1,56 @@
+"""Show whether I/O can proceed on this node; if not, why, and what to do.
+
+Exit status: 0 healthy, 1 a change is in progress, 2 I/O is stopped or action
+is needed, 3 a daemon does not answer.
+"""
+
+import argparse
+from typing import Final
+
+from libo2cb.ctl.parser import add_json, nonempty
+
+SECONDS: Final = 2.0
+"""The default interval."""
+MIN_SECONDS: Final = 0.1
+MAX_SECONDS: Final = 3600.0
+
+
+def seconds(text: str) -> float:
+    """Parse the argument of --watch, or raise ArgumentTypeError."""
+    try:
+        value = float(text)
+    except ValueError:
+        value = 0.0
+    if not MIN_SECONDS <= value <= MAX_SECONDS:
+        raise argparse.ArgumentTypeError(f'"{text}" is not a number of seconds from {MIN_SECONDS:g} to {MAX_SECONDS:g}')
+    return value
+
+
+EXAMPLES: Final = """\
+ocfs2_ctl status
+ocfs2_ctl status --strict --json
+ocfs2_ctl status --watch 1
+ocfs2_ctl status vm-images"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    volume = parser.add_mutually_exclusive_group()
+    volume.add_argument(
+        "volume", metavar="VOLUME", nargs="?", type=nonempty, help="show only this one: a label, mount point or UUID"
+    )
+    volume.add_argument("-d", dest="device", type=nonempty, help="show only the OCFS2 volume on this device")
+    volume.add_argument("-u", dest="uuid", type=nonempty, help="the same as VOLUME")
+    parser.add_argument("--strict", action="store_true", help="exit with 1 instead of 0 if the cluster is degraded")
+    parser.add_argument("--details", action="store_true", help="show every volume, and the daemons' internal state")
+    form = parser.add_mutually_exclusive_group()
+    add_json(form)
+    form.add_argument("--count", action="store_true", help="print only the number of lockspaces in use on this node")
+    form.add_argument(
+        "--watch",
+        metavar="SECONDS",
+        nargs="?",
+        const=SECONDS,
+        type=seconds,
+        help=f"refresh every SECONDS (default: {SECONDS:g}) until Ctrl-C",
+    )
