@@ -1,4 +1,4 @@
-# make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scene)
+# make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scenario)
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
 # make test    every part once, in about 15 minutes; as root on Debian it installs what it needs, and asks first

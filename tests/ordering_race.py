@@ -15,16 +15,16 @@ from typing import Final
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Members
 from libo2cb.events import Log
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from protocol.identity import NodeIdentity
-from tests.cluster.judged import Broken
-from tests.cluster.world import PORT, SimNode, World
-from tests.transcripts.cluster_output import Told, tree
-from tests.transcripts.cluster_story import Story
+from tests.cluster.checked import InvariantViolation
+from tests.cluster.simulated import PORT, SimNode, SimulatedCluster
+from tests.transcripts.cluster_commands import Interpreter
+from tests.transcripts.cluster_output import TranscriptCluster, tree
 
 EXPECTED: Final = Path(__file__).parent / "transcripts" / "ordering_race.txt"
 RETURNED: Final = "10.0.0.99"
-STORY: Final = f"""\
+SCENARIO: Final = f"""\
 # n1 and n2 have F mounted; n3 is up. n2 dies. ocfs2_controld hears of it first: STOP.
 hold n1 o2cb.membership
 hold n3 o2cb.membership
@@ -66,7 +66,7 @@ class Ancestor:
     configured: tuple[ConfiguredNode, ...] = ()
     known: frozenset[int] = frozenset()
 
-    def step(self, event: told.ControllerEvent) -> list[do.Action]:
+    def step(self, event: ev.ControllerEvent) -> list[do.Action]:
         """Return the actions. The kernel's answers are ignored."""
         match event:
             case EngineUp(cluster, local, nodes):
@@ -81,7 +81,7 @@ class Ancestor:
                 removals = [do.RemoveNode(n.number, n.name) for n in nodes if n.number in gone]
                 additions = [do.MakeNode(self._identity(n), n.number == self.local) for n in nodes if n.number in new]
                 return [*removals, *additions]
-            case told.LockRequested(connection, request, identity):
+            case ev.LockRequested(connection, request, identity):
                 return [do.Grant(connection, request, identity.number)]
             case _:
                 pass
@@ -91,17 +91,17 @@ class Ancestor:
         return NodeIdentity(n.number, n.address, PORT, n.name)
 
 
-class OldWorld(Told):
+class OldCluster(TranscriptCluster):
     """A cluster with the old daemon on each node. Violations are recorded, and the scenario continues.
 
     Attributes:
         ancestors: by node number.
-        breaches: the violations, in order.
+        violations: the violations, in order.
     """
 
     def __init__(self, size: int, **options: object) -> None:
         self.ancestors: dict[int, Ancestor] = {}
-        self.breaches: list[str] = []
+        self.violations: list[str] = []
         super().__init__(size, **options)
 
     def start_o2cb(self, number: int) -> None:
@@ -109,10 +109,10 @@ class OldWorld(Told):
         self.ancestors[number] = Ancestor()
         super().start_o2cb(number)
 
-    def o2cb(self, number: int, event: told.ControllerEvent) -> None:
+    def o2cb(self, number: int, event: ev.ControllerEvent) -> None:
         """One step of the ancestor."""
         node = self.nodes[number]
-        if isinstance(event, told.CallFailed):
+        if isinstance(event, ev.CallFailed):
             # libo2cb's text for any unexpected errno, and the last trace of the change.
             text = f"internal failure ({errorcode[event.errno]}) with n{event.number}; nothing further is done"
             self.lines.append(f"n{number} o2cb: {text}")
@@ -123,37 +123,37 @@ class OldWorld(Told):
     def _o2cb_act(self, node: SimNode) -> None:
         try:
             super()._o2cb_act(node)
-        except Broken as broken:
+        except InvariantViolation as broken:
             self._write_down(broken)
-            World._o2cb_act(self, node)  # the check comes before the action
+            SimulatedCluster._o2cb_act(self, node)  # the check comes before the action
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         try:
             super()._note(node, daemon, entry)
-        except Broken as broken:
+        except InvariantViolation as broken:
             self._write_down(broken)
 
     def judge(self) -> None:
         """Check the state. A violation that an action caused persists, and is recorded once."""
         try:
             super().judge()
-        except Broken as broken:
-            if not any(breach.startswith(f"{str(broken).partition(':')[0]} (") for breach in self.breaches):
+        except InvariantViolation as broken:
+            if not any(violation.startswith(f"{str(broken).partition(':')[0]} (") for violation in self.violations):
                 self._write_down(broken)
 
-    def _write_down(self, broken: Broken) -> None:
+    def _write_down(self, broken: InvariantViolation) -> None:
         invariant = str(broken).partition(":")[0]
         if invariant not in MEANING:
             raise broken
-        self.breaches.append(f"{invariant} ({MEANING[invariant]})")
-        self.lines.append(f"VIOLATED: {self.breaches[-1]}")
+        self.violations.append(f"{invariant} ({MEANING[invariant]})")
+        self.lines.append(f"VIOLATED: {self.violations[-1]}")
 
 
-class OldStory(Story):
+class OldInterpreter(Interpreter):
     """A transcript of such a cluster."""
 
     def _do_cluster(self, words: list[str]) -> None:
-        self.world_ = OldWorld(int(words[0]), **self.options)
+        self.cluster_ = OldCluster(int(words[0]), **self.options)
         self._apply_settings()
 
 
@@ -165,42 +165,42 @@ class Played:
         lines: the transcript.
         standing: the address at which n1's kernel has n2; None when it has no such node.
         linked: whether n1's kernel links n2 in F.
-        breaches: the violated invariants.
+        violations: the violated invariants.
     """
 
     lines: tuple[str, ...]
     standing: str | None
     linked: bool
-    breaches: tuple[str, ...]
+    violations: tuple[str, ...]
 
 
-def play(story: Story) -> Played:
+def play(scenario: Interpreter) -> Played:
     """Run the scenario on a new cluster."""
-    story.command("running 3 F n1 n2")
+    scenario.command("running 3 F n1 n2")
     lines: list[str] = []
-    for line in STORY.splitlines():
+    for line in SCENARIO.splitlines():
         if line.startswith("#"):
             lines += ["", line]
             continue
-        story.command(line)
-        lines += [f"> {line}", *(f"  {each}" for each in story.world.lines)]
-        story.world.lines.clear()
-    world, here = story.world, story.world.nodes[1]
+        scenario.command(line)
+        lines += [f"> {line}", *(f"  {each}" for each in scenario.cluster.lines)]
+        scenario.cluster.lines.clear()
+    cluster, here = scenario.cluster, scenario.cluster.nodes[1]
     node = here.kernel.node("n2")
-    breaches = tuple(world.breaches) if isinstance(world, OldWorld) else ()
-    if not isinstance(world, OldWorld):
-        world.judge_end()
+    violations = tuple(cluster.violations) if isinstance(cluster, OldCluster) else ()
+    if not isinstance(cluster, OldCluster):
+        cluster.check_end()
     lines += ["", "In the end n1 has:  " + tree(here)]
     linked = bool(here.kernel.linked("n2"))
-    return Played(tuple(lines[1:]), None if node is None else node.address, linked, breaches)
+    return Played(tuple(lines[1:]), None if node is None else node.address, linked, violations)
 
 
 def text() -> str:
     """Both transcripts, one after the other."""
     parts: list[str] = []
-    for title, story in ((NAIVE, OldStory()), (REAL, Story())):
-        played = play(story)
-        invariants = "; ".join(played.breaches) or "none"
+    for title, scenario in ((NAIVE, OldInterpreter()), (REAL, Interpreter())):
+        played = play(scenario)
+        invariants = "; ".join(played.violations) or "none"
         parts += [f"== {title} ==", "", *played.lines, f"Invariants violated:  {invariants}", ""]
     return "\n".join(parts)
 

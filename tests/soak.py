@@ -92,7 +92,7 @@ class Result:
 
     Attributes:
         rounds: how many.
-        deeds: how often each action was performed.
+        actions: how often each action was performed.
         memory: by "node daemon", for those that ran throughout and have enough samples.
         leaks: a description of each difference in descriptors.
         invariants: the checkers' report; "" if no invariant was violated.
@@ -100,7 +100,7 @@ class Result:
     """
 
     rounds: int
-    deeds: dict[str, int]
+    actions: dict[str, int]
     memory: dict[str, Memory]
     leaks: tuple[str, ...]
     invariants: str
@@ -114,13 +114,13 @@ class Result:
 
     def text(self) -> str:
         """Format the result."""
-        deeds = ", ".join(f"{n} {what}" for what, n in sorted(self.deeds.items()))
-        lines = [f"{self.rounds} rests; {deeds}"]
+        actions = ", ".join(f"{n} {what}" for what, n in sorted(self.actions.items()))
+        lines = [f"{self.rounds} rests; {actions}"]
         for who, m in sorted(self.memory.items()):
-            said = "ok" if m.kept else f"GROWS by more than {GROWTH:.0%}"
+            output = "ok" if m.kept else f"GROWS by more than {GROWTH:.0%}"
             lines.append(
                 f"memory {who}: {m.second / MIB:.2f} MiB in the second fifth, {m.last / MIB:.2f} in the last"
-                f" ({m.growth:+.2%}): {said}"
+                f" ({m.growth:+.2%}): {output}"
             )
         if not self.memory:
             lines.append("memory: too few rests to say anything")
@@ -165,7 +165,7 @@ class Soak:
         self._mounted: set[tuple[str, Volume]] = set()
         self._steady = set(list(lab.nodes)[:2])
         self._samples: list[Sample] = []
-        self._deeds: dict[str, int] = defaultdict(int)
+        self._actions: dict[str, int] = defaultdict(int)
         self._rounds = 0
 
     def run(self, seconds: float) -> Result:
@@ -182,8 +182,8 @@ class Soak:
                 found = fifths(values[1:])
                 if found is not None:
                     memory[f"{name} {daemon}"] = found
-        invariants = self._lab.breaches(at_rest=True)
-        return Result(self._rounds, dict(self._deeds), memory, leaks(self._samples), invariants, tuple(self._samples))
+        invariants = self._lab.violations(at_rest=True)
+        return Result(self._rounds, dict(self._actions), memory, leaks(self._samples), invariants, tuple(self._samples))
 
     # A round.
 
@@ -206,7 +206,7 @@ class Soak:
             return
         node.mount(volume, f"/{volume.label}")
         self._mounted.add((node.name, volume))
-        self._deeds["mounts"] += 1
+        self._actions["mounts"] += 1
 
     def _unmount(self) -> None:
         if not self._mounted:
@@ -214,21 +214,21 @@ class Soak:
         name, volume = self._random.choice(sorted(self._mounted, key=lambda it: (it[0], it[1].label)))
         self._lab[name].umount(f"/{volume.label}")
         self._mounted.discard((name, volume))
-        self._deeds["unmounts"] += 1
+        self._actions["unmounts"] += 1
 
     def _read(self) -> None:
         assert self._node().tool("hb_ctl", "-I").wait() in range(256)
-        self._deeds["looks at status"] += 1
+        self._actions["looks at status"] += 1
 
     def _death(self) -> None:
         """A node loses power, the others recover, and it comes back, sometimes at another address."""
         name = self._random.choice(sorted(set(self._lab.nodes) - self._steady))
         self._lab.power_off(name)
         self._mounted = {it for it in self._mounted if it[0] != name}
-        self._deeds["deaths"] += 1
+        self._actions["deaths"] += 1
         # Not before it is fenced: a device acts on a node, and would power the new boot off.
         self._lab.rest()
-        address = f"127.0.0.{100 + self._deeds['deaths'] % 100}" if self._random.random() < 0.5 else None
+        address = f"127.0.0.{100 + self._actions['deaths'] % 100}" if self._random.random() < 0.5 else None
         self._lab.power_on(name, address)
         self._lab[name].ready()
 

@@ -66,7 +66,7 @@ def main() -> int:
             process.kill()
             process.communicate()
     command = [sys.executable, "-m", "tests.bench.controllers"]
-    result["minds"] = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    result["controllers"] = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     result["failure_change"] = [failure.change(1000, 254, 8), failure.change(1000, 3, 3), failure.change(10, 254, 254)]
     result["failure_change_target_ms"] = 100
     result["posix_locks"] = plocks.measure(plocks.SIZES[:2] if options.quick else plocks.SIZES)

@@ -70,12 +70,12 @@ def least(step: Callable[..., Any], steps: list[tuple[Any, ...]]) -> float:
 
 def main() -> None:
     """Measure, and print."""
-    minds = {"o2cb_controld": o2cb.step, "ocfs2_controld": ocfs2.step}
+    controllers = {"o2cb_controld": o2cb.step, "ocfs2_controld": ocfs2.step}
     with tempfile.TemporaryDirectory(prefix="ocfs2b") as name:
         steps = asyncio.run(steps_of_cycles(Path(name)))
     gc.disable()
     result = {}
-    for daemon, step in minds.items():
+    for daemon, step in controllers.items():
         taken = least(step, steps[daemon])
         count = len(steps[daemon])
         result[daemon] = {

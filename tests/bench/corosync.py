@@ -70,8 +70,8 @@ def mounts(lab: RealLab) -> dict[str, Any]:
     lab.restore()
     over = statistics.median(took) - statistics.median(floor)
     return {
-        **told(took),
-        "floor_four_rounds": told(floor),
+        **summary(took),
+        "floor_four_rounds": summary(floor),
         "above_floor_ms": round(over / 1e6, 3),
         "target_ms": 1,
         "processor_ms_a_mount": used,
@@ -80,8 +80,8 @@ def mounts(lab: RealLab) -> dict[str, Any]:
 
 def bare_rounds(lab: RealLab, name: str) -> list[int]:
     """The multicast round times of a bare member on a node, in ns."""
-    with CpgListener.on(lab.cluster, lab.number(name), "bare", "--rounds", str(MOUNTS), str(WORD)) as ear:
-        return list(ear.until("the measurement has finished", lambda said: "rounds" in said)["rounds"])
+    with CpgListener.on(lab.cluster, lab.number(name), "bare", "--rounds", str(MOUNTS), str(WORD)) as recorder:
+        return list(recorder.until("the measurement has finished", lambda output: "rounds" in output)["rounds"])
 
 
 def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
@@ -103,7 +103,7 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
                 other.members(1, 1, 3)
                 lab.rest()
                 lab.power_off("n3")
-                told_at, other_at = (ear.lost(3, 0)["mono"] for ear in (one, other))
+                told_at, other_at = (recorder.lost(3, 0)["mono"] for recorder in (one, other))
             until("n3's node entry is removed", lambda: "n3" not in lab["n1"].addresses())
             link, node = gone(lab["n1"], told_at, count)
             links.append(link - told_at)
@@ -112,8 +112,13 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
             lab.power_on("n3")
             lab["n3"].ready()
     lab.restore()
-    floor_told = told([abs(each) for each in floor])
-    return {"groups": count, "link_gone": told(links), "node_gone": told(nodes), "floor_other_listener": floor_told}
+    floor_told = summary([abs(each) for each in floor])
+    return {
+        "groups": count,
+        "link_gone": summary(links),
+        "node_gone": summary(nodes),
+        "floor_other_listener": floor_told,
+    }
 
 
 def gone(node: Node, since: int, count: int) -> tuple[int, int]:
@@ -141,7 +146,7 @@ def _ticks(pid: int) -> int:
     return int(fields[11]) + int(fields[12])
 
 
-def told(nanoseconds: Sequence[int]) -> dict[str, Any]:
+def summary(nanoseconds: Sequence[int]) -> dict[str, Any]:
     """Median and maximum, in ms."""
     ordered = sorted(nanoseconds)
     return {

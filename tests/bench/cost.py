@@ -21,28 +21,28 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-SCENES = ("idle", "locks", "sandbox")
+SCENARIOS = ("idle", "locks", "sandbox")
 
 
-def run_scene(tree, scene):
+def run_scenario(tree, scenario):
     """Run a scenario of this tree on the code of another tree, and return its rows."""
     with tempfile.TemporaryDirectory(prefix="cost") as counts:
-        command = (sys.executable, "-P", HERE / "cost_scenes.py", scene, counts)
+        command = (sys.executable, "-P", HERE / "cost_scenarios.py", scenario, counts)
         environment = {**os.environ, "PYTHONPATH": str(tree), "PYTHONHASHSEED": "0"}
         done = subprocess.run(command, cwd=tree, env=environment, stdout=subprocess.PIPE, check=False)
     if done.returncode:
-        print(f"the scene {scene} has failed in {tree}, so its rows are missing", file=sys.stderr)
+        print(f"the scenario {scenario} has failed in {tree}, so its rows are missing", file=sys.stderr)
         return {}
     return json.loads(done.stdout)
 
 
-def measure(trees, scenes):
+def measure(trees, scenarios):
     """Return the rows of each tree. The scenarios run in parallel, since one of them only waits."""
     for tree in trees:  # or the first run of a module would count its compilation
         packages = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
         subprocess.run((sys.executable, "-m", "compileall", "-q", *packages), cwd=tree, check=True)
-    with ThreadPoolExecutor(len(trees) * len(scenes)) as pool:
-        runs = [[pool.submit(run_scene, tree, scene) for scene in scenes] for tree in trees]
+    with ThreadPoolExecutor(len(trees) * len(scenarios)) as pool:
+        runs = [[pool.submit(run_scenario, tree, scenario) for scenario in scenarios] for tree in trees]
     return [{row: count for run in of_tree for row, count in run.result().items()} for of_tree in runs]
 
 
@@ -58,7 +58,7 @@ def table(ours, theirs, commit):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("commit", nargs="?", default="", help="to compare with: release 35223fe, or a later one")
-    parser.add_argument("--only", choices=SCENES, help="run one scene")
+    parser.add_argument("--only", choices=SCENARIOS, help="run one scenario")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="cost") as other:
         if options.commit:
@@ -67,7 +67,7 @@ def main():
                 parser.error(f"git cannot export {options.commit}")
             subprocess.run(("tar", "-x", "-C", other), input=archive.stdout, check=True)
         ours, *theirs = measure(
-            (ROOT, other) if options.commit else (ROOT,), [options.only] if options.only else SCENES
+            (ROOT, other) if options.commit else (ROOT,), [options.only] if options.only else SCENARIOS
         )
     print(*table(ours, theirs[0] if theirs else {}, options.commit), sep="\n")
 

@@ -48,8 +48,8 @@ class CountedCluster(StockCluster):
     def _corosync(self, number: int) -> None:
         # corosync spins at real-time priority while its log thread writes. On Linux 6.12 a write to the host's files
         # needs a kernel thread, which then waits for a second: minutes, if they are counted. So the log is relayed.
-        self.run(number, "mkdir /run/log; : >/run/log/corosync.log; ln -sfn /run/log /var/log/corosync").worked()
-        self.run(number, "setsid tail -n +1 -f /run/log/corosync.log >/out/log/corosync.log 2>&1 </dev/null &").worked()
+        self.run(number, "mkdir /run/log; : >/run/log/corosync.log; ln -sfn /run/log /var/log/corosync").check()
+        self.run(number, "setsid tail -n +1 -f /run/log/corosync.log >/out/log/corosync.log 2>&1 </dev/null &").check()
         super()._corosync(number)
 
     def power_off(self, number: int) -> None:

@@ -48,7 +48,7 @@ def statements(groups: int, nodes: int, members: int) -> tuple[View, list[Statem
     here = lives[:-1]
     view = View(after, tuple(ViewMember(x.node, 100) for x in here))
     blocks, configured = standard(7777).blocks(), tuple(x.node for x in lives)
-    said = []
+    messages = []
     for x in here:
         claims = {fs: Claim(Inside.MEMBER, False, start) for fs, at in inside.items() if x.node - 1 in at}
         statement = Statement(
@@ -64,8 +64,8 @@ def statements(groups: int, nodes: int, members: int) -> tuple[View, list[Statem
             away=(),
             doubt=False,
         )
-        said.append(_through_the_channel(statement))
-    return view, said
+        messages.append(_through_the_channel(statement))
+    return view, messages
 
 
 def _through_the_channel(statement: Statement) -> Statement:
@@ -78,19 +78,19 @@ def _through_the_channel(statement: Statement) -> Statement:
 
 def change(groups: int, nodes: int, members: int) -> dict[str, Any]:
     """The CPU time of reconciling the state exchange messages after a failure; it involves no waiting."""
-    view, said = statements(groups, nodes, members)
-    outcome = reconcile(view, said, LINKS.rules)
+    view, output = statements(groups, nodes, members)
+    outcome = reconcile(view, output, LINKS.rules)
     gone = Life(nodes, f"boot{nodes}")
     lost = [g for g in outcome.table.groups.values() if g.lost]
     assert all(g.lost == (gone,) for g in lost)
-    table = said[0].table
+    table = output[0].table
     assert table is not None
     assert len(lost) == sum(gone in g.members for g in table.groups.values())
     assert outcome.table.named > NO_START
     found = []
     for _ in range(ROUNDS):
         began = time.process_time()
-        reconcile(view, said, LINKS.rules)
+        reconcile(view, output, LINKS.rules)
         found.append(time.process_time() - began)
     return {
         "groups": groups,

@@ -85,17 +85,17 @@ def cycle(daemon: Path, uuid: str, device: str, service: str, codes: tuple[int, 
     )
     mount, result, unmount = map(client.encode, words)
 
-    def said(sock: socket.socket, record: bytes, allowed: tuple[int, ...]) -> None:
+    def request(sock: socket.socket, record: bytes, allowed: tuple[int, ...]) -> None:
         answer = client.parse(exchange(sock, record).rstrip(b"\0"))
         assert isinstance(answer, client.Status), answer
         assert answer.code in allowed, answer
 
     def work() -> None:
         with connect(daemon) as sock:
-            said(sock, mount, codes)
-            said(sock, result, (0,))
+            request(sock, mount, codes)
+            request(sock, result, (0,))
         with connect(daemon) as sock:
-            said(sock, unmount, (0,))
+            request(sock, unmount, (0,))
 
     return work
 

@@ -17,7 +17,7 @@ from libo2cb.kernel.node_tree import O2cbTree
 from libo2cb.sandbox.engine.model import Cluster
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from o2cb_controld.runtime import daemon as o2cb
-from o2cb_controld.runtime.kernel import KernelExecutor as O2cbHands
+from o2cb_controld.runtime.kernel import KernelExecutor as O2cbExecutor
 from ocfs2_controld.drivers.links.port import LinksPort
 from ocfs2_controld.runtime import daemon as ocfs2
 from ocfs2_controld.runtime.mount_table import SandboxVolumes
@@ -72,7 +72,7 @@ async def serve(home: Path, until: int = 0) -> None:
     loggers = [Logger(Origin(name, "1", "b1", "n1"), form="json", descriptor=log) for name in (O2CB, OCFS2)]
     locks, trusted = LockDirectory(home / "run"), frozenset({0, os.geteuid()})
     nodes = o2cb.Daemon(
-        config, o2cb.Ports(Membership(engine, O2CB), O2cbHands(O2cbTree(kernel), mounts, locks), trusted), loggers[0]
+        config, o2cb.Ports(Membership(engine, O2CB), O2cbExecutor(O2cbTree(kernel), mounts, locks), trusted), loggers[0]
     )
     groups = ocfs2.Daemon(
         config,

@@ -82,8 +82,8 @@ class Plan:
 
 def _timed(cluster: StockCluster, number: int, what: str, count: int) -> list[float]:
     command = shlex.join((sys.executable, "-IS", str(Path(__file__).with_name("stopwatch.py")), what, str(count)))
-    said = cluster.run(number, f"echo pcmk >/sys/fs/ocfs2/cluster_stack; {command}").worked()
-    return [float(each) for each in said.split()]
+    output = cluster.run(number, f"echo pcmk >/sys/fs/ocfs2/cluster_stack; {command}").check()
+    return [float(each) for each in output.split()]
 
 
 def join_pauses(trace: str) -> Iterator[float]:
@@ -106,10 +106,10 @@ def visits(cluster: StockCluster, runs: int) -> Samples:
     # How long the kernels' recovery sleeps depends on the phase between their timer ticks, which each boot draws anew.
     # Clocks that differ by some hundred ppm take it through all values within a few visits.
     for number in cluster.on:
-        cluster.run(number, f"busybox adjtimex -q -f {(number * 370 % 1000 - 500) << 16}").worked()
-    cluster.each(lambda number: cluster.run(number, f": >{_TRACE}/trace").worked(), members)
+        cluster.run(number, f"busybox adjtimex -q -f {(number * 370 % 1000 - 500) << 16}").check()
+    cluster.each(lambda number: cluster.run(number, f": >{_TRACE}/trace").check(), members)
     seconds = _timed(cluster, visitor, "visit", runs + 1)[2:]
-    pauses = [list(join_pauses(cluster.run(number, f"cat {_TRACE}/trace").worked()))[1:] for number in members]
+    pauses = [list(join_pauses(cluster.run(number, f"cat {_TRACE}/trace").check()))[1:] for number in members]
     found = {"mount": seconds[::2], "pause": map(mean, zip(*pauses, strict=True)), "umount": seconds[1::2]}
     return {f"{what}, ms": [1000 * it for it in each] for what, each in found.items()}
 
@@ -118,9 +118,9 @@ def freeze(cluster: StockCluster, volumes: int) -> float:
     """The last node mounts, dies, and is switched on again. Returns milliseconds."""
     victim = cluster.on[-1]
     _timed(cluster, victim, "mount", volumes)
-    cluster.run(victim, f"set -e; for it in {{0..{volumes - 1}}}; do echo >/mnt/$it/baton; done; sync").worked()
+    cluster.run(victim, f"set -e; for it in {{0..{volumes - 1}}}; do echo >/mnt/$it/baton; done; sync").check()
     cluster.power_off(victim)
-    seconds = max(_timed(cluster, 1, "write", volumes)) - float(cluster.run(1, _FORMED).worked())
+    seconds = max(_timed(cluster, 1, "write", volumes)) - float(cluster.run(1, _FORMED).check())
     assert seconds > 0, "the writer has not waited for the recovery"
     cluster.power_on(victim)
     return 1000 * seconds
@@ -133,18 +133,18 @@ def ping_pong(cluster: StockCluster, options: str, nodes: int, runs: int) -> lis
         factor = REPORTS_PER_COUNTED_SECOND
         program = f"env LD_PRELOAD={library('fast_clock', f'-DFACTOR={factor}')} {program}"
     command = f"{program} {options} /mnt/0/ping_pong{next(_FILE_NUMBERS)} {nodes + 1}"
-    partner = cluster.run(1, f"{command} >/run/partner 2>&1 & echo $!").worked().strip() if nodes == 2 else ""
+    partner = cluster.run(1, f"{command} >/run/partner 2>&1 & echo $!").check().strip() if nodes == 2 else ""
     script = f"""
         exec 3< <(exec {command})
         for _ in {{0..{runs}}}; do read -r -d $'\\r' -u 3 report; echo "$report"; done
         kill $!; wait $!; true
     """
-    said = cluster.run(cluster.on[-1], script).worked()
+    output = cluster.run(cluster.on[-1], script).check()
     if partner:
-        cluster.run(1, f"kill {partner} && while [ -e /proc/{partner}/fd/3 ]; do sleep 0.01; done").worked()
-    rates = [factor * float(rate) for rate in re.findall(r"(\d+) locks/sec", said)[1:]]
-    assert len(rates) == runs, said
-    assert "failed" not in said, said
+        cluster.run(1, f"kill {partner} && while [ -e /proc/{partner}/fd/3 ]; do sleep 0.01; done").check()
+    rates = [factor * float(rate) for rate in re.findall(r"(\d+) locks/sec", output)[1:]]
+    assert len(rates) == runs, output
+    assert "failed" not in output, output
     return rates
 
 
@@ -168,7 +168,7 @@ def _turn(cluster: StockCluster, plan: Plan, control: str, runs: int) -> Iterato
         _timed(cluster, number, "mount", plan.volumes)
         # A node keeps the DLM locks of the files in its cache.
         files = f"mkdir -p /mnt/0/n{number} && cd /mnt/0/n{number} && seq {plan.files} | xargs -r touch"
-        cluster.run(number, files).worked()
+        cluster.run(number, files).check()
     yield from _samples(cluster, plan, runs)
 
 
@@ -188,7 +188,7 @@ def measure(plan: Plan) -> dict[str, Any]:
     try:
         with stock(rig, CountedCluster if plan.counted else StockCluster) as cluster:
             for number in range(1, plan.nodes):
-                cluster.run(number, f"echo true >/out/fence.sh\n{_PROBES}").worked()
+                cluster.run(number, f"echo true >/out/fence.sh\n{_PROBES}").check()
             for control, runs in plan.turns:
                 for samples in _turn(cluster, plan, control, runs):
                     for row, values in samples.items():

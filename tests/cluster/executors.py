@@ -73,17 +73,17 @@ class Executors(Machines):
 
     def _change_node(self, node: SimNode, action: o2do.MakeNode | o2do.RemoveNode, call: str, name: str) -> None:
         node.kernel, answer = execute(node.kernel, action, refusal=node.refusals.get((call, name, ""), 0))
-        number, said = node.number, f"n{node.number} o2cb: {call} {name}"
+        number, output = node.number, f"n{node.number} o2cb: {call} {name}"
         if isinstance(answer, o2ev.CallFailed):
             kind = Kernel.MAKE_NODE if isinstance(action, o2do.MakeNode) else Kernel.REMOVE_NODE
             self.fact(number, kind, name=name, errno=answer.errno)
-            self.tell(f"{said}: {errno_names[answer.errno]}")
+            self.tell(f"{output}: {errno_names[answer.errno]}")
         elif isinstance(action, o2do.MakeNode):
             self._made(number, action.identity, action.local)
-            self.tell(f"{said} {action.identity.address}")
+            self.tell(f"{output} {action.identity.address}")
         else:
             self.fact(number, Kernel.REMOVE_NODE, name=name, errno=0)
-            self.tell(said)
+            self.tell(output)
         assert answer is not None
         self.o2cb(number, answer)
 

@@ -16,7 +16,7 @@ from libo2cb.fence.scsi.rules import Preempt
 from libo2cb.sandbox.engine.model import Activity
 from ocfs2_controld.core import actions as ocdo
 from tests.cluster.hosts import Hosts
-from tests.cluster.invariants import Broken
+from tests.cluster.invariants import InvariantViolation
 
 
 class HealthyNodes(Hosts):
@@ -58,11 +58,13 @@ class HealthyNodes(Hosts):
         if call is not None and call.begun <= self._booted_at[number]:
             return
         if reason is None:
-            raise Broken(f"invariant 24: n{number} is healthy, and {how}")
+            raise InvariantViolation(f"invariant 24: n{number} is healthy, and {how}")
         if reason == "two_node" and life not in self.losses:
             for other, at in self.losses.items():
                 if other.node != number and (call is None or call.begun > at):
-                    raise Broken(f"invariant 23: a partition has cost n{other.node}, and now n{number} {how}")
+                    raise InvariantViolation(
+                        f"invariant 23: a partition has cost n{other.node}, and now n{number} {how}"
+                    )
             self.losses[life] = self.now
 
     def _hit(self, call, number):
@@ -86,7 +88,7 @@ class HealthyNodes(Hosts):
                     self._lose(number, "loses its key")
                 elif new.reserved and not old.reserved and number not in new.keys and any(node.mounts.values()):
                     self._lose(number, "has a mount and no key when the disk is reserved")
-                    self.lied.add(node.life)
+                    self.falsely_fenced.add(node.life)
 
     def _ocfs2_act(self, node):
         if isinstance(node.ocfs2_todo[0], ocdo.Reset):
@@ -108,9 +110,9 @@ class HealthyNodes(Hosts):
             if engine.state is Activity.HUNG or (engine.state is Activity.UP and engine.quorate):
                 self._without_quorum.pop(number, None)
             elif self.now - self._without_quorum.setdefault(number, self.now) > self.restart - 0.001:
-                self._judge_keyless(number)
+                self._check_keyless(number)
 
-    def _judge_keyless(self, number):
+    def _check_keyless(self, number):
         node = self.nodes[number]
         if not self._observed(number).lost:
             return
@@ -118,8 +120,16 @@ class HealthyNodes(Hosts):
         # Being fenced excuses its writes only while the storage refuses them, and for a limited time afterwards.
         overdue = self.now > self._without_quorum[number] + 2 * self.restart
         informed = self._is_idle(node) and not self._has_news(number) and self.now > self._started_at[number] + 60
-        if node.life in self.lied and any(node.mounts.values()) and self.can_write(number) and overdue and informed:
-            raise Broken(f"invariant 23: n{number} was fenced, and writes again since the storage has lost its keys")
+        if (
+            node.life in self.falsely_fenced
+            and any(node.mounts.values())
+            and self.can_write(number)
+            and overdue
+            and informed
+        ):
+            raise InvariantViolation(
+                f"invariant 23: n{number} was fenced, and writes again since the storage has lost its keys"
+            )
 
     # Removed machines.
 
@@ -131,18 +141,20 @@ class HealthyNodes(Hosts):
         self.strays = [stray for stray in self.strays if not self._is_locked_out(stray)]
         super().wipe()
 
-    def _judge_start(self, node, fields):
-        for stray in self.strays if node.life not in self.lied else ():
+    def _check_start(self, node, fields):
+        for stray in self.strays if node.life not in self.falsely_fenced else ():
             if (node.life, fields["fs"]) in stray.linked_by and not self._is_locked_out(stray):
-                raise Broken(f"invariant 11: n{node.number} starts without the removed {stray.host.name}, which writes")
+                raise InvariantViolation(
+                    f"invariant 11: n{node.number} starts without the removed {stray.host.name}, which writes"
+                )
         if set(fields["members"]) & set(fields["lost"]):
-            raise Broken(f"invariant 9: n{node.number} starts with a member that is also listed as failed")
-        super()._judge_start(node, fields)
+            raise InvariantViolation(f"invariant 9: n{node.number} starts with a member that is also listed as failed")
+        super()._check_start(node, fields)
 
-    def _judge_fence(self, node, life):
+    def _check_fence(self, node, life):
         """A boot of another machine with the same id is unrelated to the one that is fenced."""
         if self._action_name(node) == self.hosts[life.node].name:
-            super()._judge_fence(node, life)
+            super()._check_fence(node, life)
 
     def _action_name(self, node):
         return node.ocfs2_todo[0].name

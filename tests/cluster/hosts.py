@@ -16,12 +16,12 @@ from o2cb_controld import actions as o2do
 from o2cb_controld import events as o2ev
 from ocfs2_controld import timers
 from ocfs2_controld.core import actions as ocdo
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.settings import FencingKind
 from protocol.identity import Life
-from tests.cluster.dlm.judged import DlmJudged
+from tests.cluster.dlm.checked import DlmCheckedCluster
 from tests.cluster.reservations import Call, Reservations
-from tests.cluster.world import O2CB, OCFS2, SimNode, uuid
+from tests.cluster.simulated import O2CB, OCFS2, SimNode, uuid
 
 SBD_DISKS = ("disk",)
 MSGWAIT = 35.0
@@ -79,7 +79,7 @@ class Timer:
     run: object = field(compare=False)
 
 
-class Hosts(Reservations, DlmJudged):
+class Hosts(Reservations, DlmCheckedCluster):
     """The cluster, on stock kernels.
 
     Attributes:
@@ -150,9 +150,9 @@ class Hosts(Reservations, DlmJudged):
             if at <= self.now and daemon == O2CB:
                 self.o2cb(number, o2ev.Tick())
             elif at <= self.now:
-                self.ocfs2(number, told.Tick())
+                self.ocfs2(number, ev.Tick())
 
-    def judge_waits(self):
+    def check_waits(self):
         """Do nothing: the other simulations check that waits are reported."""
 
     def choices(self):
@@ -192,7 +192,7 @@ class Hosts(Reservations, DlmJudged):
         """Take a machine out of the nodelist. To the others it is gone, whether or not it runs."""
         node = self.nodes[number]
         mounts = frozenset(uuid(fs) for fs, points in node.mounts.items() if points)
-        if mounts and node.life not in self.lied:
+        if mounts and node.life not in self.falsely_fenced:
             others = [x for x in self.nodes.values() if x.power and x is not node]
             links = frozenset((x.life, fs) for x in others for fs in mounts if number in x.linked(fs))
             self.strays.append(Stray(self.hosts[number], node.life, mounts, number, links))
@@ -219,7 +219,7 @@ class Hosts(Reservations, DlmJudged):
 
     def _found(self, node):
         announces = self.hosts[node.number].in_force is Method.SBD
-        return [*([told.DisksWatched(SBD_DISKS)] if announces else []), *super()._found(node)]
+        return [*([ev.DisksWatched(SBD_DISKS)] if announces else []), *super()._found(node)]
 
     def uses_reservations(self, number):
         return self.hosts[number].in_force is Method.SCSI
@@ -267,18 +267,18 @@ class Hosts(Reservations, DlmJudged):
         if refusal := self._refusal(call):
             self.after(1.0, lambda: self._end(call, *refusal))
         elif self.devices_unreachable:
-            self.after(CALL_TIMEOUT, lambda: self._end(call, told.Proof.NOTHING, "connection timed out"))
+            self.after(CALL_TIMEOUT, lambda: self._end(call, ev.Proof.NOTHING, "connection timed out"))
         elif r.random() < self.failure_rate:
-            self.after(r.uniform(1.0, 8.0), lambda: self._end(call, told.Proof.NOTHING, "login failed"))
+            self.after(r.uniform(1.0, 8.0), lambda: self._end(call, ev.Proof.NOTHING, "login failed"))
         else:
             seconds = r.uniform(1.0, 8.0)
             self.after(seconds, lambda: self._act(call))
-            self.after(MSGWAIT if method is Method.SBD else seconds, lambda: self._end(call, told.Proof.OFF, "off"))
+            self.after(MSGWAIT if method is Method.SBD else seconds, lambda: self._end(call, ev.Proof.OFF, "off"))
 
     def _refusal(self, call):
         """The result of a call that the product's rules end before the device acts."""
         if not call.action.name:
-            return told.Proof.NOTHING, "its name is not known"
+            return ev.Proof.NOTHING, "its name is not known"
         node = self.nodes[call.caller.node]
         context = FenceContext(mounted=bool(node.kernel.regions), two_node=node.ocfs2.engine.two_node)
         if verdict := own_port_verdict(
@@ -286,7 +286,7 @@ class Hosts(Reservations, DlmJudged):
         ):
             return verdict, "its own port is closed"
         if call.method is Method.SBD and not message_counts(call.action.watches, SBD_DISKS):
-            return told.Proof.NOTHING, "it has not said that it runs sbd"
+            return ev.Proof.NOTHING, "it has not said that it runs sbd"
         return None
 
     def _act(self, call):
@@ -307,7 +307,7 @@ class Hosts(Reservations, DlmJudged):
         if call.method is Method.PORT:
             self.tell(f"the switch port of n{number} is closed")
             self.hosts[number].port_open = False
-            self.lied.add(self.life(number))
+            self.falsely_fenced.add(self.life(number))
         else:
             self.tell(f"n{number} is switched off")
             self.power_off(number)
@@ -317,6 +317,6 @@ class Hosts(Reservations, DlmJudged):
         node, target = self.nodes[call.caller.node], call.action.life.node
         if node.life == call.caller and node.ocfs2_pid == call.pid:
             self.tell(f"n{node.number} ocfs2: the fence of {call.action.name} ends: {text}")
-            self.tally.fenced += proof is told.Proof.OFF
+            self.tally.fenced += proof is ev.Proof.OFF
             self._fence_returned(node.number, target)
-            self.ocfs2(node.number, told.FenceDone(target, proof, text))
+            self.ocfs2(node.number, ev.FenceDone(target, proof, text))

@@ -2,7 +2,7 @@
 
 The checks look at the machines (power, mounts, links, addresses, rings, delivered messages), not at the daemons' own
 state. They keep little history, because a search moves back and forth between states and all history becomes part of
-the state. A simulation keeps more (judged.py).
+the state. A simulation keeps more (checked.py).
 """
 
 from collections.abc import Iterable
@@ -15,23 +15,23 @@ from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call
 from protocol.group import NO_START, StartName
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
-from tests.cluster.world import SimNode, World, uuid
+from tests.cluster.simulated import SimNode, SimulatedCluster, uuid
 from tests.invariants import predicates
 
 
-class Broken(AssertionError):
+class InvariantViolation(AssertionError):
     """An invariant is violated."""
 
 
-class InvariantWorld(World):
+class InvariantCluster(SimulatedCluster):
     """The simulated cluster with invariant checks.
 
     Attributes:
         filesystems: the short names of those in use.
         addresses: the address with which each boot began.
         recovered: which boot was left out of a START, in which filesystem, by which node.
-        lied: boots that were declared off but are not. No protocol can protect against their writes (invariant 11), but
-            they must not rejoin the others (invariant 9).
+        falsely_fenced: boots that were declared off but are not. No protocol can protect against their writes
+            (invariant 11), but they must not rejoin the others (invariant 9).
         made: the newest START that each boot has performed in each filesystem.
     """
 
@@ -41,7 +41,7 @@ class InvariantWorld(World):
         super().__init__(size, **options)
         self.addresses: dict[Life, str] = {}
         self.recovered: set[tuple[Life, str, Life]] = set()
-        self.lied: set[Life] = set()
+        self.falsely_fenced: set[Life] = set()
         self.made: dict[tuple[Life, str], StartName] = {}
 
     def power_on(self, number: int, *, singleton: bool = False) -> None:
@@ -60,36 +60,40 @@ class InvariantWorld(World):
     def writers(self, fs: str) -> list[SimNode]:
         """Nodes that can write to a filesystem, except those that were declared off."""
         found = [n for n in self.nodes.values() if n.power and n.mounts.get(fs)]
-        return [n for n in found if n.life not in self.lied] if self.lied else found
+        return [n for n in found if n.life not in self.falsely_fenced] if self.falsely_fenced else found
 
     # Messages of the daemons.
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         match entry.event:
             case Event.SURPRISE:
-                raise Broken(f"{daemon} of n{node.number}: unexpected log entry: {dict(entry.fields)}")
+                raise InvariantViolation(f"{daemon} of n{node.number}: unexpected log entry: {dict(entry.fields)}")
             case Event.GROUP_STARTED:
-                self._judge_start(node, dict(entry.fields))
+                self._check_start(node, dict(entry.fields))
             case Event.GROUP_FINISHED:
-                self._judge_finish(node, dict(entry.fields))
+                self._check_finish(node, dict(entry.fields))
             case _:
                 pass
 
-    def _judge_start(self, node: SimNode, fields: dict[str, Any]) -> None:
+    def _check_start(self, node: SimNode, fields: dict[str, Any]) -> None:
         fs, start, members, me = str(fields["fs"]), start_named(fields["start"]), lives(fields["members"]), node.life
         assert me is not None
         self.made[me, fs] = start
         if self._lacks_quorum(node) and (fields["lost"] or not self._only_drops_leavers(node, fs, members)):
-            raise Broken(f"invariant 6: n{node.number} starts {fs} without quorum")
-        for other in predicates.left_out(self.nodes.values(), node, fs, members, self.lied):
-            raise Broken(f"invariant 11: n{node.number} starts {fs} without n{other.number}, which can write")
+            raise InvariantViolation(f"invariant 6: n{node.number} starts {fs} without quorum")
+        for other in predicates.left_out(self.nodes.values(), node, fs, members, self.falsely_fenced):
+            raise InvariantViolation(
+                f"invariant 11: n{node.number} starts {fs} without n{other.number}, which can write"
+            )
         if node.writes(fs):
-            self._judge_stops(node, fs, start)
+            self._check_stops(node, fs, start)
         for life in members:
             by = predicates.recovered_by([y for x, f, y in self.recovered if (x, f) == (life, fs)], self.nodes.values())
             # With two_node, a node that was falsely declared off can fence its peer as well. Both are excused then.
-            if by is not None and not {me, by} <= self.lied:
-                raise Broken(f"invariant 9: n{node.number} starts {fs} with {life}, which {by} has recovered")
+            if by is not None and not {me, by} <= self.falsely_fenced:
+                raise InvariantViolation(
+                    f"invariant 9: n{node.number} starts {fs} with {life}, which {by} has recovered"
+                )
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
 
     def may_run_without_quorum(self, node: SimNode) -> bool:
@@ -101,23 +105,27 @@ class InvariantWorld(World):
         joiner = node.ocfs2.group(fs).joiner
         return self.may_run_without_quorum(node) and joiner not in members
 
-    def _judge_stops(self, node: SimNode, fs: str, start: StartName) -> None:
+    def _check_stops(self, node: SimNode, fs: str, start: StartName) -> None:
         for other in self.nodes.values():
-            if other is node or other.ocfs2 is None or not other.writes(fs) or other.life in self.lied:
+            if other is node or other.ocfs2 is None or not other.writes(fs) or other.life in self.falsely_fenced:
                 continue
             local, group = other.ocfs2.local(fs), other.ocfs2.group(fs)
             same, newer = local.started == start, local.started > start
             if local.running and predicates.runs_on(node, group.members, same=same, newer=newer):
-                raise Broken(f"invariant 6: n{node.number} starts {fs}, and n{other.number} has not stopped")
+                raise InvariantViolation(
+                    f"invariant 6: n{node.number} starts {fs}, and n{other.number} has not stopped"
+                )
 
     def _is_recovered(self, _life: Life, _fs: str) -> bool:
         """Whether a START that leaves a boot out is the recovery of that boot."""
         return True
 
-    def _judge_finish(self, node: SimNode, fields: dict[str, Any]) -> None:
+    def _check_finish(self, node: SimNode, fields: dict[str, Any]) -> None:
         fs, start, members = str(fields["fs"]), start_named(fields["start"]), lives(fields["members"])
         for other in predicates.owing(self.nodes.values(), members, lambda x: self._has_made(x, fs, start)):
-            raise Broken(f"invariant 7: n{node.number} finishes START {start}, which n{other.number} has not performed")
+            raise InvariantViolation(
+                f"invariant 7: n{node.number} finishes START {start}, which n{other.number} has not performed"
+            )
 
     def _has_made(self, node: SimNode, fs: str, start: StartName) -> bool:
         """Whether a node has performed this START or a later one; only each boot's last is remembered."""
@@ -128,77 +136,93 @@ class InvariantWorld(World):
     def _answered(self, node: SimNode, connection: int, code: int, text: str) -> None:
         client = node.clients.get(connection)
         if client is not None and client.mounts and code == 0 and not client.answered:
-            self._judge_mount(node, client.fs)
+            self._check_mount(node, client.fs)
         super()._answered(node, connection, code, text)
 
-    def _judge_mount(self, node: SimNode, name: str) -> None:
+    def _check_mount(self, node: SimNode, name: str) -> None:
         """Invariant 10: a mount succeeds only for the group's current START, once its own kernel has performed it."""
         fs = uuid(name)
         if node.ocfs2 is not None and node.life is not None and not node.mounts.get(name):
             started, wanted = node.ocfs2.local(fs).started, node.ocfs2.group(fs).start
             if started != wanted or self.made.get((node.life, fs)) != started:
-                raise Broken(f"invariant 10: n{node.number} answers 0 after START {started}; the group has {wanted}")
+                raise InvariantViolation(
+                    f"invariant 10: n{node.number} answers 0 after START {started}; the group has {wanted}"
+                )
         for a, b in predicates.one_sided(node, fs, self.writers(name)):
-            raise Broken(f"invariant 10: n{node.number} answers 0, and n{a.number} does not link n{b.number}")
+            raise InvariantViolation(
+                f"invariant 10: n{node.number} answers 0, and n{a.number} does not link n{b.number}"
+            )
 
     def _o2cb_act(self, node: SimNode) -> None:
         action = node.o2cb_todo[0]
         match action:
             case o2do.RemoveNode(_, name) if node.kernel.linked(name):
-                raise Broken(f"invariant 1: n{node.number} asks to remove {name} while it is linked")
+                raise InvariantViolation(f"invariant 1: n{node.number} asks to remove {name} while it is linked")
             case o2do.AnswerShutdown(allow=True) if node.in_use:
-                raise Broken(f"invariant 15: o2cb_controld of n{node.number} allows the engine to stop despite a mount")
+                raise InvariantViolation(
+                    f"invariant 15: o2cb_controld of n{node.number} allows the engine to stop despite a mount"
+                )
             case o2do.Exit() if node.in_use:
-                raise Broken(f"invariant 15: o2cb_controld of n{node.number} exits while a volume is mounted")
+                raise InvariantViolation(
+                    f"invariant 15: o2cb_controld of n{node.number} exits while a volume is mounted"
+                )
         super()._o2cb_act(node)
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]
         match action:
             case ocdo.AnswerShutdown(allow=True) if node.in_use:
-                raise Broken(
+                raise InvariantViolation(
                     f"invariant 15: ocfs2_controld of n{node.number} allows the engine to stop despite a mount"
                 )
             case ocdo.Exit(_, why) if node.in_use:
-                raise Broken(f"invariant 15: ocfs2_controld of n{node.number} exits while a volume is mounted: {why}")
+                raise InvariantViolation(
+                    f"invariant 15: ocfs2_controld of n{node.number} exits while a volume is mounted: {why}"
+                )
             case ocdo.CallKernel(call=Call.LINK, number=number):
                 wrong = predicates.unfit(node, node.standing(number))
                 if wrong:
-                    raise Broken(f"invariant 2: n{node.number} would link n{number}, which {wrong}")
+                    raise InvariantViolation(f"invariant 2: n{node.number} would link n{number}, which {wrong}")
                 if not node.kernel.holds(str(number), False, "ocfs2"):
-                    raise Broken(f"invariant 2: n{node.number} would link n{number} without its lock")
+                    raise InvariantViolation(f"invariant 2: n{node.number} would link n{number} without its lock")
             case ocdo.CloseLock(key):
-                self._judge_close(node, key[0])
+                self._check_close(node, key[0])
             case ocdo.RunFence(life):
-                self._judge_fence(node, life)
+                self._check_fence(node, life)
             case ocdo.Evict(target):
-                self._judge_eviction(node, target)
+                self._check_eviction(node, target)
         super()._ocfs2_act(node)
 
-    def _judge_close(self, node: SimNode, number: int) -> None:
+    def _check_close(self, node: SimNode, number: int) -> None:
         if any(number in node.linked(uuid(fs)) for fs in self.filesystems):
-            raise Broken(f"invariant 1: n{node.number} closes the lock of n{number} before its last link is gone")
+            raise InvariantViolation(
+                f"invariant 1: n{node.number} closes the lock of n{number} before its last link is gone"
+            )
 
-    def _judge_fence(self, node: SimNode, life: Life) -> None:
+    def _check_fence(self, node: SimNode, life: Life) -> None:
         """Invariants 6 and 11: a fence needs quorum, and never hits a node's new boot."""
         if self._lacks_quorum(node):
-            raise Broken(f"invariant 6: n{node.number} fences without quorum")
+            raise InvariantViolation(f"invariant 6: n{node.number} fences without quorum")
         engine = self.engine.engines[node.number]
         lowered = engine.ring == node.ocfs2.channel.ring and not self.engine._quorate(engine.members)
         # With two_node only a daemon that has seen the votes being lowered can know.
         if lowered and not self.engine.two_node and not self._is_requested(node, life):
-            raise Broken(f"invariant 23: n{node.number} fences by itself, with quorum from lowered expected votes")
+            raise InvariantViolation(
+                f"invariant 23: n{node.number} fences by itself, with quorum from lowered expected votes"
+            )
         present = node.ocfs2.present.get(life.node) if node.ocfs2 is not None else None
         if present is not None and present.life != life and self.nodes[life.node].power:
-            raise Broken(f"invariant 11: n{node.number} fences n{life.node} although it knows of its new boot")
+            raise InvariantViolation(
+                f"invariant 11: n{node.number} fences n{life.node} although it knows of its new boot"
+            )
 
     def _is_requested(self, node: SimNode, life: Life) -> bool:
         """Whether an operator has asked for this fence."""
         return life in node.ocfs2.fences and node.ocfs2.fences[life].requested
 
-    def _judge_eviction(self, node: SimNode, target: int) -> None:
+    def _check_eviction(self, node: SimNode, target: int) -> None:
         if self._lacks_quorum(node):
-            raise Broken(f"invariant 6: n{node.number} evicts n{target} without quorum")
+            raise InvariantViolation(f"invariant 6: n{node.number} evicts n{target} without quorum")
 
     def _lacks_quorum(self, node: SimNode) -> bool:
         """Whether a node lacks quorum in the ring that its daemon knows; it cannot know of a later ring yet."""
@@ -213,13 +237,13 @@ class InvariantWorld(World):
             writers, fs = self.writers(name), uuid(name)
             for i, node in enumerate(writers):
                 for a, b in predicates.one_sided(node, fs, writers[i:]):
-                    raise Broken(
+                    raise InvariantViolation(
                         f"invariants 4, 10: n{a.number} and n{b.number} write to {name}, and the former has no link"
                     )
                 for number, address in node.linked(fs).items():
                     peer = self.nodes[number]
                     if peer in writers and address != self.address_of(self.life(number)):
-                        raise Broken(
+                        raise InvariantViolation(
                             f"invariant 4: n{node.number} and n{number} write to {name}; its link is to {address}"
                         )
 
@@ -238,4 +262,4 @@ def lives(names: Iterable[str]) -> list[Life]:
     return [Life(int(number), UNKNOWN_BOOT if boot == "unknown" else boot) for number, _, boot in found]
 
 
-__all__ = ["Broken", "InvariantWorld"]
+__all__ = ["InvariantCluster", "InvariantViolation"]

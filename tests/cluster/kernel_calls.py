@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from tests.cluster.kernel import KernelModel, Refusal
 
 CALLS = (
@@ -15,7 +15,7 @@ CALLS = (
 
 def execute(
     kernel: KernelModel, action: do.Action, mounts: Iterable[str] = (), *, refusal: int = 0
-) -> tuple[KernelModel, told.ControllerEvent | None]:
+) -> tuple[KernelModel, ev.ControllerEvent | None]:
     """Return the kernel after a call, and the resulting event.
 
     Args:
@@ -30,36 +30,36 @@ def execute(
         return _call(kernel, action, mounts)
     except Refusal as no:
         if isinstance(action, do.MakeNode):
-            return kernel, told.CallFailed(action.identity.number, no.errno)
+            return kernel, ev.CallFailed(action.identity.number, no.errno)
         if isinstance(action, do.RemoveNode):
-            return kernel, told.CallFailed(action.number, no.errno)
+            return kernel, ev.CallFailed(action.number, no.errno)
         if isinstance(action, do.MakeCluster | do.RemoveCluster):
-            return kernel, told.ClusterRefused(no.errno)
+            return kernel, ev.ClusterRefused(no.errno)
         raise
 
 
-def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[KernelModel, told.ControllerEvent | None]:
+def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[KernelModel, ev.ControllerEvent | None]:
     match action:
         case do.ReadKernel(cluster):
-            return k, told.KernelRead((k.cluster,) if k.cluster else (), k.nodes if k.cluster == cluster else ())
+            return k, ev.KernelRead((k.cluster,) if k.cluster else (), k.nodes if k.cluster == cluster else ())
         case do.MakeCluster(cluster):
-            return k.create_cluster(cluster), told.ClusterMade()
+            return k.create_cluster(cluster), ev.ClusterMade()
         case do.RemoveCluster(cluster):
-            return k.remove_cluster(cluster), told.ClusterRemoved()
+            return k.remove_cluster(cluster), ev.ClusterRemoved()
         case do.TryLock(number):
             locked = k.flock(str(number), True, "o2cb") if number else k
-            return (k, told.LockBusy(number)) if locked is None else (locked, told.LockTaken(number))
+            return (k, ev.LockBusy(number)) if locked is None else (locked, ev.LockTaken(number))
         case do.Unlock(number):
             return k.close(str(number), True, "o2cb") if number else k, None
         case do.ListLinks(number, name):
-            return k, told.LinksListed(number, k.linked(name))
+            return k, ev.LinksListed(number, k.linked(name))
         case do.MakeNode(identity, local):
-            return k.make_node(identity, local), told.NodeMade(identity.number, identity, local)
+            return k.make_node(identity, local), ev.NodeMade(identity.number, identity, local)
         case do.RemoveNode(number, name):
-            return k.remove_node(name), told.NodeRemoved(number, name)
+            return k.remove_node(name), ev.NodeRemoved(number, name)
         case do.ClaimService():
             claimed = k.flock("service", True, "o2cb")
-            return claimed or k, told.ServiceLockResult(claimed is not None)
+            return claimed or k, ev.ServiceLockResult(claimed is not None)
         case do.ReleaseService():
             return k.close("service", True, "o2cb"), None
         case do.FindUsers():
@@ -68,7 +68,7 @@ def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[Ker
                 *(f"region {r} stands" for r in sorted(k.used)),
                 *(f"{m} is mounted" for m in sorted(mounts)),
             )
-            return k, told.UsersFound(uses)
+            return k, ev.UsersFound(uses)
     raise AssertionError(f"not a kernel action: {action}")
 
 

@@ -15,11 +15,11 @@ from libo2cb.kernel.port import NodeEntry
 from libo2cb.sandbox.engine.model import Activity, Cluster, QueuedEvent, Stream
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from o2cb_controld import actions as o2do
-from o2cb_controld import controller as o2mind
+from o2cb_controld import controller as o2cb_controller
 from o2cb_controld import events as o2ev
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import State as O2State
-from ocfs2_controld import controller as ocmind
+from ocfs2_controld import controller as ocfs2_controller
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ocev
 from ocfs2_controld.core.fencing import NO_HANDOVER, Handover
@@ -287,7 +287,7 @@ class Machines:
         self.engine.join(number, OCFS2, node.ocfs2_pid)
 
     def _begin(self, node: SimNode, settings: Settings) -> OcState:
-        return ocmind.begin(settings, node.handover)
+        return ocfs2_controller.begin(settings, node.handover)
 
     def _found(self, node: SimNode) -> list[ocev.Event]:
         """The kernel state that a starting daemon reads."""
@@ -413,7 +413,7 @@ class Machines:
         if client.mounted or not client.mounts:
             if code in (0, 114) and not client.mounted:
                 client.mounted = True
-                self._say_result(node, connection, client)
+                self._send_result(node, connection, client)
                 return
             node.clients.pop(connection)
             node.ocfs2_inbox.append(ocev.ClientClosed(connection))
@@ -435,9 +435,9 @@ class Machines:
         self.tell(f"n{number} kernel: {client.fs} mounted")
         node.ocfs2_inbox.append(self._mount_table(node))
         if tell_daemon:
-            self._say_result(node, connection, client)
+            self._send_result(node, connection, client)
 
-    def _say_result(self, node: SimNode, connection: int, client: Client) -> None:
+    def _send_result(self, node: SimNode, connection: int, client: Client) -> None:
         message = MountResult("ocfs2", uuid(client.fs), 0, client.service)
         node.ocfs2_inbox.append(ocev.ClientRequest(connection, message))
 
@@ -481,10 +481,10 @@ class Machines:
                 self._ocfs2_act(node)
 
     def _o2cb_step(self, state: O2State, event: o2ev.ControllerEvent) -> tuple[O2State, Sequence[o2do.Action]]:
-        return o2mind.step(state, self.now, event)
+        return o2cb_controller.step(state, self.now, event)
 
     def _ocfs2_step(self, state: OcState, taken: list[ocev.Event]) -> tuple[OcState, Sequence[ocdo.Action]]:
-        return ocmind.step(state, self.now, taken)
+        return ocfs2_controller.step(state, self.now, taken)
 
     def _waits(self, _node: SimNode, _action: o2do.Action | ocdo.Action) -> bool:
         """Whether an action is a separate choice, instead of being performed at once."""

@@ -3,13 +3,13 @@
 from dataclasses import dataclass, field
 
 from ocfs2_controld.core import actions as do
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.runtime.queries import ListError, listing
 from protocol.client import ClientMessage, ListClusters, ListFs, ListMounts, Mount, MountResult, Unmount
-from tests.cluster.world import CLUSTER, SimNode, World, uuid
+from tests.cluster.simulated import CLUSTER, SimNode, SimulatedCluster, uuid
 
 F = uuid("F")
 
@@ -18,9 +18,9 @@ F = uuid("F")
 class Caller:
     """A client connected to n1."""
 
-    desk: "ManualCluster"
+    cluster: "ManualCluster"
     connection: int
-    peer: told.Peer
+    peer: ev.Peer
     lists: list[tuple[str, ...]] = field(default_factory=list)
 
     def send(
@@ -33,16 +33,16 @@ class Caller:
     ) -> list[tuple[int, str]]:
         """Send a record, and return the immediate replies."""
         if isinstance(message, ListFs | ListMounts | ListClusters):
-            found = listing(self.desk.state, message)
+            found = listing(self.cluster.state, message)
             if isinstance(found, ListError):
                 return [(found.code, found.why)]
             self.lists.append(found)
             return []
-        return self._tell(told.ClientRequest(self.connection, message, device, problem, label))
+        return self._tell(ev.ClientRequest(self.connection, message, device, problem, label))
 
     def garble(self, code: int, why: str) -> list[tuple[int, str]]:
         """Send a record that the daemon cannot parse."""
-        return self._tell(told.BadClientRequest(self.connection, code, why))
+        return self._tell(ev.BadClientRequest(self.connection, code, why))
 
     def mount(
         self, service: str = "ocfs2", *, fs: str = "F", device: str | None = None, cluster: str = CLUSTER
@@ -61,13 +61,13 @@ class Caller:
 
     def close(self) -> None:
         """Close the connection. As in the daemon, the mount table is read first."""
-        self.desk.ocfs2(1, self.desk.table(), told.ClientClosed(self.connection))
+        self.cluster.ocfs2(1, self.cluster.table(), ev.ClientClosed(self.connection))
 
     @property
     def statuses(self) -> list[tuple[int, str]]:
         """Every STATUS on this connection."""
         return [
-            (a.code, a.text) for a in self.desk.done if isinstance(a, do.Answer) and a.connection == self.connection
+            (a.code, a.text) for a in self.cluster.done if isinstance(a, do.Answer) and a.connection == self.connection
         ]
 
     @property
@@ -75,13 +75,13 @@ class Caller:
         """The codes of those replies."""
         return [code for code, _ in self.statuses]
 
-    def _tell(self, event: told.Event) -> list[tuple[int, str]]:
+    def _tell(self, event: ev.Event) -> list[tuple[int, str]]:
         before = len(self.statuses)
-        self.desk.ocfs2(1, event)
+        self.cluster.ocfs2(1, event)
         return self.statuses[before:]
 
 
-class ManualCluster(World):
+class ManualCluster(SimulatedCluster):
     """A running cluster that records every action of n1, and checks every reply against invariant 13.
 
     Args:
@@ -111,8 +111,8 @@ class ManualCluster(World):
     def call(self, program: str = "mount.ocfs2", *, uid: int = 0, trusted: bool = True) -> Caller:
         """Connect a client to n1."""
         self.connections += 1
-        peer = told.Peer(1000 + self.connections, uid, float(self.connections), program, trusted)
-        self.ocfs2(1, told.ClientOpened(self.connections, peer))
+        peer = ev.Peer(1000 + self.connections, uid, float(self.connections), program, trusted)
+        self.ocfs2(1, ev.ClientOpened(self.connections, peer))
         return Caller(self, self.connections, peer)
 
     @property
@@ -145,7 +145,7 @@ class ManualCluster(World):
         """Whether nothing of F is left on n1, in the controller or in the kernel."""
         return F not in self.state.locals and F not in self.here.kernel.regions and not self.here.kernel.links
 
-    def table(self) -> told.MountsRead:
+    def table(self) -> ev.MountsRead:
         """The mount table of n1."""
         return self._mount_table(self.here)
 

@@ -6,8 +6,8 @@ the disks and the loops around the rules are modelled. Two more things can happe
     ("agent", N, I)     the fence call I, of node N, takes its next step: read the disks, remove one key, or return
     ("poll", N)         the daemon of node N reads the disks, and registers, reserves or reports
 
-A boot that cannot write to any disk is added to `lied`, which exempts it from the other invariants. Invariant 11
-therefore checks here that no recovery starts while the failed node can still write.
+A boot that cannot write to any disk is added to `falsely_fenced`, which exempts it from the other invariants.
+Invariant 11 therefore checks here that no recovery starts while the failed node can still write.
 """
 
 from collections.abc import Iterable
@@ -16,14 +16,14 @@ from dataclasses import dataclass, replace
 from libo2cb.events import Event, Log
 from libo2cb.fence.scsi import rules
 from ocfs2_controld.core import actions as ocdo
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.plugins.reservations import view
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.reservations import Announcement
-from tests.cluster.invariants import Broken, InvariantWorld
-from tests.cluster.world import OCFS2, Choice, SimNode
+from tests.cluster.invariants import InvariantCluster, InvariantViolation
+from tests.cluster.simulated import OCFS2, Choice, SimNode
 
-STARTING = told.FencingReadiness("scsi", "the disks have not been read yet")
+STARTING = ev.FencingReadiness("scsi", "the disks have not been read yet")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class San:
 
     disks: tuple[rules.Reading, ...]
     own: FrozenMap[int, rules.Registration] = EMPTY
-    reported: FrozenMap[int, tuple[told.Event, ...]] = EMPTY
+    reported: FrozenMap[int, tuple[ev.Event, ...]] = EMPTY
     calls: tuple[Call, ...] = ()
     wiped: bool = False
     overdue: bool = False
@@ -66,7 +66,7 @@ def blank(luns):
     return San(tuple(rules.Reading(f"lun{i}") for i in range(luns)))
 
 
-class Reservations(InvariantWorld):
+class Reservations(InvariantCluster):
     """A mixin, to be listed before a cluster class with invariant checks."""
 
     san = blank(1)
@@ -86,7 +86,7 @@ class Reservations(InvariantWorld):
         self._change(disks=tuple(change(disk) if disk.disk in names else disk for disk in self.san.disks))
         for number, own in self.san.own.items():
             if own.disks and not self.can_write(number):
-                self.lied.add(self.life(number))
+                self.falsely_fenced.add(self.life(number))
 
     def _observed(self, number):
         return rules.observe(self.san.own.get(number, rules.Registration(number)), self.san.disks)
@@ -141,12 +141,12 @@ class Reservations(InvariantWorld):
         step = rules.unfence_step(own, self.san.disks, cluster, operator=operator)
         match step:
             case rules.Fenced(why):
-                return step, (told.SelfFenced(why),)
+                return step, (ev.SelfFenced(why),)
             case rules.Blocked(why, do, may_fence):
-                report = told.FencingReadiness("scsi", why, do, may_fence)
+                report = ev.FencingReadiness("scsi", why, do, may_fence)
             case _:
-                report = told.FencingReadiness("scsi")
-        return step, (report, told.KeysRead(*rules.presence(self.san.disks, cluster), own_lost=bool(own.lost)))
+                report = ev.FencingReadiness("scsi")
+        return step, (report, ev.KeysRead(*rules.presence(self.san.disks, cluster), own_lost=bool(own.lost)))
 
     def poll(self, number, *, operator=False):
         """One pass of the plugin; with `operator`, after `ocfs2_ctl fence unfence`."""
@@ -166,7 +166,9 @@ class Reservations(InvariantWorld):
     def _register(self, number, names):
         own = self.san.own[number]
         if own.disks and not self.san.wiped:
-            raise Broken(f"invariant 23: n{number} registers again in the boot in which it has lost its key")
+            raise InvariantViolation(
+                f"invariant 23: n{number} registers again in the boot in which it has lost its key"
+            )
         self.tell(f"n{number} registers its key")
         self._write(names, lambda disk: replace(disk, keys=disk.keys | {number}))
         self._keep_record(number, rules.registered(own, self.san.disks))
@@ -186,17 +188,19 @@ class Reservations(InvariantWorld):
                 victim = call.target if call.victim is None else call.victim
                 step = rules.fence_step(victim, self._observed(call.caller), self.san.disks, self._view(call.caller))
                 if isinstance(step, rules.Done) and victim and self.can_write(victim):
-                    raise Broken(f"invariant 23: n{call.caller} treats n{call.target} as fenced, but it can write")
+                    raise InvariantViolation(
+                        f"invariant 23: n{call.caller} treats n{call.target} as fenced, but it can write"
+                    )
                 self._put_call(index, replace(call, step=step))
             case rules.Preempt(name, key):
                 self._put_call(index, *([replace(call, step=None)] if call.target else []))
                 self._preempt(call.caller, name, key)
             case rules.Done():
-                self.end_call(index, told.Proof.STORAGE_LOST, "its key is gone")
+                self.end_call(index, ev.Proof.STORAGE_LOST, "its key is gone")
             case rules.Fenced(why):
-                self.end_call(index, told.Proof.SELF_FENCED, why)
+                self.end_call(index, ev.Proof.SELF_FENCED, why)
             case rules.Blocked(why):
-                self.end_call(index, told.Proof.NOTHING, why)
+                self.end_call(index, ev.Proof.NOTHING, why)
 
     def _preempt(self, caller, name, key):
         """The disk refuses the command from a node without a key."""
@@ -204,18 +208,18 @@ class Reservations(InvariantWorld):
             self.tell(f"n{caller} removes the key of n{key} from {name}")
             self._write({name}, lambda disk: replace(disk, keys=disk.keys - {key}))
 
-    def end_call(self, index, proof=told.Proof.NOTHING, text="the agent has timed out"):
+    def end_call(self, index, proof=ev.Proof.NOTHING, text="the agent has timed out"):
         """A fence call returns; by default it is aborted at its current step."""
         call = self.san.calls[index]
         self._put_call(index)
         if call.target:
             self.tell(f"n{call.caller} ocfs2: the fence of n{call.target} ends: {text}")
             self._fence_returned(call.caller, call.target)
-            self.ocfs2(call.caller, told.FenceDone(call.target, proof, text))
+            self.ocfs2(call.caller, ev.FenceDone(call.target, proof, text))
 
     # Power and processes.
 
-    def _found(self, node: SimNode) -> list[told.Event]:
+    def _found(self, node: SimNode) -> list[ev.Event]:
         return [*([STARTING] if self.uses_reservations(node.number) else []), *super()._found(node)]
 
     def kill_ocfs2(self, number: int) -> None:
@@ -234,7 +238,7 @@ class Reservations(InvariantWorld):
     # Invariant 23.
 
     def knows_it_is_fenced(self, number):
-        return any(isinstance(event, told.SelfFenced) for event in self.san.reported.get(number, ()))
+        return any(isinstance(event, ev.SelfFenced) for event in self.san.reported.get(number, ()))
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         if entry.event is Event.STATED and self.now >= node.ocfs2.channel.since + self.grace / 2:
@@ -244,25 +248,29 @@ class Reservations(InvariantWorld):
     def _ocfs2_act(self, node: SimNode) -> None:
         match node.ocfs2_todo[0]:
             case ocdo.RunFence() if self.knows_it_is_fenced(node.number):
-                raise Broken(f"invariant 23: n{node.number} fences, and knows that it is fenced itself")
-            case ocdo.CallKernel(told.Call.START, fs) if not node.writes(fs) and not self._observed(node.number).disks:
+                raise InvariantViolation(f"invariant 23: n{node.number} fences, and knows that it is fenced itself")
+            case ocdo.CallKernel(ev.Call.START, fs) if not node.writes(fs) and not self._observed(node.number).disks:
                 if self.uses_reservations(node.number):
-                    raise Broken(f"invariant 23: n{node.number} mounts before it has registered its key")
+                    raise InvariantViolation(f"invariant 23: n{node.number} mounts before it has registered its key")
             case ocdo.Reset() if self.uses_reservations(node.number):
-                self._judge_reset(node)
+                self._check_reset(node)
         super()._ocfs2_act(node)
 
-    def _judge_reset(self, node):
+    def _check_reset(self, node):
         """A heal does not reset every node that still has its key."""
         state, san = node.ocfs2, self.san
         if san.wiped or san.overdue or state.channel.change is None or self._observed(node.number).fenced:
             return
         doomed = {life.node for life in state.table.begun}
         if node.number in doomed and all(n in doomed or self._observed(n).fenced for n in state.present):
-            raise Broken(f"invariant 23: n{node.number} has its key and resets, and no other node continues")
+            raise InvariantViolation(
+                f"invariant 23: n{node.number} has its key and resets, and no other node continues"
+            )
 
     def judge(self) -> None:
         super().judge()
         for number, node in self.nodes.items():
             if self.knows_it_is_fenced(number) and self._is_idle(node) and node.kernel.regions and node.mounts:
-                raise Broken(f"invariant 23: n{number} knows that it is fenced, and keeps running with a mount")
+                raise InvariantViolation(
+                    f"invariant 23: n{number} knows that it is fenced, and keeps running with a mount"
+                )

@@ -7,7 +7,7 @@ corosync. The output is read from what they write: the daemons' logs, the journa
 the hub's history, ordered by one monotonic clock. At the end the invariants are checked over all of it.
 
     stage.py      the cluster, its volumes, and a fence command that can be made to wait
-    scenes.py     the scenarios; the hub forces the order of events, so none sleeps
+    scenarios.py  the scenarios; the hub forces the order of events, so none sleeps
     timeline.py   the recorded facts, in order
     narration.py  a sentence for each step that matters
     layout.py     formatting

@@ -12,11 +12,11 @@ from types import FrameType
 from typing import Final
 
 from libo2cb.status.screens import wants_colour
-from tests.demo.dlm_scenes import DlmPlay
+from tests.demo.dlm_scenarios import DlmPlay
 from tests.demo.layout import Paper
-from tests.demo.scenes import Play, RacePlay
+from tests.demo.scenarios import Play, RacePlay
 from tests.demo.stage import Stage
-from tests.invariants import judge, report
+from tests.invariants import check_invariants, report
 from tests.invariants.loading import load
 from tests.process.lab import KEEP
 
@@ -34,8 +34,8 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.demo", description="A cluster of three nodes, to watch.")
     parser.add_argument("--plain", action="store_true", help="no colours, also on a terminal")
     parser.add_argument("--keep", action="store_true", help="keep the logs")
-    parser.add_argument("--all", action="store_true", help="also play the remaining scenes with the links driver")
-    parser.add_argument("--driver", choices=ALL, help="play all scenes of this driver only")
+    parser.add_argument("--all", action="store_true", help="also play the remaining scenarios with the links driver")
+    parser.add_argument("--driver", choices=ALL, help="play all scenarios of this driver only")
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, _interrupted)
     colour = not options.plain and wants_colour(os.environ, terminal=sys.stdout.isatty())
@@ -51,7 +51,7 @@ def main(arguments: list[str] | None = None) -> int:
     except Exception as failure:  # noqa: BLE001 (print the traceback, and then a summary)
         traceback.print_exc()
         paper.line()
-        paper.text(f"demo: a scene failed: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}")
+        paper.text(f"demo: a scenario failed: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}")
         return 1
 
 
@@ -75,13 +75,13 @@ def _run(paper: Paper, plays: Mapping[str, type[Play]], *, keep: bool) -> int:
 
 
 def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
-    """Run the scenarios of one driver. Returns the same as `judged`."""
+    """Run the scenarios of one driver. Returns the same as `show_verdict`."""
     with Stage.up(driver) as stage:
         paper.line()
         paper.text(f"Started a cluster with the {driver} driver. Directory: {stage.root}")
         try:
             play(stage, paper).run()
-            last = judged(stage.root, paper)
+            last = show_verdict(stage.root, paper)
         except Exception as failure:
             os.environ[KEEP] = "1"
             failure.add_note(f"everything is stopped, and the logs are kept in {stage.root}")
@@ -93,14 +93,14 @@ def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
     return last
 
 
-def judged(root: Path, paper: Paper) -> str:
+def show_verdict(root: Path, paper: Paper) -> str:
     """Check the invariants on what was recorded in a sandbox, and show the verdict.
 
     Returns:
         The last line: KEPT, or the violations.
     """
     history = load(root, at_rest=True)
-    verdicts = judge(history)
+    verdicts = check_invariants(history)
     broken = [verdict for verdict in verdicts if not verdict.kept]
     paper.text(f"Checked {len(verdicts)} invariants against {len(history)} logged events.")
     if not broken and not history.problems:

@@ -28,7 +28,7 @@ class Paper:
     def __init__(self, to: TextIO, *, colour: bool) -> None:
         self._to = to
         self._colour = colour
-        self._scenes = 0
+        self._scenarios = 0
 
     def line(self, text: str = "") -> None:
         """A line as it is."""
@@ -40,11 +40,11 @@ class Paper:
         for line in textwrap.wrap(text, WIDTH, initial_indent=indent, subsequent_indent=indent):
             self.line(line)
 
-    def scene(self, title: str, look: str) -> None:
+    def scenario(self, title: str, look: str) -> None:
         """The heading of a scenario, and what to look for in it."""
-        self._scenes += 1
+        self._scenarios += 1
         self.line()
-        self.line(self._paint(f"== {self._scenes}. {title} ".ljust(WIDTH, "="), "1"))
+        self.line(self._paint(f"== {self._scenarios}. {title} ".ljust(WIDTH, "="), "1"))
         self.text(look)
 
     def steps(self, steps: Iterable[Step], zero: int) -> None:

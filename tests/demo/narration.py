@@ -53,18 +53,18 @@ class Names:
         return " ".join(dict.fromkeys(self.life(str(x)) for x in fact.texts(name))) or "nobody"
 
 
-Telling = Callable[[Fact, Names], tuple[str, str] | None]
+Narrator = Callable[[Fact, Names], tuple[str, str] | None]
 
 
-def tell(fact: Fact, who: str, names: Names) -> Step | None:
+def narrate(fact: Fact, who: str, names: Names) -> Step | None:
     """The step for a fact, if it is to be shown."""
     telling = _HUB.get(fact.kind)
     by_hub = telling is not None
-    telling = telling or _TELLINGS.get(fact.kind)
-    said = telling(fact, names) if telling is not None and fact.mono is not None else None
-    if said is None or fact.mono is None:
+    telling = telling or _NARRATORS.get(fact.kind)
+    output = telling(fact, names) if telling is not None and fact.mono is not None else None
+    if output is None or fact.mono is None:
         return None
-    verb, text = said
+    verb, text = output
     for uuid, label in names.labels.items():
         text = text.replace(uuid, label)
     if by_hub:
@@ -128,7 +128,7 @@ def _refused(text: str, fact: Fact) -> str:
     return text if fact.done else f"{text}: refused, errno {fact.number('errno')}"
 
 
-_HUB: Final[Mapping[str, Telling]] = {
+_HUB: Final[Mapping[str, Narrator]] = {
     "hub_power_off": lambda f, _: ("POWER", f"{f.node} loses power"),
     Engine.DIED: _died,
     "hub_engine": lambda f, _: ("HANG", f"{f.node} stops responding") if f.text("state") == "hung" else None,
@@ -141,7 +141,7 @@ _POWER: Final = frozenset({"hub_power_off", "hub_engine", Engine.DIED})
 
 _SOMEBODY: Final[Mapping[str, str]] = {Client.MOUNTED: "mount.ocfs2", Client.UNMOUNTED: "umount.ocfs2"}
 
-_TELLINGS: Final[Mapping[str, Telling]] = {
+_NARRATORS: Final[Mapping[str, Narrator]] = {
     Process.KILLED: lambda _, __: ("KILLED", "by kill -9"),
     Event.STARTING: lambda f, _: ("BEGINS", f"pid {f.text('pid')}"),
     Event.READY: lambda f, _: ("READY", f.text("cause")),

@@ -98,7 +98,7 @@ class Stage:
         """Mount on all nodes at once."""
         mounts = [node.begin_mount(self.volume, f"/{LABEL}") for node in self.lab.nodes.values()]
         for mount in mounts:
-            mount.worked()
+            mount.check()
         for node in self.lab.nodes.values():
             node.group(self.volume, members=list(NODES))
         self.lab.rest()

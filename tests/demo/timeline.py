@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from libo2cb.events import Event
-from tests.demo.narration import Names, Step, tell
+from tests.demo.narration import Names, Step, narrate
 from tests.invariants.history import Fact, Kernel, Source
 from tests.invariants.loading import load
 
@@ -50,7 +50,7 @@ class Timeline:
         stopped: set[tuple[str, str]] = set()
         for fact in facts:
             who = callers.get((fact.node or "", fact.mono or 0), "") if fact.source is Source.KERNEL else fact.daemon
-            step = tell(fact, who, self._names)
+            step = narrate(fact, who, self._names)
             place = fact.node or "", fact.fs
             if fact.kind == Event.GROUP_STOPPED:
                 stopped.add(place)

@@ -230,20 +230,20 @@ class Listeners:
         self, node: int, listener: str = "o2cb"
     ) -> tuple[MembershipPort, EventRecorder[MembershipEvent]]:
         """A membership port that has received its initial events."""
-        port, ear = self.engine.membership(node, listener), EventRecorder[MembershipEvent]()
-        await port.start(ear)
+        port, recorder = self.engine.membership(node, listener), EventRecorder[MembershipEvent]()
+        await port.start(recorder)
         self._stack.push_async_callback(port.close)
-        heard = await ear.until(lambda events: any(isinstance(e, Members) for e in events))
-        assert [type(e) for e in heard][:2] == [EngineUp, Members]
-        return port, ear
+        received = await recorder.until(lambda events: any(isinstance(e, Members) for e in events))
+        assert [type(e) for e in received][:2] == [EngineUp, Members]
+        return port, recorder
 
     async def channel(self, node: int, listener: str = "ocfs2") -> tuple[ChannelPort, EventRecorder[ChannelEvent]]:
         """A channel port that has received its initial events."""
-        port, ear = self.engine.channel(node, listener), EventRecorder[ChannelEvent]()
-        await port.start(ear)
+        port, recorder = self.engine.channel(node, listener), EventRecorder[ChannelEvent]()
+        await port.start(recorder)
         self._stack.push_async_callback(port.close)
-        await ear.until(lambda events: {ChannelMembers, ChannelRing} <= {type(e) for e in events})
-        return port, ear
+        await recorder.until(lambda events: {ChannelMembers, ChannelRing} <= {type(e) for e in events})
+        return port, recorder
 
 
 @asynccontextmanager

@@ -132,10 +132,10 @@ class O2cb:
         return [sys.executable, "-m", "tests.engine.member", "o2cb", str(self.kernels.place), str(node)]
 
     async def start_keeper(self, node: int) -> EventRecorder:
-        ear = EventRecorder()
+        recorder = EventRecorder()
         self.keepers[node] = self.membership(node, KEEPER)
-        await self.keepers[node].start(ear)
-        return ear
+        await self.keepers[node].start(recorder)
+        return recorder
 
     async def do(self, node: int, what: str) -> None:
         """An engine is killed by ending its heartbeat, and stopped by ending o2cb_controld."""
@@ -168,8 +168,8 @@ async def o2cb() -> AsyncIterator[O2cb]:
     ):
         engine = O2cb(Path(place))
         try:
-            for ear in [await engine.start_keeper(node) for node in engine.sessions]:
-                await ear.until(lambda events: any(isinstance(e, Members) and len(e.members) == 3 for e in events))
+            for recorder in [await engine.start_keeper(node) for node in engine.sessions]:
+                await recorder.until(lambda events: any(isinstance(e, Members) and len(e.members) == 3 for e in events))
             yield engine
         finally:
             await asyncio.gather(*(keeper.close() for keeper in engine.keepers.values()))

@@ -24,11 +24,11 @@ def has(kind: type[Any]) -> Callable[[list[E]], bool]:
 async def membership(
     engine: Corosync, node: int = 1
 ) -> AsyncIterator[tuple[CorosyncMembership, EventRecorder[MembershipEvent]]]:
-    port, ear = engine.membership(node, "o2cb"), EventRecorder[MembershipEvent]()
-    await port.start(ear)
+    port, recorder = engine.membership(node, "o2cb"), EventRecorder[MembershipEvent]()
+    await port.start(recorder)
     try:
-        await ear.until(has(Members))
-        yield port, ear
+        await recorder.until(has(Members))
+        yield port, recorder
     finally:
         await port.close()
 
@@ -37,11 +37,11 @@ async def membership(
 async def channel(
     engine: Corosync, node: int = 1
 ) -> AsyncIterator[tuple[CorosyncChannel, EventRecorder[ChannelEvent]]]:
-    port, ear = engine.channel(node, "ocfs2"), EventRecorder[ChannelEvent]()
-    await port.start(ear)
+    port, recorder = engine.channel(node, "ocfs2"), EventRecorder[ChannelEvent]()
+    await port.start(recorder)
     try:
-        await ear.until(lambda heard: {ChannelMembers, ChannelRing} <= {type(e) for e in heard})
-        yield port, ear
+        await recorder.until(lambda heard: {ChannelMembers, ChannelRing} <= {type(e) for e in heard})
+        yield port, recorder
     finally:
         await port.close()
 

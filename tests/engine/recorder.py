@@ -28,8 +28,8 @@ class EventRecorder(Generic[E]):
                     await self._news.wait()
         except TimeoutError:
             raise AssertionError(f"the expected event did not arrive; received: {self.events}") from None
-        heard, self.events = self.events, []
-        return heard
+        received, self.events = self.events, []
+        return received
 
     async def last(self, event: E) -> list[E]:
         """Wait for this event."""

@@ -50,18 +50,18 @@ def switches(thread: threading.Thread) -> int:
 
 
 async def go_away_and_come_back(times: int) -> None:
-    async with running_corosync(1) as engine, membership(engine) as (_, ear), channel(engine) as (port, members):
+    async with running_corosync(1) as engine, membership(engine) as (_, recorder), channel(engine) as (port, members):
         counts = []
         for _ in range(times):
             await engine.do(1, "kill")
-            assert [type(e) for e in await ear.until(has(EngineDown))] == [EngineDown]
+            assert [type(e) for e in await recorder.until(has(EngineDown))] == [EngineDown]
             assert [type(e) for e in await members.until(has(ChannelDown))] == [ChannelDown]
             port.send(b"lost")
             # A killed corosync leaves its shared memory behind.
             engine.cluster.run(1, ("sh", "-c", "rm -rf /dev/shm/qb-*"))
             await engine.do(1, "start")
-            heard = await ear.until(has(Members))
-            assert isinstance(heard[0], EngineUp), "EngineUp must come first, after a single EngineDown"
+            received = await recorder.until(has(Members))
+            assert isinstance(received[0], EngineUp), "EngineUp must come first, after a single EngineDown"
             await members.until(lambda e: {ChannelMembers, ChannelRing} <= {type(x) for x in e})
             port.send(b"word")
             await members.last(Delivered(ChannelMember(1, os.getpid()), b"word"))
@@ -95,7 +95,11 @@ def test_idle_ports_do_not_wake_up() -> None:
 
 def test_hung_corosync_blocks_neither_the_loop_nor_close() -> None:
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (quorum, _), channel(engine) as (port, ear):
+        async with (
+            running_corosync(1) as engine,
+            membership(engine) as (quorum, _),
+            channel(engine) as (port, recorder),
+        ):
             async with hung(engine):
                 for i in range(3000):
                     port.send(b"%d" % i)
@@ -111,14 +115,14 @@ def test_hung_corosync_blocks_neither_the_loop_nor_close() -> None:
             for thread in workers():
                 await asyncio.to_thread(thread.join, PATIENCE)
             assert workers() == [], "the threads should exit when corosync resumes"
-            assert ear.events == [], "no event may follow close"
+            assert recorder.events == [], "no event may follow close"
 
     asyncio.run(run())
 
 
 def test_messages_sent_during_a_hang_are_delivered_in_order() -> None:
     async def run() -> None:
-        async with running_corosync(1) as engine, channel(engine) as (port, ear):
+        async with running_corosync(1) as engine, channel(engine) as (port, recorder):
             payloads = [b"%d " % i + b"x" * 4096 for i in range(3000)]
             async with hung(engine):
                 for payload in payloads:
@@ -126,8 +130,8 @@ def test_messages_sent_during_a_hang_are_delivered_in_order() -> None:
                 assert port._link is not None
                 assert port._link._unsent, "the test must send more than corosync's buffer holds"
                 await asyncio.sleep(0)
-            heard = await ear.until(lambda e: len([x for x in e if isinstance(x, Delivered)]) == len(payloads))
-            assert [e.payload for e in heard if isinstance(e, Delivered)] == payloads
+            received = await recorder.until(lambda e: len([x for x in e if isinstance(x, Delivered)]) == len(payloads))
+            assert [e.payload for e in received if isinstance(e, Delivered)] == payloads
 
     asyncio.run(run())
 
@@ -136,18 +140,18 @@ def test_channel_goes_down_and_rejoins_when_corosync_accepts_no_messages(monkeyp
     monkeypatch.setattr(channel_module, "MAX_UNSENT", 1 << 20)
 
     async def run() -> None:
-        async with running_corosync(1) as engine, channel(engine) as (port, ear):
+        async with running_corosync(1) as engine, channel(engine) as (port, recorder):
             async with hung(engine):
                 while port._link is None or port._link._size < 1 << 19:
                     port.send(b"x" * 65536)
                 for _ in range(20):
                     port.send(b"x" * 65536)
-                down = (await ear.until(has(ChannelDown)))[-1]
+                down = (await recorder.until(has(ChannelDown)))[-1]
                 assert isinstance(down, ChannelDown)
                 assert "is not accepting messages" in down.reason
-            await ear.until(has(ChannelRing))
+            await recorder.until(has(ChannelRing))
             port.send(b"again")
-            await ear.last(Delivered(ChannelMember(1, os.getpid()), b"again"))
+            await recorder.last(Delivered(ChannelMember(1, os.getpid()), b"again"))
 
     asyncio.run(run())
 
@@ -160,15 +164,15 @@ def test_unresponsive_corosync_is_reported_and_reconnected_after_a_kill(
     async def run() -> None:
         async with running_corosync(1) as engine:
             await engine.do(1, "hang")
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
-            await port.start(ear)
-            (down,) = await ear.until(bool)
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
+            (down,) = await recorder.until(bool)
             assert isinstance(down, EngineDown)
             assert "it is hung" in down.reason
             await engine.do(1, "kill")
             await engine.do(1, "start")
-            heard = [e for e in await ear.until(has(Members)) if not isinstance(e, EngineDown)]
-            assert [type(e) for e in heard][:2] == [EngineUp, Members]
+            received = [e for e in await recorder.until(has(Members)) if not isinstance(e, EngineDown)]
+            assert [type(e) for e in received][:2] == [EngineUp, Members]
             assert len(workers()) == 1
             await port.close()
 
@@ -177,14 +181,18 @@ def test_unresponsive_corosync_is_reported_and_reconnected_after_a_kill(
 
 def test_leave_is_delivered_after_all_sent_messages() -> None:
     async def run() -> None:
-        async with running_corosync(2) as engine, channel(engine, 2) as (_, ear), channel(engine, 1) as (port, _other):
-            await ear.until(has(ChannelMembers))
+        async with (
+            running_corosync(2) as engine,
+            channel(engine, 2) as (_, recorder),
+            channel(engine, 1) as (port, _other),
+        ):
+            await recorder.until(has(ChannelMembers))
             payloads = [b"%d " % i + b"x" * 1024 for i in range(5000)]
             for payload in payloads:
                 port.send(payload)
             await port.close()
             gone = ChannelMembers((me(2),), (), ((me(1), Reason.LEAVE),))
-            assert [e.payload for e in await ear.last(gone) if isinstance(e, Delivered)] == payloads
+            assert [e.payload for e in await recorder.last(gone) if isinstance(e, Delivered)] == payloads
 
     asyncio.run(run())
 
@@ -195,7 +203,7 @@ def me(node: int) -> ChannelMember:
 
 def test_invalid_reload_changes_nothing_and_the_next_valid_one_is_read() -> None:
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             cluster = engine.cluster
             file = cluster.seats[1].directory / "etc" / "corosync.conf"
             good = file.read_text()
@@ -205,8 +213,8 @@ def test_invalid_reload_changes_nothing_and_the_next_valid_one_is_read() -> None
             assert cluster.reload(1).returncode == 0
             file.write_text(configuration((*cluster.members, Member.of(2)), cluster.settings))
             assert cluster.reload(1).returncode == 0
-            heard = await ear.until(has(Configured))
-            now = [e for e in heard if isinstance(e, Configured)]
+            received = await recorder.until(has(Configured))
+            now = [e for e in received if isinstance(e, Configured)]
             assert len(now) == 1, "a reload without changes must not be reported"
             assert [n.number for n in now[0].nodes] == [1, 2]
 
@@ -217,13 +225,13 @@ def test_rapid_reloads_never_yield_a_mixed_configuration() -> None:
     """The last event shows the last reload, even if others happened while the keys were being read."""
 
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             cluster = engine.cluster
             for count in (40, 2, 30, 3, 20):
                 members = (*cluster.members, *(Member.of(n) for n in range(2, count + 1)))
                 cluster.configure(members)
                 assert cluster.reload(1).returncode == 0
-            last = await ear.until(lambda e: any(isinstance(x, Configured) and len(x.nodes) == 20 for x in e))
+            last = await recorder.until(lambda e: any(isinstance(x, Configured) and len(x.nodes) == 20 for x in e))
             sizes = [len(e.nodes) for e in last if isinstance(e, Configured)]
             assert set(sizes) <= {40, 2, 30, 3, 20}, "a configuration mixes two reloads"
 
@@ -233,13 +241,13 @@ def test_rapid_reloads_never_yield_a_mixed_configuration() -> None:
 def test_two_node_flag_is_reported_and_cleared_by_a_third_node() -> None:
     async def run() -> None:
         async with running_corosync(2, Settings(two_node=True)) as engine:
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
-            await port.start(ear)
-            up = (await ear.until(has(Members)))[0]
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
+            up = (await recorder.until(has(Members)))[0]
             assert isinstance(up, EngineUp)
             assert (up.cluster, up.two_node, up.notes) == ("demo", True, ())
             await engine.do(2, "kill")
-            last = (await ear.until(has(Members)))[-1]
+            last = (await recorder.until(has(Members)))[-1]
             assert isinstance(last, Members)
             assert (last.members, last.quorate) == ((1,), True)
             # A third node turns two_node off.
@@ -247,7 +255,7 @@ def test_two_node_flag_is_reported_and_cleared_by_a_third_node() -> None:
             cluster.settings = replace(cluster.settings, two_node=False)
             cluster.configure((*cluster.members, Member.of(3)))
             assert cluster.reload(1).returncode == 0
-            await ear.until(
+            await recorder.until(
                 lambda e: any(isinstance(x, Configured) and len(x.nodes) == 3 and not x.two_node for x in e)
             )
             await port.close()
@@ -262,11 +270,13 @@ def test_missing_quorum_provider_is_reported_with_the_setting_to_add() -> None:
             file.write_text(file.read_text().replace("provider: corosync_votequorum", ""))
             await engine.do(1, "stop")
             await engine.do(1, "start")
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
-            await port.start(ear)
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
             # Until corosync has started, the port also reports that it is not running.
-            heard = await ear.until(lambda e: any(isinstance(x, EngineDown) and "CS_ERR" not in x.reason for x in e))
-            down = heard[-1]
+            received = await recorder.until(
+                lambda e: any(isinstance(x, EngineDown) and "CS_ERR" not in x.reason for x in e)
+            )
+            down = received[-1]
             assert isinstance(down, EngineDown)
             assert "corosync has no quorum provider" in down.reason
             assert "provider: corosync_votequorum" in down.reason
@@ -288,9 +298,9 @@ def test_access_denied_is_reported_with_a_hint_at_uidgid() -> None:
 
     async def run() -> None:
         async with running_corosync(1) as engine:
-            port, ear = CorosyncMembership("o2cb", nobody(engine.enter(1))), EventRecorder[MembershipEvent]()
-            await port.start(ear)
-            (down,) = await ear.until(bool)
+            port, recorder = CorosyncMembership("o2cb", nobody(engine.enter(1))), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
+            (down,) = await recorder.until(bool)
             assert isinstance(down, EngineDown)
             assert "CS_ERR_ACCESS (11)" in down.reason
             assert "uidgid.d" in down.reason
@@ -304,14 +314,14 @@ def test_node_does_not_join_while_the_ring_is_too_large(monkeypatch: pytest.Monk
         async with running_corosync(1) as engine:
             with monkeypatch.context() as few:
                 few.setattr(nodelist, "MAX_RING_MEMBERS", 0)
-                port, ear = engine.channel(1, "ocfs2"), EventRecorder[ChannelEvent]()
-                await port.start(ear)
-                (down,) = await ear.until(bool)
+                port, recorder = engine.channel(1, "ocfs2"), EventRecorder[ChannelEvent]()
+                await port.start(recorder)
+                (down,) = await recorder.until(bool)
                 assert isinstance(down, ChannelDown)
                 assert "node 1 cannot join the CPG group" in down.reason
                 port.send(b"lost")
-            heard = await ear.until(has(ChannelMembers))
-            assert Delivered not in {type(e) for e in heard}
+            received = await recorder.until(has(ChannelMembers))
+            assert Delivered not in {type(e) for e in received}
             await port.close()
 
     asyncio.run(run())
@@ -324,7 +334,7 @@ def test_ports_work_with_socket_ipc() -> None:
         settings = Settings(system=("qb_ipc_type: socket",))
         async with (
             running_corosync(1, settings) as engine,
-            channel(engine) as (port, ear),
+            channel(engine) as (port, recorder),
             membership(engine) as (_, quorum),
         ):
             payloads = [b"%d " % i + b"x" * (i % 7 * 900) for i in range(2000)]
@@ -332,15 +342,15 @@ def test_ports_work_with_socket_ipc() -> None:
                 for payload in payloads:
                     port.send(payload)
                 await asyncio.sleep(0)
-            heard = await ear.until(lambda e: len([x for x in e if isinstance(x, Delivered)]) == len(payloads))
-            assert [e.payload for e in heard if isinstance(e, Delivered)] == payloads
+            received = await recorder.until(lambda e: len([x for x in e if isinstance(x, Delivered)]) == len(payloads))
+            assert [e.payload for e in received if isinstance(e, Delivered)] == payloads
             before = descriptors()
             for _ in range(3):
                 await engine.do(1, "kill")
-                await ear.until(has(ChannelDown))
+                await recorder.until(has(ChannelDown))
                 await quorum.until(has(EngineDown))
                 await engine.do(1, "start")
-                await ear.until(has(ChannelRing))
+                await recorder.until(has(ChannelRing))
                 await quorum.until(has(Members))
             assert descriptors() == before
 
@@ -349,15 +359,15 @@ def test_ports_work_with_socket_ipc() -> None:
 
 def test_forced_shutdown_asks_nobody_and_is_given_as_the_reason() -> None:
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             # corosync would wait for a missing answer longer than this test does.
             await engine.patience(1, 120)
             done = await asyncio.to_thread(engine.cluster.run, 1, ("corosync-cfgtool", "-H", "--force"))
             assert done.returncode == 0
-            heard = await ear.until(has(EngineDown))
-            assert ShutdownAsked not in {type(e) for e in heard}
-            assert isinstance(heard[-1], EngineDown)
-            assert "forced to stop" in heard[-1].reason
+            received = await recorder.until(has(EngineDown))
+            assert ShutdownAsked not in {type(e) for e in received}
+            assert isinstance(received[-1], EngineDown)
+            assert "forced to stop" in received[-1].reason
 
     asyncio.run(run())
 
@@ -367,10 +377,10 @@ def test_exception_in_a_sink_is_reported_and_stops_its_events() -> None:
         reports: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reports.put_nowait(context))
         async with running_corosync(1) as engine:
-            heard: list[MembershipEvent] = []
+            received: list[MembershipEvent] = []
 
             def sink(event: MembershipEvent) -> None:
-                heard.append(event)
+                received.append(event)
                 if isinstance(event, Members):
                     raise ZeroDivisionError
 
@@ -380,7 +390,7 @@ def test_exception_in_a_sink_is_reported_and_stops_its_events() -> None:
             assert isinstance(report["exception"], ZeroDivisionError)
             await engine.do(1, "kill")
             await port.close()
-            assert ([type(e) for e in heard], reports.qsize()) == ([EngineUp, Members], 0)
+            assert ([type(e) for e in received], reports.qsize()) == ([EngineUp, Members], 0)
 
     asyncio.run(run())
 
@@ -391,27 +401,27 @@ def test_internal_error_is_reported_and_the_port_reconnects(monkeypatch: pytest.
     async def run() -> None:
         reports: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reports.put_nowait(context))
-        async with running_corosync(2) as engine, membership(engine) as (_, ear):
+        async with running_corosync(2) as engine, membership(engine) as (_, recorder):
             with monkeypatch.context() as patch:
                 patch.setattr("libo2cb.engine.corosync.assembler.QuorumTracker.handle", _fails)
                 await engine.do(2, "kill")
                 report = await asyncio.wait_for(reports.get(), PATIENCE)
                 assert isinstance(report["exception"], ZeroDivisionError)
-                (*_, down) = await ear.until(has(EngineDown))
+                (*_, down) = await recorder.until(has(EngineDown))
                 assert isinstance(down, EngineDown)
                 assert "internal error while handling a corosync event: ZeroDivisionError" in down.reason
-            heard = await ear.until(has(Members))
-            assert {EngineUp, Members} <= {type(e) for e in heard}
-            assert isinstance(heard[-1], Members)
-            assert heard[-1].members == (1,)
+            received = await recorder.until(has(Members))
+            assert {EngineUp, Members} <= {type(e) for e in received}
+            assert isinstance(received[-1], Members)
+            assert received[-1].members == (1,)
             # Likewise for an error outside dispatch, while the configuration is read.
             with monkeypatch.context() as patch:
                 patch.setattr(nodelist, "read", _fails)
                 await engine.add(3, "10.99.0.3")
                 assert isinstance((await asyncio.wait_for(reports.get(), PATIENCE))["exception"], ZeroDivisionError)
-                await ear.until(has(EngineDown))
-            heard = await ear.until(has(Members))
-            up = next(e for e in heard if isinstance(e, EngineUp))
+                await recorder.until(has(EngineDown))
+            received = await recorder.until(has(Members))
+            up = next(e for e in received if isinstance(e, EngineUp))
             assert [n.number for n in up.nodes] == [1, 2, 3]
 
     asyncio.run(run())
@@ -424,15 +434,15 @@ def _fails(*_: object, **__: object) -> None:
 def test_descriptor_shortage_is_reported_and_the_port_connects_later(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             before = descriptors()
             with monkeypatch.context() as patch:
                 patch.setattr(os, "dup", _no_descriptor)
-                await port.start(ear)
-                (down,) = await ear.until(has(EngineDown))
+                await port.start(recorder)
+                (down,) = await recorder.until(has(EngineDown))
                 assert isinstance(down, EngineDown)
                 assert down.reason.startswith("this process cannot connect to corosync: Too many open files; let ")
-            await ear.until(has(Members))
+            await recorder.until(has(Members))
             await port.close()
             assert descriptors() <= before + 1  # the event loop's descriptor
 
@@ -449,15 +459,15 @@ def test_partial_connection_is_closed_and_retried() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
             await room(engine, "$(( $(df -B1 --output=used /dev/shm | tail -1) + 5000000 ))")
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             before = descriptors()
-            await port.start(ear)
-            (down,) = await ear.until(has(EngineDown))
+            await port.start(recorder)
+            (down,) = await recorder.until(has(EngineDown))
             assert isinstance(down, EngineDown)
             assert "CS_ERR_NO_SPACE" in down.reason
             assert "make /dev/shm larger" in down.reason
             await room(engine, "1g")
-            await ear.until(has(Members))
+            await recorder.until(has(Members))
             await port.close()
             assert descriptors() <= before + 1  # the event loop's descriptor
 
@@ -473,9 +483,9 @@ def test_eviction_works_with_a_reason_of_any_length() -> None:
     """Corosync accepts 255 bytes, and a daemon's description of a garbled message may be longer."""
 
     async def run() -> None:
-        async with running_corosync(2) as engine, membership(engine) as (port, ear):
+        async with running_corosync(2) as engine, membership(engine) as (port, recorder):
             port.evict(2, "ü" * 200)
-            await ear.until(lambda heard: any(isinstance(e, Members) and e.members == (1,) for e in heard))
+            await recorder.until(lambda heard: any(isinstance(e, Members) and e.members == (1,) for e in heard))
             process = engine.cluster.seats[2].corosync
             assert process is not None
             assert await asyncio.to_thread(process.wait, PATIENCE) == 255
@@ -494,8 +504,8 @@ def test_port_starts_only_once_and_can_be_closed_unstarted() -> None:
 
 
 def test_a_caller_that_fetches_messages_itself_learns_of_the_end_of_corosync() -> None:
-    async def scene() -> None:
-        async with running_corosync(1) as engine, channel(engine) as (port, ear):
+    async def scenario() -> None:
+        async with running_corosync(1) as engine, channel(engine) as (port, recorder):
             fd, receive = port.source()
 
             def fetch() -> tuple[int, bytes] | None:
@@ -508,6 +518,6 @@ def test_a_caller_that_fetches_messages_itself_learns_of_the_end_of_corosync() -
             engine.cluster.kill(1)
             assert fetch() is None
             assert port.source() is None
-            assert [type(e) for e in await ear.until(has(ChannelDown))] == [ChannelDown]
+            assert [type(e) for e in await recorder.until(has(ChannelDown))] == [ChannelDown]
 
-    asyncio.run(scene())
+    asyncio.run(scenario())

@@ -26,15 +26,15 @@ pytestmark = pytest.mark.slow
 
 def names(heard: list[MembershipEvent]) -> list[str]:
     """The node names in the latest event."""
-    told = [[node.name for node in event.nodes] for event in heard if isinstance(event, Configured)]
-    return told[-1] if told else []
+    reported = [[node.name for node in event.nodes] for event in heard if isinstance(event, Configured)]
+    return reported[-1] if reported else []
 
 
 def test_value_that_grows_while_it_is_read_keeps_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two reloads in a row: the second falls between reading a key's size and reading its value."""
 
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear), channel(engine) as (_, group):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder), channel(engine) as (_, group):
             cluster, longer = engine.cluster, "a-name-that-is-longer-than-the-one-before"
 
             def reload(number: int, name: str) -> None:
@@ -43,8 +43,8 @@ def test_value_that_grows_while_it_is_read_keeps_the_connection(monkeypatch: pyt
 
             meanwhile(monkeypatch, "nodelist.node.1.name", lambda: reload(3, longer))
             await asyncio.to_thread(reload, 2, "n2")
-            heard = await ear.until(lambda heard: names(heard) == ["n1", longer])
-            assert EngineDown not in {type(e) for e in heard}
+            received = await recorder.until(lambda heard: names(heard) == ["n1", longer])
+            assert EngineDown not in {type(e) for e in received}
             assert ChannelDown not in {type(e) for e in group.events}
 
     asyncio.run(run())
@@ -71,16 +71,16 @@ def test_failed_configuration_read_is_retried_without_engine_down(monkeypatch: p
     monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             with monkeypatch.context() as patch:
                 patch.setattr(handles, "retry_for_code", lambda *_: error)
                 await engine.add(2, "10.99.0.2")
-                (told,) = [e for e in await ear.until(has(Configured)) if isinstance(e, Configured)]
-                assert [n.name for n in told.nodes] == ["n1"], "the old configuration should remain"
-                assert "cannot read corosync's configuration" in told.notes[-1]
-            heard = await ear.until(lambda heard: names(heard) == ["n1", "n2"])
-            assert [e.notes for e in heard if isinstance(e, Configured)][-1] == ()
-            assert EngineDown not in {type(e) for e in heard}
+                (reported,) = [e for e in await recorder.until(has(Configured)) if isinstance(e, Configured)]
+                assert [n.name for n in reported.nodes] == ["n1"], "the old configuration should remain"
+                assert "cannot read corosync's configuration" in reported.notes[-1]
+            received = await recorder.until(lambda heard: names(heard) == ["n1", "n2"])
+            assert [e.notes for e in received if isinstance(e, Configured)][-1] == ()
+            assert EngineDown not in {type(e) for e in received}
 
     asyncio.run(run())
 
@@ -93,24 +93,24 @@ def test_shutdown_answer_leaks_nothing_and_does_not_veto_the_next_request() -> N
         async with running_corosync(1) as engine:
             # corosync would wait for a missing answer longer than this test does.
             await engine.patience(1, 120)
-            async with membership(engine) as (port, ear):
-                await refused(engine, port, ear)
+            async with membership(engine) as (port, recorder):
+                await refused(engine, port, recorder)
             before = descriptors(), connections(engine)
             for _ in range(3):
-                async with membership(engine) as (port, ear):
+                async with membership(engine) as (port, recorder):
                     for _ in range(3):
-                        await refused(engine, port, ear)
+                        await refused(engine, port, recorder)
             assert (descriptors(), connections(engine)) == before
-            async with membership(engine) as (port, ear):
+            async with membership(engine) as (port, recorder):
                 stopping = asyncio.create_task(engine.ask_shutdown(1, 120))
-                (asked,) = await ear.until(has(ShutdownAsked))
+                (asked,) = await recorder.until(has(ShutdownAsked))
                 assert isinstance(asked, ShutdownAsked)
                 port.answer_shutdown(asked.question, True, "nobody needs it")
                 assert await stopping
 
-    async def refused(engine: Corosync, port: Any, ear: Any) -> None:
+    async def refused(engine: Corosync, port: Any, recorder: Any) -> None:
         asking = asyncio.create_task(engine.ask_shutdown(1, 120))
-        (asked,) = await ear.until(has(ShutdownAsked))
+        (asked,) = await recorder.until(has(ShutdownAsked))
         port.answer_shutdown(asked.question, False, "it is needed")
         assert not await asking
 
@@ -121,17 +121,17 @@ def test_restart_of_the_corosync_unit_leaks_nothing() -> None:
     """`systemctl restart corosync` announces a forced shutdown, which is answered too."""
 
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             counts = []
             for _ in range(3):
                 done = await asyncio.to_thread(engine.cluster.run, 1, ("corosync-cfgtool", "-H", "--force"))
                 assert done.returncode == 0
-                await ear.until(has(EngineDown))
+                await recorder.until(has(EngineDown))
                 corosync = engine.cluster.seats[1].corosync
                 assert corosync is not None
                 await asyncio.to_thread(corosync.wait, PATIENCE)
                 await engine.do(1, "start")
-                await ear.until(has(Members))
+                await recorder.until(has(Members))
                 counts.append((descriptors(), mapped()))
             assert len(set(counts)) == 1, counts
 
@@ -154,19 +154,19 @@ def connections(engine: Corosync) -> int:
 
 def test_descriptor_shortage_is_reported_and_closes_no_foreign_descriptor() -> None:
     async def run() -> None:
-        async with running_corosync(1) as engine, membership(engine) as (_, ear):
+        async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             with no_descriptors():
                 first = os.fstat(0)
                 await engine.do(1, "kill")
-                heard = await ear.until(lambda heard: len(heard) == 2)
+                received = await recorder.until(lambda heard: len(heard) == 2)
                 await asyncio.sleep(0.2)  # it keeps retrying
                 assert (os.fstat(0).st_dev, os.fstat(0).st_ino) == (first.st_dev, first.st_ino)
-            assert isinstance(heard[-1], EngineDown)
-            assert "cannot connect to corosync: Too many open files; let this process open more" in heard[-1].reason
-            (down,) = await ear.until(bool)
+            assert isinstance(received[-1], EngineDown)
+            assert "cannot connect to corosync: Too many open files; let this process open more" in received[-1].reason
+            (down,) = await recorder.until(bool)
             assert isinstance(down, EngineDown)
             assert "corosync is not running" in down.reason, "the latest reason should be the current problem"
             await engine.do(1, "start")
-            await ear.until(has(Members))
+            await recorder.until(has(Members))
 
     asyncio.run(run())

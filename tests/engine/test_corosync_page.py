@@ -71,7 +71,7 @@ cfg.reply(allow=False)
 said = asking.communicate()[0]
 print("Could not shutdown" in said, asking.returncode)
 '''
-SAID = """\
+OUTPUT = """\
 nodelist.local_node_pos = 0
 nodelist.node.0.name = 'n1'
 nodelist.node.0.nodeid = 1
@@ -105,4 +105,4 @@ def test_libraries_behave_as_documented() -> None:
             check=False,
         )
     assert done.stderr == ""
-    assert done.stdout == SAID
+    assert done.stdout == OUTPUT

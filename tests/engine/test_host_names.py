@@ -34,10 +34,10 @@ async def by_host_name(monkeypatch: pytest.MonkeyPatch, hosts: str) -> AsyncIter
         yield engine, file
 
 
-async def first(ear: EventRecorder[MembershipEvent], kind: type[E]) -> E:
+async def first(recorder: EventRecorder[MembershipEvent], kind: type[E]) -> E:
     """The first event of a kind."""
     return next(
-        e for e in await ear.until(lambda heard: any(isinstance(e, kind) for e in heard)) if isinstance(e, kind)
+        e for e in await recorder.until(lambda heard: any(isinstance(e, kind) for e in heard)) if isinstance(e, kind)
     )
 
 
@@ -47,13 +47,13 @@ def test_unresolved_host_name_is_retried(monkeypatch: pytest.MonkeyPatch) -> Non
     async def run() -> None:
         six = f"{LOCALHOST}fd00::1 db1\nfd00::2 db2\n10.99.0.1 db1\n"
         async with by_host_name(monkeypatch, six) as (engine, hosts):
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
-            await port.start(ear)
-            up = await first(ear, EngineUp)
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
+            up = await first(recorder, EngineUp)
             assert [n.address for n in up.nodes] == ["10.99.0.1", "db2"]
             assert any("no IPv4 address was found for db2" in note for note in up.notes)
             hosts.write_text(f"{six}10.99.0.2 db2\n")
-            now = await first(ear, Configured)
+            now = await first(recorder, Configured)
             assert (now.nodes[1].address, now.notes) == ("10.99.0.2", ())
             await port.close()
 
@@ -65,9 +65,9 @@ def test_address_that_corosync_uses_wins_over_the_hosts_file(monkeypatch: pytest
         four = f"{LOCALHOST}10.99.0.1 db1\n10.99.0.2 db2\n"
         async with by_host_name(monkeypatch, four) as (engine, hosts):
             hosts.write_text(f"{LOCALHOST}127.0.1.1 db1\n10.99.0.77 db2\n")  # not what corosync resolved
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
-            await port.start(ear)
-            assert [(n.address, n.unreached) for n in (await first(ear, EngineUp)).nodes] == [
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
+            assert [(n.address, n.unreached) for n in (await first(recorder, EngineUp)).nodes] == [
                 ("10.99.0.1", ""),
                 ("10.99.0.2", ""),
             ]
@@ -83,13 +83,13 @@ def test_own_name_on_a_loopback_address_is_skipped_or_reported(monkeypatch: pyte
     async def run() -> None:
         debian = f"{LOCALHOST}127.0.1.1 db1\nfd00::1 db1\nfd00::2 db2\n10.99.0.2 db2\n"
         async with by_host_name(monkeypatch, debian) as (engine, hosts):
-            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
-            await port.start(ear)
-            own = (await first(ear, EngineUp)).nodes[0]
+            port, recorder = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
+            await port.start(recorder)
+            own = (await first(recorder, EngineUp)).nodes[0]
             assert own.address == "127.0.1.1"
             assert own.unreached == "127.0.1.1 is a loopback address, and /etc/hosts assigns it to db1"
             hosts.write_text(f"{debian}10.99.0.1 db1\n")
-            now = await first(ear, Configured)
+            now = await first(recorder, Configured)
             assert (now.nodes[0].address, now.nodes[0].unreached) == ("10.99.0.1", "")
             await port.close()
 

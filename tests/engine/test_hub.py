@@ -21,30 +21,30 @@ A, B = "o2cb_controld", "ocfs2_controld"
 async def membership(
     hub: RunningHub, node: str, listener: str
 ) -> tuple[SandboxMembership, EventRecorder[MembershipEvent]]:
-    port, ear = SandboxMembership(hub.path, node, listener), EventRecorder[MembershipEvent]()
-    await port.start(ear)
-    await ear.until(lambda heard: any(isinstance(e, Members) for e in heard))
-    return port, ear
+    port, recorder = SandboxMembership(hub.path, node, listener), EventRecorder[MembershipEvent]()
+    await port.start(recorder)
+    await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
+    return port, recorder
 
 
-async def shake(hub: RunningHub, times: int, *ears: EventRecorder[MembershipEvent]) -> None:
+async def shake(hub: RunningHub, times: int, *recorders: EventRecorder[MembershipEvent]) -> None:
     """Repeatedly partition n3 and heal, and wait each time until all listeners have the event."""
     for _ in range(times):
         await hub.ask("cut", groups=[["n3"]])
-        for ear in ears:
-            await ear.until(lambda heard: any(isinstance(e, Members) for e in heard))
+        for recorder in recorders:
+            await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
         await hub.ask("heal")
-        for ear in ears:
-            await ear.until(lambda heard: any(isinstance(e, Members) for e in heard))
+        for recorder in recorders:
+            await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
 
 
 def firsts(hub: RunningHub) -> list[str]:
     """For each later ring that both listeners of n1 received, the one that received it first."""
-    heard: dict[str, list[str]] = {}
+    received: dict[str, list[str]] = {}
     for line in hub.history():
         if line["op"] == "deliver" and line["node"] == 1 and line["kind"] == "Members":
-            heard.setdefault(line["ring"], []).append(line["listener"])
-    return [who[0] for who in list(heard.values())[1:] if len(who) == 2]
+            received.setdefault(line["ring"], []).append(line["listener"])
+    return [who[0] for who in list(received.values())[1:] if len(who) == 2]
 
 
 @pytest.mark.parametrize("order", [(A, B), (B, A), ()])
@@ -53,7 +53,7 @@ def test_the_skew_is_seeded_or_forced(order: tuple[str, ...]) -> None:
         async with running_hub(3, seed=7) as hub:
             ports = [await membership(hub, "n1", name) for name in (A, B)]
             await hub.ask("order", node="n1", listeners=order)
-            await shake(hub, 10, *(ear for _, ear in ports))
+            await shake(hub, 10, *(recorder for _, recorder in ports))
             assert len(firsts(hub)) == 20
             assert set(firsts(hub)) == ({order[0]} if order else {A, B})
             for port, _ in ports:
@@ -65,7 +65,7 @@ def test_the_skew_is_seeded_or_forced(order: tuple[str, ...]) -> None:
 def test_forced_order_waits_for_the_first_listeners_acknowledgement() -> None:
     async def run() -> None:
         async with running_hub(3) as hub:
-            port, ear = await membership(hub, "n1", B)
+            port, recorder = await membership(hub, "n1", B)
             # A raw listener that reads but does not acknowledge, as if it were still busy with the event.
             reader, writer = await asyncio.open_unix_connection(hub.path)
             writer.write(encode({"op": "listen", "node": "n1", "listener": A}))
@@ -78,11 +78,11 @@ def test_forced_order_waits_for_the_first_listeners_acknowledgement() -> None:
             for _ in range(20):  # each request makes the hub reconsider its deliveries
                 await hub.ask("order", node="n1", listeners=[A, B])
             acked = len(hub.history())
-            assert ear.events == []
+            assert recorder.events == []
             writer.write(encode({"op": "ack", "count": 3}))
-            await ear.until(bool)
-            told = [i for i, x in enumerate(hub.history()) if x["op"] == "deliver" and x["listener"] == B]
-            assert told[-1] >= acked
+            await recorder.until(bool)
+            reported = [i for i, x in enumerate(hub.history()) if x["op"] == "deliver" and x["listener"] == B]
+            assert reported[-1] >= acked
             writer.close()
             await writer.wait_closed()
             await port.close()
@@ -93,18 +93,18 @@ def test_forced_order_waits_for_the_first_listeners_acknowledgement() -> None:
 def test_a_held_stream_delivers_nothing_until_it_is_released() -> None:
     async def run() -> None:
         async with running_hub(3) as hub:
-            port, ear = await membership(hub, "n1", B)
+            port, recorder = await membership(hub, "n1", B)
             channel, word = SandboxChannel(hub.path, "n1", B), EventRecorder[ChannelEvent]()
             await channel.start(word)
             await word.until(lambda heard: len(heard) == 2)
             await hub.ask("hold", node="n1", what=f"{B}.channel")
             await hub.ask("engine", node="n3", do="kill")
-            await ear.until(bool)
+            await recorder.until(bool)
             await hub.ask("release", node="n1", what=B)
             await word.until(bool)
             history = [(x["op"], x.get("stream")) for x in hub.history()]
-            told = max(i for i, x in enumerate(history) if x == ("deliver", "channel"))
-            assert told > history.index(("release", None)) > history.index(("hold", None))
+            reported = max(i for i, x in enumerate(history) if x == ("deliver", "channel"))
+            assert reported > history.index(("release", None)) > history.index(("hold", None))
             with pytest.raises(HubError, match="not held"):
                 await hub.ask("release", node="n1", what=B)
             with pytest.raises(HubError, match="neither LISTENER"):
@@ -118,18 +118,20 @@ def test_a_held_stream_delivers_nothing_until_it_is_released() -> None:
 def test_client_that_does_not_read_is_dropped_without_affecting_others() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
-            port, ear = SandboxChannel(hub.path, "n1", B), EventRecorder[ChannelEvent]()
-            await port.start(ear)
-            await ear.until(bool)
+            port, recorder = SandboxChannel(hub.path, "n1", B), EventRecorder[ChannelEvent]()
+            await port.start(recorder)
+            await recorder.until(bool)
             with socket.socket(socket.AF_UNIX) as lazy:
                 lazy.connect(hub.path)
                 lazy.sendall(encode({"op": "join", "node": "n2", "listener": B}))
                 for _ in range(200):
                     port.send(b"x" * 65536)
                     await asyncio.sleep(0)
-                await ear.until(lambda heard: any(isinstance(e, ChannelMembers) and e.left for e in heard))
+                await recorder.until(lambda heard: any(isinstance(e, ChannelMembers) and e.left for e in heard))
             port.send(b"still here")
-            await ear.until(lambda heard: any(isinstance(e, Delivered) and e.payload == b"still here" for e in heard))
+            await recorder.until(
+                lambda heard: any(isinstance(e, Delivered) and e.payload == b"still here" for e in heard)
+            )
             causes = [x["cause"] for x in hub.history() if x["op"] == "detach"]
             assert causes == ["dropped"]
             await port.close()
@@ -138,7 +140,7 @@ def test_client_that_does_not_read_is_dropped_without_affecting_others() -> None
 
 
 @pytest.mark.parametrize(
-    ("said", "answer"),
+    ("output", "answer"),
     [
         (b"nonsense\n", "invalid request"),
         (b"[1]\n", "invalid request"),
@@ -151,11 +153,11 @@ def test_client_that_does_not_read_is_dropped_without_affecting_others() -> None
         (b"x" * (MAX_LINE + 1), "at most"),
     ],
 )
-def test_invalid_request_gets_an_error_reply(said: bytes, answer: str) -> None:
+def test_invalid_request_gets_an_error_reply(output: bytes, answer: str) -> None:
     async def run() -> None:
         async with running_hub(2, engines=False) as hub:
             reader, writer = await asyncio.open_unix_connection(hub.path)
-            writer.write(said)
+            writer.write(output)
             lines = [decode(await reader.readline())]
             while "error" not in lines[-1]:
                 lines.append(decode(await reader.readline()))
@@ -169,20 +171,20 @@ def test_invalid_request_gets_an_error_reply(said: bytes, answer: str) -> None:
 
 def test_final_message_is_read_although_writing_to_its_sender_fails() -> None:
     async def run() -> None:
-        heard: list[object] = []
+        received: list[object] = []
         over = asyncio.Event()
 
         def lost(_: Connection) -> None:
             over.set()
 
         ours, theirs = socket.socketpair()
-        connection = Connection(lambda _, message: heard.append(message), lost)
+        connection = Connection(lambda _, message: received.append(message), lost)
         await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, ours)
         with theirs:
             theirs.sendall(encode({"op": "last"}))
         connection.say({"event": "refused by the kernel"})  # before the loop has polled for input
         await asyncio.wait_for(over.wait(), 30)
-        assert heard == [{"op": "last"}]
+        assert received == [{"op": "last"}]
 
     asyncio.run(run())
 
@@ -191,13 +193,13 @@ def test_duplicate_listener_is_refused_until_the_first_has_gone() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
             first, _ = await membership(hub, "n1", A)
-            second, ear = SandboxMembership(hub.path, "n1", A), EventRecorder[MembershipEvent]()
-            await second.start(ear)
-            (event,) = await ear.until(bool)
+            second, recorder = SandboxMembership(hub.path, "n1", A), EventRecorder[MembershipEvent]()
+            await second.start(recorder)
+            (event,) = await recorder.until(bool)
             assert isinstance(event, EngineDown)
             assert "already" in event.reason
             await first.close()
-            assert isinstance((await ear.until(bool))[0], EngineUp), "EngineUp must come first"
+            assert isinstance((await recorder.until(bool))[0], EngineUp), "EngineUp must come first"
             await second.close()
 
     asyncio.run(run())
@@ -206,19 +208,19 @@ def test_duplicate_listener_is_refused_until_the_first_has_gone() -> None:
 def test_port_reports_a_missing_hub_once_and_reconnects() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
-            port, ear = await membership(hub, "n1", A)
+            port, recorder = await membership(hub, "n1", A)
             hub.process.kill()
             await hub.process.wait()
             late, other = SandboxMembership(hub.path, "n2", A), EventRecorder[MembershipEvent]()
             await late.start(other)
-            for e in (ear, other):
+            for e in (recorder, other):
                 (event,) = await e.until(bool)
                 assert isinstance(event, EngineDown)
             again = await start_hub(hub.home)
             try:
                 await again.ask("engine", node="n1", do="start")
-                heard = await ear.until(lambda events: any(isinstance(e, Members) for e in events))
-                assert isinstance(heard[0], EngineUp)
+                received = await recorder.until(lambda events: any(isinstance(e, Members) for e in events))
+                assert isinstance(received[0], EngineUp)
                 assert (await again.ask("status"))["nodes"][1]["engine"] == "down"
                 assert other.events == [], "EngineDown must be reported only once"
             finally:

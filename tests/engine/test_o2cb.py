@@ -30,10 +30,10 @@ def test_a_frozen_volume_is_noted_then_reported_as_down_and_old_messages_are_not
     monkeypatch.setattr(VolumeDirectory, "read_link", lambda *args: thawed.wait() and read_link(*args))
 
     async def run():
-        async with listeners(o2cb) as world:
+        async with listeners(o2cb) as cluster:
             with monkeypatch.context() as patch:
                 patch.setattr(ports, "SLOW_SECONDS", 0.2)
-                (_, members), (port, channel) = await world.membership(1), await world.channel(1)
+                (_, members), (port, channel) = await cluster.membership(1), await cluster.channel(1)
                 thawed.clear()
                 await members.until(lambda events: any(isinstance(e, Configured) and e.notes for e in events))
                 port.send(b"before")
@@ -54,8 +54,8 @@ def test_a_frozen_volume_is_noted_then_reported_as_down_and_old_messages_are_not
 
 def test_a_channel_with_too_many_queued_messages_goes_down_and_joins_again(monkeypatch):
     async def run():
-        async with listeners(o2cb) as world:
-            port, channel = await world.channel(1)
+        async with listeners(o2cb) as cluster:
+            port, channel = await cluster.channel(1)
             monkeypatch.setattr(ports, "MAX_QUEUED_MESSAGES", 0)
             port.send(b"one too many")
             events = await channel.until(has(ChannelRing))

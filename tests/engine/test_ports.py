@@ -99,38 +99,38 @@ def last_ring(heard: list[ChannelEvent]) -> ChannelRing:
 
 def test_port_delivers_engine_up_members_and_configuration_changes(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            port = world.engine.membership(2, "first")
-            heard: list[MembershipEvent] = []
+        async with listeners(make) as cluster:
+            port = cluster.engine.membership(2, "first")
+            received: list[MembershipEvent] = []
             came = asyncio.Event()
 
             def sink(event: MembershipEvent) -> None:
-                heard.append(event)
-                if len(heard) == 2:
+                received.append(event)
+                if len(received) == 2:
                     came.set()
 
             await port.start(sink)
             await asyncio.wait_for(came.wait(), 30)
-            up, now = heard
+            up, now = received
             assert isinstance(up, EngineUp)
             assert (up.local, [n.number for n in up.nodes]) == (2, list(ALL))
             assert isinstance(now, Members)
             assert (now.quorate, now.members, now.joined, now.left) == (True, ALL, ALL, ())
             await port.close()
-            _, ear = await world.membership(1)
-            await world.engine.add(4, "10.99.0.4")
-            event = next(e for e in await ear.until(configured(4)) if isinstance(e, Configured))
+            _, recorder = await cluster.membership(1)
+            await cluster.engine.add(4, "10.99.0.4")
+            event = next(e for e in await recorder.until(configured(4)) if isinstance(e, Configured))
             assert [(n.number, n.name, n.address) for n in event.nodes][3:] == [(4, "n4", "10.99.0.4")]
             assert event.nodes[:3] == up.nodes
-            assert len(heard) == 2, "nothing is delivered after close"
+            assert len(received) == 2, "nothing is delivered after close"
 
     asyncio.run(run())
 
 
 def test_messages_are_totally_ordered_and_precede_their_senders_leave(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            ports = [await world.channel(n) for n in ALL]
+        async with listeners(make) as cluster:
+            ports = [await cluster.channel(n) for n in ALL]
             for i in range(40):
                 for n, (port, _) in zip(ALL, ports, strict=True):
                     port.send(b"%d from %d" % (i, n))
@@ -138,37 +138,37 @@ def test_messages_are_totally_ordered_and_precede_their_senders_leave(make: Make
             port, _ = ports[2]
             port.send(b"x" * 65536)
             await port.close()
-            said = [before_leave(3, await ear.until(left(Reason.LEAVE, 3))) for _, ear in ports[:2]]
-            assert said[0] == said[1]
-            assert [e.payload for e in said[0] if e.sender == me(3)] == [
+            messages = [before_leave(3, await recorder.until(left(Reason.LEAVE, 3))) for _, recorder in ports[:2]]
+            assert messages[0] == messages[1]
+            assert [e.payload for e in messages[0] if e.sender == me(3)] == [
                 *(b"%d from 3" % i for i in range(40)),
                 b"x" * 65536,
             ]
-            first, ear = ports[0]
+            first, recorder = ports[0]
             first.send(b"own")
-            await ear.last(Delivered(me(1), b"own"))
+            await recorder.last(Delivered(me(1), b"own"))
 
     asyncio.run(run())
 
 
 def test_a_payload_beyond_64_kib_is_refused(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            port, ear = await world.channel(1)
+        async with listeners(make) as cluster:
+            port, recorder = await cluster.channel(1)
             with pytest.raises(ValueError, match="65536"):
                 port.send(b"x" * 65537)
             port.send(b"small")
-            await ear.last(Delivered(me(1), b"small"))
+            await recorder.last(Delivered(me(1), b"small"))
 
     asyncio.run(run())
 
 
 def test_killed_process_is_reported_as_procdown_after_its_last_message(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            _, ear = await world.channel(1)
-            _, quorum = await world.membership(1)
-            command = [*world.engine.member(3), "ocfs2", "word"]
+        async with listeners(make) as cluster:
+            _, recorder = await cluster.channel(1)
+            _, quorum = await cluster.membership(1)
+            command = [*cluster.engine.member(3), "ocfs2", "word"]
             child = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
             assert child.stdout is not None
             assert await child.stdout.readline() == b"joined\n"
@@ -176,9 +176,9 @@ def test_killed_process_is_reported_as_procdown_after_its_last_message(make: Mak
             await child.wait()
             victim = ChannelMember(3, child.pid)
             gone = ChannelMembers((me(1),), (), ((victim, Reason.PROCDOWN),))
-            heard = await ear.last(gone)
-            assert heard[0] == ChannelMembers((me(1), victim), ((victim, Reason.JOIN),), ())
-            assert heard[-2:] == [Delivered(victim, b"word"), gone]
+            received = await recorder.last(gone)
+            assert received[0] == ChannelMembers((me(1), victim), ((victim, Reason.JOIN),), ())
+            assert received[-2:] == [Delivered(victim, b"word"), gone]
             assert quorum.events == [], "a process failure is not a node failure"
 
     asyncio.run(run())
@@ -186,22 +186,22 @@ def test_killed_process_is_reported_as_procdown_after_its_last_message(make: Mak
 
 def test_crash_is_reported_as_nodedown_followed_by_the_ring(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            (_, ear), (_, dead) = await world.channel(1), await world.channel(3)
-            (_, quorum), (_, lost) = await world.membership(1), await world.membership(3)
-            await ear.until(bool)
-            await world.engine.do(3, "kill")
-            heard = await ear.until(ring_of(1, 2))
-            assert one_change_and_then_the_ring(heard)
-            assert left(Reason.NODEDOWN, 3)(heard)
-            told = await quorum.until(members(1, 2))
-            assert 3 in changes(told)[1]
-            now = last_members(told)
+        async with listeners(make) as cluster:
+            (_, recorder), (_, dead) = await cluster.channel(1), await cluster.channel(3)
+            (_, quorum), (_, lost) = await cluster.membership(1), await cluster.membership(3)
+            await recorder.until(bool)
+            await cluster.engine.do(3, "kill")
+            received = await recorder.until(ring_of(1, 2))
+            assert one_change_and_then_the_ring(received)
+            assert left(Reason.NODEDOWN, 3)(received)
+            reported = await quorum.until(members(1, 2))
+            assert 3 in changes(reported)[1]
+            now = last_members(reported)
             assert now.quorate
-            assert now.ring == last_ring(heard).ring, "both streams name the same ring"
+            assert now.ring == last_ring(received).ring, "both streams name the same ring"
             assert isinstance((await dead.until(bool))[-1], ChannelDown)
             assert isinstance((await lost.until(bool))[-1], EngineDown)
-            await world.engine.do(3, "start")
+            await cluster.engine.do(3, "start")
             back = await lost.until(members(*ALL))
             if make is o2cb:  # the node may read that it was removed before it sees that its heartbeat has ended
                 back = list(dropwhile(lambda event: isinstance(event, EngineDown), back))
@@ -212,7 +212,7 @@ def test_crash_is_reported_as_nodedown_followed_by_the_ring(make: Make) -> None:
             assert isinstance(back[1], Members)
             assert (back[1].joined, back[1].left) == (back[1].members, ())
             # The port has rejoined by itself, before or after the node met the others.
-            again = await ear.until(lambda e: ring_of(*ALL)(e) and joined(3)(e))
+            again = await recorder.until(lambda e: ring_of(*ALL)(e) and joined(3)(e))
             assert last_ring(await dead.until(ring_of(*ALL))).ring == last_ring(again).ring
 
     asyncio.run(run())
@@ -220,14 +220,14 @@ def test_crash_is_reported_as_nodedown_followed_by_the_ring(make: Make) -> None:
 
 def test_clean_stop_is_reported_as_procdown_and_then_the_ring(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            (_, ear), (_, _gone) = await world.channel(1), await world.channel(3)
-            _, quorum = await world.membership(1)
-            await ear.until(bool)
-            await world.engine.do(3, "stop")
-            heard = await ear.until(ring_of(1, 2))
-            assert one_change_and_then_the_ring(heard)
-            assert left(Reason.PROCDOWN, 3)(heard)
+        async with listeners(make) as cluster:
+            (_, recorder), (_, _gone) = await cluster.channel(1), await cluster.channel(3)
+            _, quorum = await cluster.membership(1)
+            await recorder.until(bool)
+            await cluster.engine.do(3, "stop")
+            received = await recorder.until(ring_of(1, 2))
+            assert one_change_and_then_the_ring(received)
+            assert left(Reason.PROCDOWN, 3)(received)
             assert 3 in changes(await quorum.until(members(1, 2)))[1]
 
     asyncio.run(run())
@@ -235,16 +235,16 @@ def test_clean_stop_is_reported_as_procdown_and_then_the_ring(make: Make) -> Non
 
 def test_a_node_comes_back_with_another_address(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            _, ear = await world.membership(1)
-            await world.engine.do(3, "stop")
-            await ear.until(members(1, 2))
-            await world.engine.readdress(3, "10.99.0.99")
-            now = [e for e in await ear.until(at(3, "10.99.0.99")) if isinstance(e, Configured)][-1]
+        async with listeners(make) as cluster:
+            _, recorder = await cluster.membership(1)
+            await cluster.engine.do(3, "stop")
+            await recorder.until(members(1, 2))
+            await cluster.engine.readdress(3, "10.99.0.99")
+            now = [e for e in await recorder.until(at(3, "10.99.0.99")) if isinstance(e, Configured)][-1]
             assert [n.number for n in now.nodes] == list(ALL)
-            await world.engine.do(3, "start")
-            assert 3 in changes(await ear.until(members(*ALL)))[0]
-            _, there = await world.membership(3, "other")
+            await cluster.engine.do(3, "start")
+            assert 3 in changes(await recorder.until(members(*ALL)))[0]
+            _, there = await cluster.membership(3, "other")
             assert there.events == []
 
     asyncio.run(run())
@@ -254,16 +254,16 @@ def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> 
     unless_o2cb(make, "the node leaves in one event, and joins in the next")
 
     async def run() -> None:
-        async with listeners(make) as world:
-            (_, ear), (_, _other) = await world.channel(1), await world.channel(3)
-            _, quorum = await world.membership(1)
-            await ear.until(bool)
-            await world.engine.do(3, "restart")
+        async with listeners(make) as cluster:
+            (_, recorder), (_, _other) = await cluster.channel(1), await cluster.channel(3)
+            _, quorum = await cluster.membership(1)
+            await recorder.until(bool)
+            await cluster.engine.do(3, "restart")
             # With corosync, the adapter first reloads a longer token, which is reported as Configured.
-            heard = await quorum.until(lambda events: any(isinstance(each, Members) for each in events))
-            (event,) = (each for each in heard if not isinstance(each, Configured))
+            received = await quorum.until(lambda events: any(isinstance(each, Members) for each in events))
+            (event,) = (each for each in received if not isinstance(each, Configured))
             assert (event.members, event.joined, event.left) == (ALL, (3,), (3,))
-            assert left(Reason.NODEDOWN, 3)(await ear.until(ring_of(*ALL)))
+            assert left(Reason.NODEDOWN, 3)(await recorder.until(ring_of(*ALL)))
             assert quorum.events == []
 
     asyncio.run(run())
@@ -273,22 +273,22 @@ def test_partition_and_merge_are_reported_on_both_sides(make: Make) -> None:
     unless_o2cb(make, "a partition blocks the log until it heals or one side has reset itself")
 
     async def run() -> None:
-        async with listeners(make) as world:
-            (_, ear), (port, alone) = await world.channel(1), await world.channel(3)
-            (_, quorum), (_, lonely) = await world.membership(1), await world.membership(3)
-            await ear.until(bool)
-            await world.engine.cut([1, 2], [3])
-            assert left(Reason.NODEDOWN, 3)(await ear.until(ring_of(1, 2)))
+        async with listeners(make) as cluster:
+            (_, recorder), (port, alone) = await cluster.channel(1), await cluster.channel(3)
+            (_, quorum), (_, lonely) = await cluster.membership(1), await cluster.membership(3)
+            await recorder.until(bool)
+            await cluster.engine.cut([1, 2], [3])
+            assert left(Reason.NODEDOWN, 3)(await recorder.until(ring_of(1, 2)))
             assert left(Reason.NODEDOWN, 1)(await alone.until(ring_of(3)))
             assert last_members(await quorum.until(members(1, 2))).quorate
             assert not last_members(await lonely.until(members(3))).quorate
             port.send(b"not gated by quorum")
             await alone.last(Delivered(me(3), b"not gated by quorum"))
-            await world.engine.heal()
-            heard = await ear.until(ring_of(*ALL))
+            await cluster.engine.heal()
+            received = await recorder.until(ring_of(*ALL))
             up = ChannelMembers((me(1), me(3)), ((me(3), Reason.NODEUP),), ())
-            assert one_change_and_then_the_ring(heard), "messages from the other side must not be delivered"
-            assert heard[0] == up, "the pid should be the same"
+            assert one_change_and_then_the_ring(received), "messages from the other side must not be delivered"
+            assert received[0] == up, "the pid should be the same"
             assert changes(await lonely.until(members(*ALL)))[0] >= {1, 2}
 
     asyncio.run(run())
@@ -298,24 +298,24 @@ def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
     unless_o2cb(make, "a node never has a ring of its own: it reads that it was removed, and its ports go down")
 
     async def run() -> None:
-        async with listeners(make) as world:
-            (_, ear), (port, paused) = await world.channel(1), await world.channel(3)
-            _, lonely = await world.membership(3)
-            await ear.until(bool)
-            await world.engine.do(3, "hang")
-            assert left(Reason.NODEDOWN, 3)(await ear.until(ring_of(1, 2)))
+        async with listeners(make) as cluster:
+            (_, recorder), (port, paused) = await cluster.channel(1), await cluster.channel(3)
+            _, lonely = await cluster.membership(3)
+            await recorder.until(bool)
+            await cluster.engine.do(3, "hang")
+            assert left(Reason.NODEDOWN, 3)(await recorder.until(ring_of(1, 2)))
             assert (paused.events, lonely.events) == ([], [])
             port.send(b"nobody else hears it")
-            await world.engine.do(3, "resume")
-            heard = await lonely.until(members(*ALL))
-            assert changes(heard) == ({1, 2}, {1, 2})
+            await cluster.engine.do(3, "resume")
+            received = await lonely.until(members(*ALL))
+            assert changes(received) == ({1, 2}, {1, 2})
             port.send(b"all hear it")
-            told = await paused.last(Delivered(me(3), b"all hear it"))
-            assert told[0] == Delivered(me(3), b"nobody else hears it"), (
+            reported = await paused.last(Delivered(me(3), b"all hear it"))
+            assert reported[0] == Delivered(me(3), b"nobody else hears it"), (
                 "it should be delivered in the ring that the others have left"
             )
-            assert left(Reason.NODEDOWN, 1)(told)
-            back = await ear.last(Delivered(me(3), b"all hear it"))
+            assert left(Reason.NODEDOWN, 1)(reported)
+            back = await recorder.last(Delivered(me(3), b"all hear it"))
             assert any(isinstance(e, ChannelMembers) and e.joined == ((me(3), Reason.NODEUP),) for e in back)
             assert [e.payload for e in back if isinstance(e, Delivered)] == [b"all hear it"]
 
@@ -324,17 +324,17 @@ def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
 
 def test_evicted_node_leaves_the_ring_and_its_ports_go_down(make: Make) -> None:
     async def run() -> None:
-        async with listeners(make) as world:
-            (port, quorum), (_, lost) = await world.membership(1), await world.membership(3)
-            _, dead = await world.channel(3)
+        async with listeners(make) as cluster:
+            (port, quorum), (_, lost) = await cluster.membership(1), await cluster.membership(3)
+            _, dead = await cluster.channel(3)
             port.evict(99, "nobody is there")
             port.evict(3, "its daemon is away for too long")
-            told = await quorum.until(members(1, 2))
-            assert last_members(told).quorate
-            assert 3 in changes(told)[1]
+            reported = await quorum.until(members(1, 2))
+            assert last_members(reported).quorate
+            assert 3 in changes(reported)[1]
             assert isinstance((await lost.until(bool))[-1], EngineDown)
             assert isinstance((await dead.until(bool))[-1], ChannelDown)
-            await world.engine.do(3, "start")
+            await cluster.engine.do(3, "start")
             assert 3 in changes(await quorum.until(members(*ALL)))[0]
 
     asyncio.run(run())
@@ -349,11 +349,11 @@ def test_shutdown_needs_the_consent_of_every_listener(
     unless_o2cb(make, "nobody is asked: the pin keeps the heartbeat from stopping")
 
     async def run() -> None:
-        async with listeners(make) as world:
-            ports = [await world.membership(3, name) for name in ("o2cb", "ocfs2")]
-            asked = asyncio.create_task(world.engine.ask_shutdown(3, 0.5 if second is None else 30))
-            for (port, ear), allow in zip(ports, (first, second), strict=True):
-                (event,) = await ear.until(bool)
+        async with listeners(make) as cluster:
+            ports = [await cluster.membership(3, name) for name in ("o2cb", "ocfs2")]
+            asked = asyncio.create_task(cluster.engine.ask_shutdown(3, 0.5 if second is None else 30))
+            for (port, recorder), allow in zip(ports, (first, second), strict=True):
+                (event,) = await recorder.until(bool)
                 assert isinstance(event, ShutdownAsked)
                 if allow is not None:
                     port.answer_shutdown(event.question, allow, "because")
@@ -362,7 +362,7 @@ def test_shutdown_needs_the_consent_of_every_listener(
                 assert isinstance((await ports[0][1].until(bool))[-1], EngineDown)
             else:
                 ports[1][0].answer_shutdown(1, True, "too late")
-                await world.engine.add(4, "10.99.0.4")
+                await cluster.engine.add(4, "10.99.0.4")
                 assert EngineDown not in {type(e) for e in await ports[0][1].until(configured(4))}, (
                     "the engine should keep running"
                 )

@@ -146,7 +146,7 @@ class Cluster(StockCluster):
 
         def set_up(number: int) -> None:
             self.configure(number)
-            self.run(number, fencing.set_up(self.plan, self.volumes.disks, self.sbd_disks, saved[number])).worked()
+            self.run(number, fencing.set_up(self.plan, self.volumes.disks, self.sbd_disks, saved[number])).check()
 
         if self.plan.sbd_disks:  # one after the other, because the first formats the disks and each takes a slot
             for number in self.members:
@@ -156,7 +156,7 @@ class Cluster(StockCluster):
         first = min(self.members)
         self.each(lambda number: self._start_daemons(self.node(number)), self.members)
         self._be_admitted(first)
-        self.run(first, self.volumes.make()).worked()
+        self.run(first, self.volumes.make()).check()
         self._mount(first)
         self.workload.prepare(self.guests[first])
         for boot in boots:
@@ -205,7 +205,7 @@ class Cluster(StockCluster):
 
     def join(self, boot: Boot) -> None:
         """All that a node does after its boot."""
-        self.run(boot.number, fencing.before_corosync(self.plan)).worked()
+        self.run(boot.number, fencing.before_corosync(self.plan)).check()
         self._corosync(boot.number)
         self._start_daemons(boot)
         self._be_admitted(boot.number)
@@ -219,11 +219,11 @@ class Cluster(StockCluster):
     def _start_daemons(self, boot: Boot) -> None:
         for daemon in (O2CB, OCFS2):
             how = f"replace {daemon} from {boot.release}" if boot.release else f"start {daemon}"
-            self.run(boot.number, f"ours {how}").worked()
+            self.run(boot.number, f"ours {how}").check()
             self.until(f"{daemon} of n{boot.number} is ready", partial(self.ready, boot.number, daemon))
 
     def _be_admitted(self, number: int) -> None:
-        self.run(number, "ours ocfs2-cluster", 2 * PATIENCE).worked()
+        self.run(number, "ours ocfs2-cluster", 2 * PATIENCE).check()
 
     def _mount(self, number: int) -> None:
         """A failure of another node may fail a mount. In a cluster that does no work, none is to be expected."""
@@ -234,7 +234,7 @@ class Cluster(StockCluster):
                 self.notes.append(f"n{number} had to mount again: {' '.join(done.out.split())[-200:]}")
                 time.sleep(2)
                 return False
-            done.worked()
+            done.check()
             return True
 
         self.until(f"n{number} mounts", mounted)
@@ -253,7 +253,7 @@ class Cluster(StockCluster):
         """
         if self._storage and self.target:
             script += self._storage.connect(self.target, number, len(self.disks))
-        self.run(number, script).worked()
+        self.run(number, script).check()
 
     def _settings(self) -> Settings:
         """As in the manual, two nodes wait for each other at their start."""
@@ -264,7 +264,7 @@ class Cluster(StockCluster):
     def end_work(self, boot: Boot) -> None:
         """End the jobs, and unmount."""
         self.end_jobs(boot)
-        self.run(boot.number, self.volumes.unmount()).worked()
+        self.run(boot.number, self.volumes.unmount()).check()
 
     def end_jobs(self, boot: Boot) -> None:
         """Let the jobs finish their step."""
@@ -274,15 +274,15 @@ class Cluster(StockCluster):
     def shut_down(self, boot: Boot) -> None:
         """In the order of the package's units."""
         self.end_work(boot)
-        self.run(boot.number, self.volumes.deactivate()).worked()
-        self.run(boot.number, f"ours stop {OCFS2} USR1 && ours stop {O2CB} USR1").worked()
+        self.run(boot.number, self.volumes.deactivate()).check()
+        self.run(boot.number, f"ours stop {OCFS2} USR1 && ours stop {O2CB} USR1").check()
         self.stop_corosync(boot.number)
         boot.shut_down = True
         boot.guest.power_off()
 
     def stop_corosync(self, number: int) -> None:
         """As its unit does it."""
-        self.run(number, "corosync-cfgtool -H --force; while pgrep -x -r R,S,D corosync; do sleep 0.2; done").worked()
+        self.run(number, "corosync-cfgtool -H --force; while pgrep -x -r R,S,D corosync; do sleep 0.2; done").check()
 
     def restart_corosync(self, number: int) -> None:
         """Under live mounts."""

@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from tests.failures import rounds
+from tests.failures.checker import TIMING, Checker, Finding
 from tests.failures.cluster import Boot, Cluster, Spoiled
-from tests.failures.judge import TIMING, Finding, Judge
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
 from tests.failures.workload import FILES, LOCKS
@@ -34,7 +34,7 @@ class Series:
     """
 
     def __init__(self, cluster: Cluster, logs: Path, say: Callable[[str], None]) -> None:
-        self.cluster, self.judge = cluster, Judge(cluster)
+        self.cluster, self.judge = cluster, Checker(cluster)
         self.records: list[RoundRecord] = []
         self._logs, self._say = logs, say
         self._most: int | None = None
@@ -54,25 +54,25 @@ class Series:
 
     def _judged(self, name: str, play: Callable[[], None]) -> bool:
         """Run a round and record it. Return whether it completed."""
-        judge, began, before, ended = self.judge, time.monotonic(), len(self.judge.findings), False
-        judge.starved, spoiled, self._most = "", "", None
+        checker, began, before, ended = self.judge, time.monotonic(), len(self.judge.findings), False
+        checker.starved, spoiled, self._most = "", "", None
         try:
             play()
             ended = True
         except Spoiled as why:
             spoiled = str(why)
         except AssertionError as why:
-            judge.findings.append(Finding("no recovery", str(why)[:1000]))
+            checker.findings.append(Finding("no recovery", str(why)[:1000]))
             self.cluster.each(self._save_state, self.cluster.running)
         except Exception as error:  # noqa: BLE001 (a fault of the lab; the rounds so far still count)
             spoiled = f"a fault of the lab: {error!r}"
             traceback.print_exc()
-        deaths = judge.check_nodes(self._most)
-        findings, notes, self.cluster.notes = judge.findings[before:], self.cluster.notes, []
-        judge.findings[before:] = []
+        deaths = checker.check_nodes(self._most)
+        findings, notes, self.cluster.notes = checker.findings[before:], self.cluster.notes, []
+        checker.findings[before:] = []
         if target := self.cluster.target:
             spoiled = spoiled or ("" if target.guest.machine.lives() else "the iSCSI target has crashed")
-        excuse = spoiled or judge.starved
+        excuse = spoiled or checker.starved
         outcome: Outcome = "passed"
         if findings or spoiled:
             outcome = "spoiled" if excuse and all(finding.kind in TIMING for finding in findings) else "failed"
@@ -96,15 +96,15 @@ class Series:
         self.judge.await_writes(self.cluster.running)
 
     def _round(self, index: int, name: str) -> None:
-        cluster, judge = self.cluster, self.judge
-        scene = rounds.Scene(cluster, judge, random.Random(f"{cluster.plan.seed} {index}"))  # noqa: S311 (no secret)
+        cluster, checker = self.cluster, self.judge
+        context = rounds.RoundContext(cluster, checker, random.Random(f"{cluster.plan.seed} {index}"))  # noqa: S311 (no secret)
         try:
-            rounds.ROUNDS[name].play(scene)
+            rounds.ROUNDS[name].play(context)
         finally:
-            self._most = scene.most
+            self._most = context.most
         # Until corosync has noticed the failure, writes that go on prove nothing.
         time.sleep(cluster.plan.detection)
-        judge.await_writes([boot for boot in cluster.running if not boot.harmed or boot.jobs], needs_quorum=True)
+        checker.await_writes([boot for boot in cluster.running if not boot.harmed or boot.jobs], needs_quorum=True)
         cluster.heal()
         self._restore()
         self._check_data()
@@ -145,12 +145,12 @@ class Series:
         assert cluster.running, "no node is left"
         reader = cluster.running[0]
         for volume in cluster.volumes.all:
-            cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").worked()
+            cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").check()
             done = cluster.run(reader.number, volume.fsck)
             if not volume.is_clean(done.code, done.out):
                 (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
                 self.judge.find("fsck", f"{volume.point} ({volume.filesystem}) is damaged")
-        cluster.run(reader.number, cluster.volumes.mount()).worked()
+        cluster.run(reader.number, cluster.volumes.mount()).check()
         self.judge.check_data(reader, again=True)
 
 

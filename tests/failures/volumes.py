@@ -42,12 +42,12 @@ class Volume:
         """The command that checks it while nobody has it mounted."""
         return f"fsck.gfs2 -n {self.device}" if self.filesystem == "gfs2" else f"fsck.ocfs2 -fn {self.device}"
 
-    def is_clean(self, code: int | None, said: str) -> bool:
+    def is_clean(self, code: int | None, output: str) -> bool:
         """By the result of that command."""
         if self.filesystem == "ocfs2":  # it ends with 0 also after it has asked whether it shall mend something
-            return code == 0 and "All passes succeeded" in said and not re.search(r"\[[A-Z_]+\]", said)
+            return code == 0 and "All passes succeeded" in output and not re.search(r"\[[A-Z_]+\]", output)
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
-        passes, last, _ = said.partition("Starting check_statfs")
+        passes, last, _ = output.partition("Starting check_statfs")
         return code == 0 or (bool(last) and all(map(_GFS2_PROGRESS.fullmatch, passes.splitlines())))
 
 

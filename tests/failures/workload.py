@@ -76,7 +76,7 @@ class Workload:
     def prepare(self, guest: Guest) -> None:
         """Create the shared files. If two nodes did that at once, OCFS2 could give one of them EEXIST."""
         files = (f"{point}/{name}" for point in self._points for name in (*LOCKS, "common"))
-        guest.run(f"touch {' '.join(files)} && sync").worked()
+        guest.run(f"touch {' '.join(files)} && sync").check()
 
     def begin(self, guest: Guest) -> list[Job]:
         """Start a node's jobs."""
@@ -87,14 +87,14 @@ class Workload:
             script += f"{command} {self._rest} >/out/{tag} 2>&1 </dev/null &\n"
             jobs.append(Job(guest, point, kind, guest.out / tag))
         self.jobs += jobs
-        guest.run(script).worked()
+        guest.run(script).check()
         return jobs
 
     @staticmethod
     def end(guest: Guest, seconds: float) -> None:
         """Let a node's jobs finish their step, and end."""
         names = "-x 'writer|counter'"
-        guest.run(f"pkill {names}; while pgrep -r R,S,D {names}; do sleep 0.2; done", seconds=seconds).worked()
+        guest.run(f"pkill {names}; while pgrep -r R,S,D {names}; do sleep 0.2; done", seconds=seconds).check()
 
     def promised(self, *kinds: str) -> int:
         """How many files or increments have been fsynced."""
@@ -109,7 +109,7 @@ class Workload:
             names = "\n".join(sorted(name for _, name in due))
             done = reader.run([str(self._writer), point], text=names, seconds=seconds)
             if done.code != 1:
-                done.worked()
+                done.check()
             damaged += [f"{point}/{line.removeprefix('E ')}" for line in done.out.splitlines()]
             self._checked |= due
         return damaged
@@ -124,7 +124,7 @@ class Workload:
         lost = 0
         for point, kind in itertools.product(self._points, LOCKS):
             values = self._values(point, kind)
-            on_disk = reader.run(["cat", f"{point}/{kind}"], seconds=seconds).worked()
+            on_disk = reader.run(["cat", f"{point}/{kind}"], seconds=seconds).check()
             lost += lost_increments(values, int(on_disk) if on_disk.isdecimal() else 0)
         return lost
 

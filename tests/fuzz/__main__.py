@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from tests.fuzz.labs import CORPUS, Target
-from tests.fuzz.running import Broken, shortest
+from tests.fuzz.running import Misbehaviour, shortest
 from tests.fuzz.scripts import Script, mutated, obeyed, parsed, written
 from tests.process.lab import Lab
 
@@ -39,7 +39,7 @@ def main() -> int:
             runs += 1
             try:
                 seen = target.run(script)
-            except Broken as error:
+            except Misbehaviour as error:
                 return _broken(target, script, error)
             if (new := seen - known) and runs > kept:
                 corpus.append(script)
@@ -51,7 +51,7 @@ def main() -> int:
     return 0
 
 
-def _broken(target: Target, script: Script, error: Broken) -> int:
+def _broken(target: Target, script: Script, error: Misbehaviour) -> int:
     print(f"broken: {error}")
     short = shortest(script, target.fails) if target.fails(script) else script
     print(f"the script, also in {_kept(short, [str(error)])}:\n{written(short)}")

@@ -5,7 +5,7 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from tests.fuzz.running import Broken, Runner
+from tests.fuzz.running import Misbehaviour, Runner
 from tests.fuzz.scripts import Script
 from tests.process.lab import DAEMONS, OCFS2, Lab
 
@@ -29,17 +29,17 @@ class Target:
         """Run a script and clean up; return the kinds of answers.
 
         Raises:
-            Broken: the daemon misbehaved.
+            Misbehaviour: the daemon misbehaved.
         """
         try:
             seen = self._runner.run(script)
             self._runner.cleaned()
         except OSError as error:
-            raise Broken(f"the daemon cannot be reached: {error}") from error
+            raise Misbehaviour(f"the daemon cannot be reached: {error}") from error
         if not self._node.lives(OCFS2):
-            raise Broken("the daemon has ended")
-        if told := self._tracebacks():
-            raise Broken(f"the daemon wrote, beside its log: {told}")
+            raise Misbehaviour("the daemon has ended")
+        if reported := self._tracebacks():
+            raise Misbehaviour(f"the daemon wrote, beside its log: {reported}")
         return seen
 
     def fails(self, script: Script) -> bool:
@@ -51,7 +51,7 @@ class Target:
         self._tracebacks()
         try:
             self.run(script)
-        except Broken:
+        except Misbehaviour:
             return True
         return False
 

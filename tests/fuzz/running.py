@@ -25,7 +25,7 @@ A_MOMENT: Final = 0.2
 _VARYING: Final = re.compile(r'[0-9A-Fa-f]{4,}|[0-9]+|".*"')
 
 
-class Broken(Exception):
+class Misbehaviour(Exception):
     """The daemon misbehaved."""
 
 
@@ -57,7 +57,7 @@ class Runner:
             The kinds of answers, so that the fuzzer can recognize new behaviour.
 
         Raises:
-            Broken: the daemon misbehaved.
+            Misbehaviour: the daemon misbehaved.
         """
         clients: dict[int, _Client] = {}
         seen: set[str] = set()
@@ -112,7 +112,7 @@ class Runner:
         if not data:
             each.ended = True
             if each.decoder.pending:
-                raise Broken(f"an answer ended after {each.decoder.pending} of {RECORD} bytes")
+                raise Misbehaviour(f"an answer ended after {each.decoder.pending} of {RECORD} bytes")
             return False
         each.answers += each.decoder.feed(data)
         return True
@@ -125,7 +125,7 @@ class Runner:
             while wait and not each.ended:
                 each.socket.settimeout(max(0.01, end - time.monotonic()))
                 if not self._read(each) and not each.ended:
-                    raise Broken(f"a client that sends no more was not closed in {PATIENCE:.0f} s")
+                    raise Misbehaviour(f"a client that sends no more was not closed in {PATIENCE:.0f} s")
             kinds |= {kind(text) for text in each.answers}
             each.answers.clear()
         return kinds
@@ -134,7 +134,7 @@ class Runner:
         """Unmount whatever scripts have left mounted.
 
         Raises:
-            Broken: a filesystem stays in use, or the daemon does not answer.
+            Misbehaviour: a filesystem stays in use, or the daemon does not answer.
         """
         end = time.monotonic() + PATIENCE
         with self._connect() as sock:
@@ -143,12 +143,12 @@ class Runner:
                     for name in _listed(sock, client.ListMounts("ocfs2", fs)):
                         _asked(sock, client.Unmount("ocfs2", fs, name))
                 if time.monotonic() > end:
-                    raise Broken(f"{' '.join(found)} cannot be left")
+                    raise Misbehaviour(f"{' '.join(found)} cannot be left")
                 time.sleep(0.01)
 
     def _served(self, bystander: socket.socket) -> None:
         if _listed(bystander, client.ListClusters()) != ("demo",):
-            raise Broken("another client was told of another cluster")
+            raise Misbehaviour("another client was told of another cluster")
 
 
 def _listed(sock: socket.socket, asked: client.ClientMessage) -> tuple[str, ...]:
@@ -161,7 +161,7 @@ def _listed(sock: socket.socket, asked: client.ClientMessage) -> tuple[str, ...]
     except lists.ListError as error:
         if error.code == ENOENT:
             return ()
-        raise Broken(f"{asked} was answered wrongly: {error}") from error
+        raise Misbehaviour(f"{asked} was answered wrongly: {error}") from error
     raise AssertionError(asked)  # unreachable: the last message returns or raises
 
 
@@ -176,13 +176,15 @@ def _asked(sock: socket.socket, message: client.ClientMessage) -> list[client.Cl
             while len(data) < RECORD:
                 part = sock.recv(RECORD - len(data))
                 if not part:
-                    raise Broken(f"a client that keeps to the rules was closed: {message}")
+                    raise Misbehaviour(f"a client that keeps to the rules was closed: {message}")
                 data += part
             answers.append(client.parse(data.partition(b"\0")[0]))
     except TimeoutError:
-        raise Broken(f"a client that keeps to the rules was not answered in {PATIENCE:.0f} s: {message}") from None
+        raise Misbehaviour(
+            f"a client that keeps to the rules was not answered in {PATIENCE:.0f} s: {message}"
+        ) from None
     except OSError as error:
-        raise Broken(f"a client that keeps to the rules was hurt: {message}: {error}") from error
+        raise Misbehaviour(f"a client that keeps to the rules was hurt: {message}: {error}") from error
     return answers
 
 
@@ -190,23 +192,23 @@ def kind(text: bytes) -> str:
     """Classify an answer, ignoring the details that vary.
 
     Raises:
-        Broken: it is not a daemon's message.
+        Misbehaviour: it is not a daemon's message.
     """
     try:
         message = client.parse(text)
     except BadMessage as error:
-        raise Broken(f"{text!r} was answered, which is no message: {error}") from error
+        raise Misbehaviour(f"{text!r} was answered, which is no message: {error}") from error
     match message:
-        case client.Status(code, said):
-            if code < 0 or not said:
-                raise Broken(f"{text!r} was answered: upstream's clients cannot take it")
-            return f"STATUS {code} {ascii(_VARYING.sub('#', said)[:60])[1:-1]}"
+        case client.Status(code, output):
+            if code < 0 or not output:
+                raise Misbehaviour(f"{text!r} was answered: upstream's clients cannot take it")
+            return f"STATUS {code} {ascii(_VARYING.sub('#', output)[:60])[1:-1]}"
         case client.ItemCount(count):
             return f"ITEMCOUNT {min(count, 3)}"
         case client.Item():
             return "ITEM"
         case _:
-            raise Broken(f"{text!r} was answered, which only a client says")
+            raise Misbehaviour(f"{text!r} was answered, which only a client says")
 
 
 def shortest(script: Script, fails: Callable[[Script], bool]) -> Script:

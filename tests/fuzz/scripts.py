@@ -96,10 +96,10 @@ def parsed(text: str) -> Script:
 
 def obeyed(script: Script) -> bool:
     """Whether a script may send REPLACE. The daemon then rightly exits, so it cannot be in the corpus."""
-    said: dict[int, bytes] = {}
+    fields: dict[int, bytes] = {}
     for step in script:
-        said[step.client] = said.get(step.client, b"") + step.data
-    return any(b"REPLACE" in data for data in said.values())
+        fields[step.client] = fields.get(step.client, b"") + step.data
+    return any(b"REPLACE" in data for data in fields.values())
 
 
 def record(text: bytes) -> bytes:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from protocol import lists
 from protocol.framing import encode
 from tests.fuzz.labs import CORPUS, Target
-from tests.fuzz.running import Broken, Runner, kind, shortest
+from tests.fuzz.running import Misbehaviour, Runner, kind, shortest
 from tests.fuzz.scripts import CLIENTS, STEPS, Script, Step, mutated, obeyed, parsed, written
 from tests.process.conftest import Up, up
 
@@ -27,7 +27,7 @@ def test_no_script_of_the_corpus_breaks_the_daemon(up: Up) -> None:
     for name, script in scripts.items():
         try:
             seen |= target.run(script)
-        except Broken as error:
+        except Misbehaviour as error:
             pytest.fail(f"{name}: {error}")
     assert {"STATUS 0 OK", "ITEM", "ITEMCOUNT 1"} <= seen
     assert len(seen) > 20, sorted(seen)
@@ -78,7 +78,7 @@ def test_failing_script_is_minimized() -> None:
 
 @pytest.mark.parametrize("text", [b"", b"STATUS -5 x", b"STATUS 0 ", b"MOUNT a b c d e", b"nonsense"])
 def test_invalid_answer_is_detected(text: bytes) -> None:
-    with pytest.raises(Broken):
+    with pytest.raises(Misbehaviour):
         kind(text)
 
 
@@ -91,5 +91,5 @@ def test_a_server_that_answers_wrongly_is_found(answer: bytes) -> None:
         server.sendall(b"".join(lists.items(["demo"])) * 2)
         other.sendall(answer)
         other.shutdown(socket.SHUT_WR)
-        with pytest.raises(Broken):
+        with pytest.raises(Misbehaviour):
             Runner(lambda: ends.pop(0), b"U" * 32, b"/dev/x").run((Step("open", 0), Step("read", 0)))

@@ -4,7 +4,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from tests.invariants import judge, report
+from tests.invariants import check_invariants, report
 from tests.invariants.loading import load
 
 
@@ -28,7 +28,7 @@ def main(arguments: list[str] | None = None) -> int:
     if not len(history):
         print(f"cannot check {options.directory}: nothing is recorded there", file=sys.stderr)
         return 2
-    verdicts = judge(history)
+    verdicts = check_invariants(history)
     print(report(history, verdicts))
     return 0 if all(verdict.kept for verdict in verdicts) else 1
 

@@ -2,7 +2,7 @@
 
 The kernel's journal, corosync's history and the mount table are authoritative. The last lines of a daemon's log may be
 missing, because `kill -9` can fall between an action and its line. No checker treats a killed daemon's missing line as
-a violation (see world.py).
+a violation (see cluster_state.py).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -152,9 +152,9 @@ class Fact:
         return self.text("daemon")
 
     def __str__(self) -> str:
-        said = " ".join(f"{k}={v}" for k, v in self.fields.items() if k not in ("daemon", "boot", "incarnation"))
+        logged = " ".join(f"{k}={v}" for k, v in self.fields.items() if k not in ("daemon", "boot", "incarnation"))
         who = self.daemon or str(self.source)
-        return f"#{self.order} {self.node or '-'} {who}: {self.kind}{' ' if said else ''}{said}"
+        return f"#{self.order} {self.node or '-'} {who}: {self.kind}{' ' if logged else ''}{logged}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +182,7 @@ class History:
 
 @dataclass(slots=True)
 class HistoryBuilder:
-    """Builds a history fact by fact; each `add` gives the fact, so that it can be fed to a Judge at once.
+    """Builds a history fact by fact; each `add` gives the fact, so that it can be fed to a Checker at once.
 
     Attributes:
         facts: what was added so far.

@@ -193,11 +193,11 @@ def _hub(home: _Home, path: Path) -> None:
                 moved = addresses.get(no, address) != address
                 names[no], addresses[no], home.numbers[name] = name, address, no
                 if moved:
-                    said = {"number": no, "address": address}
-                    home.rows.append((mono, name, Source.ENGINE, Engine.READDRESSED, said))
+                    output = {"number": no, "address": address}
+                    home.rows.append((mono, name, Source.ENGINE, Engine.READDRESSED, output))
         elif isinstance(number, int) and op == "boot":
-            said = {"number": number, "boot": line.get("boot"), "address": addresses.get(number, "")}
-            home.rows.append((mono, node, Source.ENGINE, Engine.BOOTED, said))
+            output = {"number": number, "boot": line.get("boot"), "address": addresses.get(number, "")}
+            home.rows.append((mono, node, Source.ENGINE, Engine.BOOTED, output))
         else:
             source, kind = _hub_kind(op, fields)
             if source is Source.DAEMON:
@@ -228,8 +228,8 @@ def _hub_kind(op: str, fields: Line) -> tuple[Source, str]:
 def _born(home: _Home) -> tuple[Fact, ...]:
     """The facts in order. A boot from the kernel's journal gets its number and address from other sources."""
     rows: list[Row] = []
-    for mono, node, source, kind, said in home.rows:
-        fields = said
+    for mono, node, source, kind, logged in home.rows:
+        fields = logged
         if kind == Engine.BOOTED and node is not None and "number" not in fields:
             fields = {**fields, "number": home.numbers.get(node, 0)}
             addresses = home.addresses.get(node, set())

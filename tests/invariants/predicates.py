@@ -1,8 +1,8 @@
 """The invariants as predicates on one state. Each function returns who or what violates its invariant.
 
-All checks share them: the checkers of a recorded history, which rebuild the cluster from its facts (world.py), and the
-simulation, transcripts and search, which have the machines themselves (tests/cluster/invariants.py). Each caller tracks
-in its own way what led to the state, and which nodes are exempt.
+All checks share them: the checkers of a recorded history, which rebuild the cluster from its facts
+(cluster_state.py), and the simulation, transcripts and search, which have the machines themselves
+(tests/cluster/invariants.py). Each caller tracks in its own way what led to the state, and which nodes are exempt.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping

@@ -1,4 +1,4 @@
-"""The parts of a World: what is known of a node, its entries, daemons and groups at one point in a history."""
+"""The parts of a ClusterState: what is known of a node, its entries, daemons and groups at one point in a history."""
 
 from dataclasses import dataclass, field
 
@@ -45,7 +45,7 @@ class Lockspace:
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class SeenMembership:
     """A membership as a daemon has read it."""
 
     order: int
@@ -62,7 +62,7 @@ class Daemon:
     incarnation: str = ""
     up: bool = True
     ready: bool = False
-    told: Told | None = None
+    told: SeenMembership | None = None
     engine_down: bool = False
     wanted: dict[int, str] = field(default_factory=dict)
     queued: set[int] = field(default_factory=set)
@@ -107,7 +107,7 @@ class Node:
     mounts: dict[str, dict[str, int]] = field(default_factory=dict)
     daemons: dict[str, Daemon] = field(default_factory=dict)
     groups: dict[str, Group] = field(default_factory=dict)
-    told: Told | None = None
+    told: SeenMembership | None = None
 
     def is_configured(self, name: str) -> bool:
         """Whether the entry of this name is in the engine's configuration, by number and address."""

@@ -5,25 +5,25 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from tests.invariants.cluster_state import ClusterState
 from tests.invariants.history import Fact, History, Source
-from tests.invariants.world import World
 
 Key = tuple[Source, str]
-Hearing = Callable[[Fact], Iterator["Breach | Doubt"]]
+Hearing = Callable[[Fact], Iterator["Violation | Doubt"]]
 
 
 @dataclass(frozen=True, slots=True)
-class Breach:
+class Violation:
     """A violation of an invariant.
 
     Attributes:
         invariant: the invariant's number.
-        story: `order` of the facts that show it, ascending.
+        trace: `order` of the facts that show it, ascending.
         sentence: a description of the violation.
     """
 
     invariant: int
-    story: tuple[int, ...]
+    trace: tuple[int, ...]
     sentence: str
 
 
@@ -36,12 +36,12 @@ class Doubt:
     is still up when the cluster has settled.
 
     Attributes:
-        breach: the violation, if the line was not simply lost.
+        violation: the violation, if the line was not simply lost.
         node: name of the node whose line it depends on.
         daemon: which of its daemons.
     """
 
-    breach: Breach
+    violation: Violation
     node: str
     daemon: str
 
@@ -52,45 +52,45 @@ class Verdict:
 
     invariant: int
     title: str
-    breaches: tuple[Breach, ...]
+    violations: tuple[Violation, ...]
 
     @property
     def kept(self) -> bool:
         """Whether the invariant holds."""
-        return not self.breaches
+        return not self.violations
 
 
 class Rule(ABC):
     """The checker of one invariant, fact by fact.
 
-    A handler is called with the world as it is *before* the fact. It may keep state in the rule itself.
+    A handler is called with the cluster as it is *before* the fact. It may keep state in the rule itself.
     """
 
     invariant: ClassVar[int]
     title: ClassVar[str]
 
-    def __init__(self, world: World) -> None:
-        self.world = world
+    def __init__(self, state: ClusterState) -> None:
+        self.cluster = state
 
     @abstractmethod
     def hears(self) -> Mapping[Key, Hearing]:
         """The kinds of facts that it handles, each with its handler."""
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         """Check what must hold once the cluster has settled."""
         return iter(())
 
-    def doubt(self, node: str, daemon: str, sentence: str, *story: int) -> Doubt:
+    def doubt(self, node: str, daemon: str, sentence: str, *trace: int) -> Doubt:
         """Report a violation, unless a log line of that daemon was lost."""
-        return Doubt(self.breach(sentence, *story), node, daemon)
+        return Doubt(self.violation(sentence, *trace), node, daemon)
 
-    def breach(self, sentence: str, *story: int) -> Breach:
+    def violation(self, sentence: str, *trace: int) -> Violation:
         """A violation of this invariant. Negative positions, which were not recorded, are left out."""
-        return Breach(self.invariant, tuple(sorted({order for order in story if order >= 0})), sentence)
+        return Violation(self.invariant, tuple(sorted({order for order in trace if order >= 0})), sentence)
 
 
 @dataclass(slots=True)
-class Judge:
+class Checker:
     """Runs checkers fact by fact, as the simulation does after each step.
 
     Attributes:
@@ -100,60 +100,60 @@ class Judge:
 
     rules: Iterable[type[Rule]]
     owner: int = 0
-    world: World = field(init=False)
+    cluster: ClusterState = field(init=False)
     _bench: list[Rule] = field(init=False)
     _hearings: dict[Key, list[Hearing]] = field(init=False)
-    _doubts: dict[tuple[str, str], list[tuple[int, Breach]]] = field(init=False, default_factory=dict)
+    _doubts: dict[tuple[str, str], list[tuple[int, Violation]]] = field(init=False, default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.world = World(self.owner)
-        self._bench = [rule(self.world) for rule in self.rules]
+        self.cluster = ClusterState(self.owner)
+        self._bench = [rule(self.cluster) for rule in self.rules]
         self._hearings = {}
         for rule in self._bench:
             for key, hearing in rule.hears().items():
                 self._hearings.setdefault(key, []).append(hearing)
 
-    def feed(self, fact: Fact) -> list[Breach]:
+    def feed(self, fact: Fact) -> list[Violation]:
         """Process the next fact, and return the violations that it completes.
 
         Raises:
             ValueError: a field of the fact does not fit its kind.
         """
-        found: list[Breach] = []
-        if self.world.silenced(fact):
+        found: list[Violation] = []
+        if self.cluster.silenced(fact):
             return found
         for hearing in self._hearings.get((fact.source, fact.kind), ()):
-            for said in hearing(fact):
-                if isinstance(said, Breach):
-                    found.append(said)
+            for logged in hearing(fact):
+                if isinstance(logged, Violation):
+                    found.append(logged)
                 else:
-                    since = self._incarnation(said.node, said.daemon)
-                    self._doubts.setdefault((said.node, said.daemon), []).append((since, said.breach))
-        self.world.apply(fact)
+                    since = self._incarnation(logged.node, logged.daemon)
+                    self._doubts.setdefault((logged.node, logged.daemon), []).append((since, logged.violation))
+        self.cluster.apply(fact)
         if self._doubts and fact.source is Source.DAEMON and fact.node is not None:
             found.extend(self._settled((fact.node, fact.daemon)))
         return found
 
-    def finish(self, at_rest: bool) -> list[Breach]:
+    def finish(self, at_rest: bool) -> list[Violation]:
         """End the history. What must hold eventually is checked only if the cluster has settled."""
         if not at_rest:
             return []
-        found = [breach for whose in list(self._doubts) for breach in self._settled(whose)]
-        return found + [breach for rule in self._bench for breach in rule.at_rest()]
+        found = [violation for whose in list(self._doubts) for violation in self._settled(whose)]
+        return found + [violation for rule in self._bench for violation in rule.at_rest()]
 
     def _incarnation(self, node: str, daemon: str) -> int:
         """The position at which the daemon's current run began; negative if it is not running."""
-        it = self.world.node(node).daemon_up(daemon)
+        it = self.cluster.node(node).daemon_up(daemon)
         return it.order if it else -1
 
-    def _settled(self, whose: tuple[str, str]) -> Iterator[Breach]:
+    def _settled(self, whose: tuple[str, str]) -> Iterator[Violation]:
         now = self._incarnation(*whose)
-        return iter([breach for since, breach in self._doubts.pop(whose, ()) if since == now >= 0])
+        return iter([violation for since, violation in self._doubts.pop(whose, ()) if since == now >= 0])
 
 
-def judged(rule: type[Rule], history: History) -> Iterator[Breach]:
+def violations_of(rule: type[Rule], history: History) -> Iterator[Violation]:
     """All violations of one invariant in a history."""
-    judge = Judge((rule,), history.owner)
+    checker = Checker((rule,), history.owner)
     for fact in history:
-        yield from judge.feed(fact)
-    yield from judge.finish(history.at_rest)
+        yield from checker.feed(fact)
+    yield from checker.finish(history.at_rest)

@@ -78,9 +78,9 @@ def sweep(fs: TreeFs) -> None:
 def _allows_links(fs: TreeFs) -> bool:
     fs.mkdir(CLUSTER)
     fs.mkdir(f"{CLUSTER}/heartbeat/{REGION}")
-    said = answer(fs.symlink, f"{CLUSTER}/node/nobody", f"{CLUSTER}/heartbeat/{REGION}/nobody")
+    output = answer(fs.symlink, f"{CLUSTER}/node/nobody", f"{CLUSTER}/heartbeat/{REGION}/nobody")
     sweep(fs)
-    return said != "EPERM"
+    return output != "EPERM"
 
 
 @pytest.fixture(params=["sandbox", "configfs"])

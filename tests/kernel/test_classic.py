@@ -15,7 +15,7 @@ from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.runtime.kernel import KernelExecutor
 from protocol.identity import NodeIdentity
 
@@ -31,12 +31,12 @@ class Lab:
         self.kernel = TreeKernel(SandboxFs(home))
         self.debugfs = home / "debug"
         tree = O2cbTree(self.kernel, DiskHeartbeat(self.debugfs))
-        self.hands = KernelExecutor(tree, SandboxMounts(home / "mounts"), LockDirectory(home / "run"))
+        self.executor = KernelExecutor(tree, SandboxMounts(home / "mounts"), LockDirectory(home / "run"))
         o2cb_create_cluster(self.kernel, "prod")
         for number in (1, 2, 12):
             identity = NodeIdentity(number, f"10.0.0.{number}", 7777, f"n{number}")
             o2cb_add_node(self.kernel, "prod", identity, number == 1)
-        assert isinstance(self.hands.carry_out(do.ReadKernel("prod")), told.KernelRead)
+        assert isinstance(self.executor.carry_out(do.ReadKernel("prod")), ev.KernelRead)
 
     def live(self, region: str, text: str | None) -> None:
         file = self.debugfs / "o2hb" / region / "livenodes"
@@ -46,8 +46,8 @@ class Lab:
         else:
             file.write_text(text)
 
-    def pins(self, number: int) -> told.ControllerEvent | None:
-        return self.hands.carry_out(do.ListLinks(number, f"n{number}"))
+    def pins(self, number: int) -> ev.ControllerEvent | None:
+        return self.executor.carry_out(do.ListLinks(number, f"n{number}"))
 
 
 @pytest.fixture
@@ -56,18 +56,18 @@ def lab(tmp_path: Path) -> Lab:
 
 
 def test_nothing_is_pinned_without_a_region(lab: Lab) -> None:
-    assert lab.pins(2) == told.LinksListed(2, ())
+    assert lab.pins(2) == ev.LinksListed(2, ())
 
 
 def test_node_is_pinned_by_the_regions_in_which_it_heartbeats(lab: Lab) -> None:
     for region, text in ((F, "1 2 \n"), (G, "1 12 \n")):
         lab.kernel.create_region("prod", region)
         lab.live(region, text)
-    assert lab.pins(1) == told.LinksListed(1, (G, F))
-    assert lab.pins(2) == told.LinksListed(2, (F,))
-    assert lab.pins(12) == told.LinksListed(12, (G,))
+    assert lab.pins(1) == ev.LinksListed(1, (G, F))
+    assert lab.pins(2) == ev.LinksListed(2, (F,))
+    assert lab.pins(12) == ev.LinksListed(12, (G,))
     lab.live(F, "1 \n")
-    assert lab.pins(2) == told.LinksListed(2, ())
+    assert lab.pins(2) == ev.LinksListed(2, ())
 
 
 @pytest.mark.parametrize("text", [None, "garbage\n", "1 \xff\n"])
@@ -75,13 +75,13 @@ def test_unreadable_region_pins_every_node_until_it_is_removed(lab: Lab, text: s
     lab.kernel.create_region("prod", F)
     lab.live(F, "1 \n")
     lab.live(F, text)
-    assert lab.pins(2) == told.LinksListed(2, (F,), blind=True)
+    assert lab.pins(2) == ev.LinksListed(2, (F,), blind=True)
     lab.kernel.create_region("prod", G)
     lab.live(G, "1 2 \n")
-    assert lab.pins(2) == told.LinksListed(2, (G,))
+    assert lab.pins(2) == ev.LinksListed(2, (G,))
     lab.kernel.remove_region("prod", F)
     lab.kernel.remove_region("prod", G)
-    assert lab.pins(2) == told.LinksListed(2, ())
+    assert lab.pins(2) == ev.LinksListed(2, ())
 
 
 def test_ocfs2_controld_exits_with_3_as_not_needed(tmp_path: Path) -> None:

@@ -79,16 +79,16 @@ def test_reset_needs_explicit_permission(root: Path, tmp_path: Path, monkeypatch
 
 
 def test_verbose_mode_logs_each_call_and_result(root: Path) -> None:
-    told = io.StringIO()
+    reported = io.StringIO()
     kernel = TreeKernel(RealFs(str(root)))
-    o2cb_set_verbose(told)
+    o2cb_set_verbose(reported)
     try:
         kernel.link("c", "F1", "n1")
         with pytest.raises(NotThere):
             kernel.unlink("c", "F1", "n2")
     finally:
         o2cb_set_verbose(None)
-    assert told.getvalue().splitlines() == [
+    assert reported.getvalue().splitlines() == [
         'o2cb: symlink("c/heartbeat/F1/n1") = 0',
         'o2cb: unlink("c/heartbeat/F1/n2") = -1 ENOENT (No such file or directory)',
     ]

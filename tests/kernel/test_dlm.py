@@ -77,7 +77,7 @@ def test_nonempty_directory_cannot_be_removed(dlm: DlmLab) -> None:
 
 def test_settings_are_validated_and_read_back(dlm: DlmLab) -> None:
     dlm.fs.mkdir(CLUSTER)
-    for setting, value, said in (
+    for setting, value, output in (
         ("protocol", b"2", "EINVAL"),
         ("protocol", b"1\n", "ok"),
         ("protocol", b"-1", "EINVAL"),
@@ -100,8 +100,8 @@ def test_settings_are_validated_and_read_back(dlm: DlmLab) -> None:
         ("nothing", b"1", "ENOENT"),
         ("comms", b"1", "EISDIR"),
     ):
-        assert answer(dlm.fs.write, f"{CLUSTER}/{setting}", value) == said, (setting, value)
-        if said == "ok":
+        assert answer(dlm.fs.write, f"{CLUSTER}/{setting}", value) == output, (setting, value)
+        if output == "ok":
             number = int(value, 8) if value == b"077" else int(value, 0)
             assert int(dlm.fs.read(f"{CLUSTER}/{setting}")) == number, (setting, value)
 
@@ -159,8 +159,8 @@ def test_addresses_and_marks_belong_to_the_node_number(dlm: DlmLab) -> None:
     assert answer(fs.write, f"{COMMS}/4/addr", sockaddr("10.0.0.3")) == "ok", (
         "the kernel accepts another node's address"
     )
-    for address, said in (("10.0.1.3", "ok"), ("10.0.2.3", "ok"), ("10.0.3.3", "ENOSPC")):
-        assert answer(fs.write, f"{COMMS}/other/addr", sockaddr(address)) == said
+    for address, output in (("10.0.1.3", "ok"), ("10.0.2.3", "ok"), ("10.0.3.3", "ENOSPC")):
+        assert answer(fs.write, f"{COMMS}/other/addr", sockaddr(address)) == output
     fs.write(f"{COMMS}/other/mark", b"0")
     assert fs.read(f"{COMMS}/other/mark") == b"7\n", "the default is the cluster's mark"
     fs.rmdir(f"{COMMS}/3")
@@ -684,19 +684,19 @@ def test_event_loop_is_notified_of_each_event(dlm: DlmLab) -> None:
     dlm.up()
 
     async def listen() -> list[str]:
-        heard: asyncio.Queue[str] = asyncio.Queue()
+        received: asyncio.Queue[str] = asyncio.Queue()
         waiting = await asyncio.to_thread(lambda: (dlm.join("E"), dlm.event("E", Waits.JOIN))[0])
-        dlm.lockspaces.watch(heard.put_nowait)
-        names = [await asyncio.wait_for(heard.get(), 60)]
+        dlm.lockspaces.watch(received.put_nowait)
+        names = [await asyncio.wait_for(received.get(), 60)]
         dlm.lockspaces.answer("E", errno.EPERM)
         await asyncio.to_thread(waiting.answer)
         for name in ("F", "G"):
             program = dlm.join(name)
-            names.append(await asyncio.wait_for(heard.get(), 60))
+            names.append(await asyncio.wait_for(received.get(), 60))
             dlm.lockspaces.answer(name, errno.EPERM)
             await asyncio.to_thread(program.answer)
         await asyncio.sleep(0.1)
-        assert heard.empty(), "each event should be reported once, though the kernel sends it twice"
+        assert received.empty(), "each event should be reported once, though the kernel sends it twice"
         return names
 
     assert asyncio.run(listen()) == ["E", "F", "G"]
@@ -736,12 +736,12 @@ def test_events_that_were_lost_are_noticed(dlm: DlmLab, monkeypatch: pytest.Monk
             dlm.fs.write("module/dlm/uevent", b"change")
 
     async def listen() -> set[str]:
-        heard: asyncio.Queue[str] = asyncio.Queue()
-        listener.watch(heard.put_nowait)
+        received: asyncio.Queue[str] = asyncio.Queue()
+        listener.watch(received.put_nowait)
         crowd()
         program = dlm.join("F")
         await asyncio.to_thread(dlm.event, "F", Waits.JOIN)
-        names = {await asyncio.wait_for(heard.get(), 60) for _ in "FG"}
+        names = {await asyncio.wait_for(received.get(), 60) for _ in "FG"}
         listener.answer("F", errno.EPERM)
         await asyncio.to_thread(program.answer)
         return names

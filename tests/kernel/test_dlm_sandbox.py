@@ -78,8 +78,10 @@ def test_state_is_mirrored_in_plain_files(lab: DlmLab, home: Path) -> None:
 def test_journal_replays_to_the_current_state(lab: DlmLab, home: Path) -> None:
     assert answer(lab.fs.rmdir, f"{CLUSTER}/comms/9") == "ENOENT"
     assert replayed(home) == DlmHome(home).current()
-    told = [(e["call"], e["path"], e["errno"], e.get("log")) for e in lines(home) if e["path"] in {"F", f"{F}/control"}]
-    assert told == [
+    reported = [
+        (e["call"], e["path"], e["errno"], e.get("log")) for e in lines(home) if e["path"] in {"F", f"{F}/control"}
+    ]
+    assert reported == [
         ("join", "F", 0, ["dlm: F: joining the lockspace group..."]),
         (
             *("write", f"{F}/control", 0),
@@ -236,17 +238,17 @@ def test_injected_faults_and_stops_take_effect(lab: DlmLab, home: Path) -> None:
 
 
 def test_lost_events_make_the_port_report_every_lockspace(lab: DlmLab, home: Path) -> None:
-    heard: list[str] = []
-    lab.lockspaces._changed = heard.append
+    received: list[str] = []
+    lab.lockspaces._changed = received.append
     program = Program(lambda: programs.join(home, "G"))
     lab.event("G", Waits.JOIN)
-    assert heard == ["G"]
+    assert received == ["G"]
     set_fault(home, "read", "events", errno.ENOBUFS)
     lab.lockspaces.answer("G", errno.EPERM)
     assert program.answer() == "EPERM"
     program = Program(lambda: programs.join(home, "G"))
     lab.event("G", Waits.JOIN)
-    assert heard == ["G", "F", "G"], "any lockspace may have lost an event"
+    assert received == ["G", "F", "G"], "any lockspace may have lost an event"
     clear_fault(home, "read", "events")
     lab.lockspaces.answer("G", errno.EPERM)
     assert program.answer() == "EPERM"

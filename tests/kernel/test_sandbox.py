@@ -62,9 +62,9 @@ def test_journal_records_calls_errors_and_node_attributes(home: Path) -> None:
     assert answer(fs.rmdir, "c/node/n1") == "EBUSY"
     fs.unlink(f"{R}/n1")
     fs.rmdir("c/node/n1")
-    told = [{k: v for k, v in e.items() if k not in {"mono", "pid", "seq"}} for e in lines(home)[-4:]]
+    reported = [{k: v for k, v in e.items() if k not in {"mono", "pid", "seq"}} for e in lines(home)[-4:]]
     n1 = {"number": 1, "address": "10.0.0.1", "port": 7777, "local": False}
-    assert told == [
+    assert reported == [
         {"call": "symlink", "path": f"{R}/n1", "errno": 0, "target": "c/node/n1", **n1},
         {"call": "rmdir", "path": "c/node/n1", "errno": errno.EBUSY, **n1},
         {"call": "unlink", "path": f"{R}/n1", "errno": 0, **n1},
@@ -236,8 +236,8 @@ def test_child_of_a_killed_holder_does_not_inherit_the_lock(home: Path) -> None:
             os.kill(os.getpid(), signal.SIGKILL)
     os.close(writer)
     assert os.WIFSIGNALED(os.waitpid(holder, 0)[1])
-    with os.fdopen(reader) as told:
-        child_pid = int(told.readline())
+    with os.fdopen(reader) as reported:
+        child_pid = int(reported.readline())
     try:
         with (home / "kernel" / "lock").open() as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

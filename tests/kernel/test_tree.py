@@ -70,7 +70,7 @@ def test_new_node_has_empty_attributes(cluster: Lab) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("name", "output"),
     [
         ("y" * 64, "ok"),
         ("y" * 65, "ENAMETOOLONG"),
@@ -83,9 +83,9 @@ def test_new_node_has_empty_attributes(cluster: Lab) -> None:
         ("\udcff", "ok"),
     ],
 )
-def test_node_names_are_validated(cluster: Lab, name: str, said: str) -> None:
-    assert answer(cluster.fs.mkdir, f"{C}/node/{name}") == said
-    assert names(cluster, f"{C}/node", EntryType.DIRECTORY) == ({name} if said == "ok" else set())
+def test_node_names_are_validated(cluster: Lab, name: str, output: str) -> None:
+    assert answer(cluster.fs.mkdir, f"{C}/node/{name}") == output
+    assert names(cluster, f"{C}/node", EntryType.DIRECTORY) == ({name} if output == "ok" else set())
 
 
 def test_cluster_name_is_limited_to_255_bytes(lab: Lab) -> None:
@@ -104,7 +104,7 @@ def test_region_has_a_limited_name_and_the_expected_attributes(cluster: Lab) -> 
 
 
 @pytest.mark.parametrize(
-    ("attribute", "value", "said"),
+    ("attribute", "value", "output"),
     [
         *(("block_bytes", value, "ok") for value in (b"512", b"1024\n", b"0x800", b"4096")),
         *(("block_bytes", value, "ERANGE") for value in (b"0", b"\n", b"511", b"4097", b"8192", b"4294967808")),
@@ -117,12 +117,12 @@ def test_region_has_a_limited_name_and_the_expected_attributes(cluster: Lab) -> 
         *(("dev", value, "EINVAL") for value in (b"0", b"x")),
     ],
 )
-def test_region_geometry_is_validated(cluster: Lab, attribute: str, value: bytes, said: str) -> None:
+def test_region_geometry_is_validated(cluster: Lab, attribute: str, value: bytes, output: str) -> None:
     fs, path = cluster.fs, f"{R}/{attribute}"
     fs.mkdir(R)
     unset = fs.read(path)
-    assert answer(fs.write, path, value) == said
-    assert fs.read(path) == (b"%d\n" % (8 if value == b"010" else int(value, 0)) if said == "ok" else unset)
+    assert answer(fs.write, path, value) == output
+    assert fs.read(path) == (b"%d\n" % (8 if value == b"010" else int(value, 0)) if output == "ok" else unset)
 
 
 def test_heartbeat_settings_cannot_change_once_a_region_exists(cluster: Lab) -> None:
@@ -171,13 +171,15 @@ def test_num_is_refused_before_address_and_port_are_set(cluster: Lab, written: t
     assert answer(cluster.fs.write, f"{N1}/local", b"1") == "EINVAL"
 
 
-@pytest.mark.parametrize(("value", "said"), [(b"255", "ERANGE"), (b"256", "ERANGE"), (b"254\n", "ok"), (b"0x10", "ok")])
-def test_num_is_range_checked(cluster: Lab, value: bytes, said: str) -> None:
+@pytest.mark.parametrize(
+    ("value", "output"), [(b"255", "ERANGE"), (b"256", "ERANGE"), (b"254\n", "ok"), (b"0x10", "ok")]
+)
+def test_num_is_range_checked(cluster: Lab, value: bytes, output: str) -> None:
     cluster.fs.mkdir(N1)
     cluster.fs.write(f"{N1}/ipv4_port", b"7777")
     cluster.fs.write(f"{N1}/ipv4_address", b"127.0.0.1")
-    assert answer(cluster.fs.write, f"{N1}/num", value) == said
-    assert cluster.fs.read(f"{N1}/num") == (b"%d\n" % int(value, 0) if said == "ok" else b"0\n")
+    assert answer(cluster.fs.write, f"{N1}/num", value) == output
+    assert cluster.fs.read(f"{N1}/num") == (b"%d\n" % int(value, 0) if output == "ok" else b"0\n")
 
 
 def test_num_is_set_once_and_unique(cluster: Lab) -> None:
@@ -201,7 +203,7 @@ def test_num_zero_counts_as_set_though_it_reads_as_before(cluster: Lab) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "said"),
+    ("value", "output"),
     [
         (b"0", "EINVAL"),
         (b"-1", "EINVAL"),
@@ -211,14 +213,14 @@ def test_num_zero_counts_as_set_though_it_reads_as_before(cluster: Lab) -> None:
         (b"65534\n", "ok"),
     ],
 )
-def test_port_is_validated_and_set_once(cluster: Lab, value: bytes, said: str) -> None:
+def test_port_is_validated_and_set_once(cluster: Lab, value: bytes, output: str) -> None:
     cluster.fs.mkdir(N1)
-    assert answer(cluster.fs.write, f"{N1}/ipv4_port", value) == said
-    assert answer(cluster.fs.write, f"{N1}/ipv4_port", b"7777") == ("EBUSY" if said == "ok" else "ok")
+    assert answer(cluster.fs.write, f"{N1}/ipv4_port", value) == output
+    assert answer(cluster.fs.write, f"{N1}/ipv4_port", b"7777") == ("EBUSY" if output == "ok" else "ok")
 
 
 @pytest.mark.parametrize(
-    ("value", "said", "reads"),
+    ("value", "output", "reads"),
     [
         (b"x", "EINVAL", b"0.0.0.0\n"),
         (b"1.2.3", "EINVAL", b"0.0.0.0\n"),
@@ -230,11 +232,11 @@ def test_port_is_validated_and_set_once(cluster: Lab, value: bytes, said: str) -
         (b"127.0.0.1\n", "ok", b"127.0.0.1\n"),
     ],
 )
-def test_address_is_validated_and_set_once(cluster: Lab, value: bytes, said: str, reads: bytes) -> None:
+def test_address_is_validated_and_set_once(cluster: Lab, value: bytes, output: str, reads: bytes) -> None:
     cluster.fs.mkdir(N1)
-    assert answer(cluster.fs.write, f"{N1}/ipv4_address", value) == said
+    assert answer(cluster.fs.write, f"{N1}/ipv4_address", value) == output
     assert cluster.fs.read(f"{N1}/ipv4_address") == reads
-    assert answer(cluster.fs.write, f"{N1}/ipv4_address", b"127.0.0.9") == ("EBUSY" if said == "ok" else "ok")
+    assert answer(cluster.fs.write, f"{N1}/ipv4_address", b"127.0.0.9") == ("EBUSY" if output == "ok" else "ok")
 
 
 def test_address_is_unique_until_its_node_is_removed(cluster: Lab) -> None:

@@ -15,12 +15,12 @@ from pathlib import Path
 from tests.mutation.bench import LIMIT, SEEDS, SHORT_SEEDS, Finding, Trial, Verdict, tree, tried, tried_all
 from tests.mutation.catalog import ARGUED, MUTATIONS, Mutation
 from tests.mutation.noticed import NOTICED
-from tests.simulation.nemesis import STEPS
+from tests.simulation.scheduler import STEPS
 
 NOTICED_FILE = Path(__file__).with_name("noticed.py")
 
 
-def judged(mutation: Mutation, finding: Finding, excused: set[str], *, whole: bool) -> tuple[str, str]:
+def classify(mutation: Mutation, finding: Finding, excused: set[str], *, whole: bool) -> tuple[str, str]:
     """Return the kind of outcome, and its text for the table."""
     match finding.verdict:
         case Verdict.CAUGHT:
@@ -66,7 +66,7 @@ def main() -> int:
         return 0
     whole = options.by == "all"
     seeds = tuple(options.seeds or (SHORT_SEEDS if options.short else SEEDS))
-    trial = Trial((seeds[0], seeds[1]), options.steps, stories=whole, hints=whole, limit=options.limit)
+    trial = Trial((seeds[0], seeds[1]), options.steps, transcripts=whole, hints=whole, limit=options.limit)
     if not options.unchecked:
         with tree() as copy:
             clean = tried(copy, None, trial)
@@ -75,7 +75,7 @@ def main() -> int:
             return 1
     excused, counts, found = set(ARGUED), Counter[str](), dict[str, str]()
     for m, finding in tried_all(chosen, trial, options.jobs):
-        kind, text = judged(m, finding, excused, whole=whole)
+        kind, text = classify(m, finding, excused, whole=whole)
         counts[kind] += 1
         if kind == "caught":
             found[m.name] = finding.by

@@ -15,11 +15,11 @@ from multiprocessing.pool import ThreadPool
 from pathlib import Path
 from queue import SimpleQueue
 
-from tests.cluster.world import O2CB
+from tests.cluster.simulated import O2CB
 from tests.mutation.catalog import Mutation
 from tests.mutation.noticed import NOTICED
 from tests.mutation.trial import FINE
-from tests.simulation.nemesis import STEPS
+from tests.simulation.scheduler import STEPS
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("libo2cb", "protocol", "o2cb_controld", "ocfs2_controld")
@@ -66,14 +66,14 @@ class Trial:
     Attributes:
         seeds: the half-open range of seeds.
         steps: steps for each seed.
-        stories: whether transcripts and unit tests run before the seeds.
+        transcripts: whether transcripts and unit tests run before the seeds.
         hints: whether to start with the test that caught the mutation last time.
         limit: CPU seconds after which a trial is undecided.
     """
 
     seeds: tuple[int, int] = SEEDS
     steps: int = STEPS
-    stories: bool = True
+    transcripts: bool = True
     hints: bool = True
     limit: int = LIMIT
 
@@ -153,14 +153,14 @@ def tried_all(mutations: Sequence[Mutation], trial: Trial, jobs: int) -> Iterato
             yield from pool.imap(one, mutations)
 
 
-def _run(copy: Path, trial: Trial, mind: str, hints: Sequence[str], *, every: bool = False) -> Finding:
+def _run(copy: Path, trial: Trial, controller: str, hints: Sequence[str], *, every: bool = False) -> Finding:
     limit = trial.limit * (4 if every else 1)
     # The limit applies from the first import, because a mutation may be in code that runs at import time.
     command = ["prlimit", f"--cpu={limit}", sys.executable, "-m", "tests.mutation.trial"]
     command += ["--steps", str(trial.steps)]
-    command += ["--seeds", *map(str, trial.seeds), "--mind", mind]
-    if not trial.stories:
-        command.append("--without-stories")
+    command += ["--seeds", *map(str, trial.seeds), "--controller", controller]
+    if not trial.transcripts:
+        command.append("--without-transcripts")
     if hints:
         command += ["--first", *hints]
     # Without the copy's bytecode, each trial would spend most of its time compiling.
@@ -173,8 +173,8 @@ def _run(copy: Path, trial: Trial, mind: str, hints: Sequence[str], *, every: bo
         return Finding(Verdict.UNDECIDED, f"no end within {limit * PATIENCE} s")
     if done.returncode in {-signal.SIGXCPU, -signal.SIGKILL}:
         return Finding(Verdict.UNDECIDED, f"no end within {limit} s of work")
-    said = done.stdout.strip()
+    output = done.stdout.strip()
     if done.returncode:
         why = (done.stderr.strip().splitlines() or ["no reason said"])[-1]
         return Finding(Verdict.UNDECIDED, f"it does not run: {why}")
-    return Finding(Verdict.MISSED) if said == FINE else Finding(Verdict.CAUGHT, said)
+    return Finding(Verdict.MISSED) if output == FINE else Finding(Verdict.CAUGHT, output)

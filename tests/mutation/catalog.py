@@ -19,7 +19,7 @@ HANDSHAKE = "protocol/handshake.py"
 CHANGE = "ocfs2_controld/group/reconcile.py"
 RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 TABLE = "ocfs2_controld/core/table.py"
-MIND = "ocfs2_controld/controller.py"
+CONTROLLER = "ocfs2_controld/controller.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 SESSIONS = "ocfs2_controld/mount/clients.py"
 FENCING = "ocfs2_controld/fence/coordinator.py"
@@ -30,7 +30,7 @@ NODES = "o2cb_controld/changes.py"
 LEDGER = "o2cb_controld/lock_requests.py"
 ENDING = "o2cb_controld/shutdown.py"
 REASONS = "o2cb_controld/status/reasons.py"
-O2MIND = "o2cb_controld/controller.py"
+O2CB_CONTROLLER = "o2cb_controld/controller.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 
@@ -115,7 +115,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-missing-engine-is-an-empty-one",
         "invariant 5",
-        O2MIND,
+        O2CB_CONTROLLER,
         'state.engine = replace(state.engine, up=False, members=None, quorate=False, ring=None, reason=reason, do="")',
         (
             "state.engine = replace(state.engine, members=(), quorate=False, ring=None, reason=reason)\n"
@@ -146,7 +146,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "o2cb-waits-in-silence",
         "invariant 17",
-        O2MIND,
+        O2CB_CONTROLLER,
         "if wait.logged != reason and s.now >= _log_due_at(wait, s.state.report_after):",
         "if False:",
     ),
@@ -723,7 +723,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-signal-ends-it",
         "invariant 15",
-        MIND,
+        CONTROLLER,
         '    if s.state.locals:\n        s.count("signals_refused")',
         '    if False:\n        s.count("signals_refused")',
     ),
@@ -744,7 +744,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "ocfs2-waits-in-silence",
         "invariant 17",
-        MIND,
+        CONTROLLER,
         "        if any(isinstance(event, Tick) for event in events):\n            log_long_waits(s)",
         "",
     ),

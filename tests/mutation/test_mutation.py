@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.mutation.__main__ import judged
+from tests.mutation.__main__ import classify
 from tests.mutation.bench import (
     ROOT,
     SHORT_SEEDS,
@@ -54,13 +54,16 @@ def test_outcomes_are_classified_correctly() -> None:
     m = MUTATIONS[0]
     excused = {m.name}
     missed, late = Finding(Verdict.MISSED), Finding(Verdict.UNDECIDED, "no end within 240 s of work")
-    assert judged(m, Finding(Verdict.CAUGHT, "seed 3: Broken"), set(), whole=True) == ("caught", "seed 3: Broken")
-    assert judged(m, missed, set(), whole=True)[0] == "survived"
-    assert judged(m, missed, excused, whole=True)[0] == "argued"
-    assert judged(m, missed, excused, whole=False)[0] == "not noticed", (
+    assert classify(m, Finding(Verdict.CAUGHT, "seed 3: InvariantViolation"), set(), whole=True) == (
+        "caught",
+        "seed 3: InvariantViolation",
+    )
+    assert classify(m, missed, set(), whole=True)[0] == "survived"
+    assert classify(m, missed, excused, whole=True)[0] == "argued"
+    assert classify(m, missed, excused, whole=False)[0] == "not noticed", (
         "a run of seeds alone cannot confirm a justification"
     )
-    assert judged(m, late, excused, whole=True)[0] == "undecided", "a trial that times out does not count as caught"
+    assert classify(m, late, excused, whole=True)[0] == "undecided", "a trial that times out does not count as caught"
 
 
 def test_a_trial_that_times_out_or_cannot_start_is_undecided() -> None:
@@ -91,7 +94,7 @@ def test_each_mutation_is_caught(every: int) -> None:
         clean = tried(copy, None, trial)
     assert clean.verdict is Verdict.MISSED, f"the unmodified tree fails: {clean.by}"
     excused = set(ARGUED)
-    kinds = {m.name: judged(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS[::every], trial, jobs=2)}
+    kinds = {m.name: classify(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS[::every], trial, jobs=2)}
     assert {name: text for name, (kind, text) in kinds.items() if kind not in {"caught", "argued"}} == {}
 
 

@@ -1,8 +1,9 @@
 """Runs in a copy of the tree: tries one witness (a test) after another, and prints the first that fails.
 
-python -m tests.mutation.trial [--first WITNESS ...] [--seeds A B] [--steps N] [--without-stories] [--mind NAME]
+python -m tests.mutation.trial [--first WITNESS ...] [--seeds A B] [--steps N] [--without-transcripts]
+                               [--controller NAME]
 
-A witness is "transcript FOLDER/STORY", "unit MODULE", "seed N" or "dlm-seed N".
+A witness is "transcript FOLDER/NAME", "unit MODULE", "seed N" or "dlm-seed N".
 """
 
 import argparse
@@ -14,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.world import O2CB
+from tests.cluster.simulated import O2CB
 from tests.simulation.dlm import DlmRun
-from tests.simulation.nemesis import STEPS, Run
-from tests.transcripts import cluster_world, ordering_world
+from tests.simulation.scheduler import STEPS, Run
+from tests.transcripts import cluster_transcripts, ordering_node
 
 FINE = "nothing"
 HERE = Path(__file__).parents[2]
@@ -36,33 +37,35 @@ UNITS = (
 """Unit tests of the controllers that take a second or two each."""
 
 
-def _stories(mind: str) -> Iterator[str]:
+def _transcripts(controller: str) -> Iterator[str]:
     """The names of the transcripts, starting with those about this controller."""
-    about_nodes = sorted(ordering_world.STORIES.glob("*.txt"))
-    told = [f"transcript {p.parent.name}/{p.stem}" for p in about_nodes]
-    rules = sorted(cluster_world.files(), key=lambda p: (not p.stem.startswith("rule"), p))
-    at = len(told) if mind == O2CB else 0
-    told[at:at] = [f"transcript {p.parent.name}/{p.stem}" for p in rules]
-    yield from told
+    about_nodes = sorted(ordering_node.TRANSCRIPTS.glob("*.txt"))
+    names = [f"transcript {p.parent.name}/{p.stem}" for p in about_nodes]
+    rules = sorted(cluster_transcripts.files(), key=lambda p: (not p.stem.startswith("rule"), p))
+    at = len(names) if controller == O2CB else 0
+    names[at:at] = [f"transcript {p.parent.name}/{p.stem}" for p in rules]
+    yield from names
 
 
-def _story(name: str) -> str:
+def _transcript(name: str) -> str:
     """Run a transcript. Return its failure, or an empty string if it passes."""
-    path = Path(cluster_world.HERE, name).with_suffix(".txt")
-    retell = ordering_world.retell if path.parent == ordering_world.STORIES else cluster_world.retell
+    path = Path(cluster_transcripts.HERE, name).with_suffix(".txt")
+    regenerate = (
+        ordering_node.regenerate if path.parent == ordering_node.TRANSCRIPTS else cluster_transcripts.regenerate
+    )
     text = path.read_text()
     try:
-        return "" if retell(text) == text else "it goes otherwise"
+        return "" if regenerate(text) == text else "it goes otherwise"
     except Exception as e:  # noqa: BLE001 (any exception catches the mutation)
         return f"{type(e).__name__}: {e}"
 
 
 def _unit(name: str) -> str:
-    said = io.StringIO()
+    output = io.StringIO()
     path = HERE / "tests" / "unit" / f"{name}.py"
-    with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said):
+    with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
         code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", "-m", "not slow", str(path)])
-    failed = [line for line in said.getvalue().splitlines() if line.startswith(("FAILED", "ERROR"))]
+    failed = [line for line in output.getvalue().splitlines() if line.startswith(("FAILED", "ERROR"))]
     return "" if code == pytest.ExitCode.OK else (failed or [f"pytest ended with {code}"])[0].split("::")[-1]
 
 
@@ -83,7 +86,7 @@ def ask(witness: str, steps: int) -> str:
     kind, _, name = witness.partition(" ")
     match kind:
         case "transcript":
-            return _story(name)
+            return _transcript(name)
         case "unit":
             return _unit(name)
         case "seed":
@@ -100,16 +103,18 @@ def main() -> int:
     parser.add_argument("--first", nargs="+", default=(), metavar="WITNESS", help="asked before all others")
     parser.add_argument("--seeds", type=int, nargs=2, default=(0, 100), metavar=("A", "B"))
     parser.add_argument("--steps", type=int, default=STEPS)
-    parser.add_argument("--without-stories", action="store_true", help="nor unit tests")
-    parser.add_argument("--mind", default=O2CB, help="the one that was edited")
+    parser.add_argument(
+        "--without-transcripts", "--without-stories", action="store_true", help="skip transcripts and unit tests"
+    )
+    parser.add_argument("--controller", "--mind", default=O2CB, help="the one that was edited")
     options = parser.parse_args()
     witnesses = list(options.first)
-    if not options.without_stories:
-        witnesses += [*_stories(options.mind), *(f"unit {name}" for name in UNITS)]
+    if not options.without_transcripts:
+        witnesses += [*_transcripts(options.controller), *(f"unit {name}" for name in UNITS)]
     witnesses += [f"{kind} {n}" for n in range(*options.seeds) for kind in ("seed", "dlm-seed")]
     for witness in dict.fromkeys(witnesses):
-        if said := ask(witness, options.steps):
-            print(f"{witness}: {said}".splitlines()[0][:300])
+        if output := ask(witness, options.steps):
+            print(f"{witness}: {output}".splitlines()[0][:300])
             return 0
     print(FINE)
     return 0

@@ -1,4 +1,4 @@
-"""A scenario for each rule, run in all its variants. It raises Broken if the engine fails in one of them."""
+"""A scenario for each rule, run in all its variants. It raises InvariantViolation if the engine fails in one."""
 
 from contextlib import suppress
 from itertools import count, product
@@ -6,53 +6,53 @@ from math import inf
 
 from libo2cb.engine.o2cb import log
 from libo2cb.engine.o2cb.witness import Witness, generations, is_reset, observe
+from tests.o2hb.cluster import REGION, HeartbeatCluster, InvariantViolation
 from tests.o2hb.kernel import DEAD, WRITE_TIMEOUT, Region
-from tests.o2hb.world import REGION, Broken, World
 
 
 def at_every_call(prepare, interruption, conclude=lambda _: None):
     """Interrupt n1's process before each of its calls in turn, each time in a new cluster; return the count."""
     for index in count():
-        world = prepare()
-        process, calls = world.nodes[1].process, count()
+        cluster = prepare()
+        process, calls = cluster.nodes[1].process, count()
 
-        def interrupt(caller, world=world, process=process, calls=calls, index=index):
+        def interrupt(caller, cluster=cluster, process=process, calls=calls, index=index):
             if caller is process and next(calls) == index:
-                interruption(world)
+                interruption(cluster)
 
-        world.interrupt = interrupt
-        while world.step(process):
+        cluster.interrupt = interrupt
+        while cluster.step(process):
             pass
-        world.interrupt = lambda _: None
+        cluster.interrupt = lambda _: None
         if next(calls) <= index:
             return index
-        world.wait(3)
-        conclude(world)
+        cluster.wait(3)
+        conclude(cluster)
     raise AssertionError
 
 
 def _sending():
-    world = World.running(3)
-    world.send(1)
-    return world
+    cluster = HeartbeatCluster.running(3)
+    cluster.send(1)
+    return cluster
 
 
-def _agree(world):
-    world.judge_messages(world.nodes[2].process)
+def _agree(cluster):
+    cluster.check_messages(cluster.nodes[2].process)
 
 
 def power_fails_while_sending():
     """Rule 1: if n1 has received its own message, the others receive it too."""
-    return at_every_call(_sending, lambda world: world.power_off(1), _agree)
+    return at_every_call(_sending, lambda cluster: cluster.power_off(1), _agree)
 
 
 def log_is_trimmed_under_a_sleeper():
     """Rule 2: n1 sleeps while the others write more records than are kept."""
 
-    def flood(world):
+    def flood(cluster):
         for _ in range(log.KEPT_RECORDS + 2 * log.TRIM_INTERVAL):
-            world.send(2)
-            world.settle()
+            cluster.send(2)
+            cluster.settle()
 
     return at_every_call(_sending, flood, _agree)
 
@@ -61,18 +61,18 @@ def dead_node_returns_under_a_sleeper():
     """Rule 3: n1 is about to remove the dead n3, and sleeps until the next boot of n3 has joined."""
 
     def prepare():
-        world = World.running(3)
-        world.power_off(3)
-        while 3 in world.region.beating[1].live:
-            world.region.tick()
-        return world
+        cluster = HeartbeatCluster.running(3)
+        cluster.power_off(3)
+        while 3 in cluster.region.beating[1].live:
+            cluster.region.tick()
+        return cluster
 
-    def reboot(world):
-        world.boot(3)
-        world.wait(8)
-        world.start(3)
-        world.wait(2)
-        assert world.nodes[3].lockspace
+    def reboot(cluster):
+        cluster.boot(3)
+        cluster.wait(8)
+        cluster.start(3)
+        cluster.wait(2)
+        assert cluster.nodes[3].lockspace
 
     return at_every_call(prepare, reboot)
 
@@ -81,38 +81,38 @@ def daemons_die_while_joining_or_leaving():
     """Rule 4: whenever the daemons are killed, the heartbeat cannot be stopped while a lockspace exists."""
 
     def joining():
-        world = World(1)
-        world.boot(1)
-        world.wait(8)
-        process = world.start(1)
-        process.witness = observe(process.witness, 1, world.region.slots, 8, 8)
-        return world
+        cluster = HeartbeatCluster(1)
+        cluster.boot(1)
+        cluster.wait(8)
+        process = cluster.start(1)
+        process.witness = observe(process.witness, 1, cluster.region.slots, 8, 8)
+        return cluster
 
     def leaving():
-        world = World.running(1)
-        world.nodes[1].process.keeper.closing = True
-        return world
+        cluster = HeartbeatCluster.running(1)
+        cluster.nodes[1].process.keeper.closing = True
+        return cluster
 
-    def unmount(world):
-        if world.nodes[1].lockspace and world.stop_heartbeat(1):
-            raise Broken("n1 has a lockspace, and no timer")
+    def unmount(cluster):
+        if cluster.nodes[1].lockspace and cluster.stop_heartbeat(1):
+            raise InvariantViolation("n1 has a lockspace, and no timer")
 
     calls = 0
     for prepare in (joining, leaving):
-        calls += at_every_call(prepare, lambda world: world.kill(1), unmount)
-        world = prepare()
-        world.settle()
-        unmount(world)
+        calls += at_every_call(prepare, lambda cluster: cluster.kill(1), unmount)
+        cluster = prepare()
+        cluster.settle()
+        unmount(cluster)
     return calls
 
 
 def heartbeat_is_stopped_by_force():
     """Rule 5: root removes the pin of n2, which keeps its lockspace."""
-    world = World.running(2)
-    world.kill(2)
-    world.stop_heartbeat(2, force=True)
-    world.wait(4 * DEAD)
-    assert world.roster.members == (1,)
+    cluster = HeartbeatCluster.running(2)
+    cluster.kill(2)
+    cluster.stop_heartbeat(2, force=True)
+    cluster.wait(4 * DEAD)
+    assert cluster.roster.members == (1,)
     return 1
 
 
@@ -120,18 +120,18 @@ def lonely_node_hangs():
     """Rule 6: the heartbeat disk of n2 hangs while it is alone, or some seconds after n1's heartbeat has started."""
     delays = range(-4, 10)
     for delay in delays:
-        world = World(2)
-        world.boot(2)
-        world.wait(8)
-        world.start(2)
+        cluster = HeartbeatCluster(2)
+        cluster.boot(2)
+        cluster.wait(8)
+        cluster.start(2)
         for second in range(-6, 4 * DEAD):
             if second == delay:
-                world.kill(2)  # they would block on that disk
-                world.delay(2, inf, inf)
+                cluster.kill(2)  # they would block on that disk
+                cluster.delay(2, inf, inf)
             if second == 0:
-                world.boot(1)
-                world.start(1)
-            world.wait(1)
+                cluster.boot(1)
+                cluster.start(1)
+            cluster.wait(1)
     return len(delays)
 
 
@@ -166,12 +166,12 @@ def _is_proved(victim, victim_late, stall_at, stall, lands_late):
         witness = observe(witness, local, region.slots, region.now, region.now)
         if second > 0 and is_reset({REGION: witness}, victim, armed):
             if victim in region.beating:
-                raise Broken(f"n{victim} runs on: {victim_late=} {stall_at=} {stall=} {lands_late=}")
+                raise InvariantViolation(f"n{victim} runs on: {victim_late=} {stall_at=} {stall=} {lands_late=}")
             return True
     return False
 
 
-SCENES = {
+SCENARIOS = {
     1: power_fails_while_sending,
     2: log_is_trimmed_under_a_sleeper,
     3: dead_node_returns_under_a_sleeper,

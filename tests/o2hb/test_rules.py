@@ -8,8 +8,8 @@ import pytest
 from libo2cb.engine.o2cb import log, roster, witness
 from libo2cb.engine.o2cb.follower import Follower
 from tests.o2hb import simulation
-from tests.o2hb.search import SCENES, writes_are_delayed
-from tests.o2hb.world import Broken
+from tests.o2hb.cluster import InvariantViolation
+from tests.o2hb.search import SCENARIOS, writes_are_delayed
 
 REMOVALS = {
     "1: no sync": (log.Log.append, "self._directory.sync()", "pass"),
@@ -46,16 +46,16 @@ def remove(monkeypatch, name):
     monkeypatch.setattr(function, "__code__", edited[function.__name__].__code__)
 
 
-@pytest.mark.parametrize("rule", SCENES)
+@pytest.mark.parametrize("rule", SCENARIOS)
 def test_rule_holds_in_every_variant_of_its_scenario(rule):
-    assert SCENES[rule]() > 0
+    assert SCENARIOS[rule]() > 0
 
 
 @pytest.mark.parametrize("name", REMOVALS)
 def test_scenario_fails_without_its_rule(monkeypatch, name):
     remove(monkeypatch, name)
-    with pytest.raises(Broken):
-        SCENES[int(name[0])]()
+    with pytest.raises(InvariantViolation):
+        SCENARIOS[int(name[0])]()
 
 
 def test_two_random_histories_violate_no_guarantee():

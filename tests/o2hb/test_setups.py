@@ -9,8 +9,8 @@ import pytest
 from libo2cb.engine.o2cb import roster
 from libo2cb.engine.o2cb.requirements import problems
 from tests.engine.o2cb import CLUSTER, FileHost, Kernels, put
+from tests.o2hb.cluster import HeartbeatCluster, Process
 from tests.o2hb.kernel import DEAD
-from tests.o2hb.world import Process, World
 
 NODES, VOLUMES = (1, 2), "AB"
 
@@ -22,51 +22,51 @@ class TwoControlVolumes:
     """
 
     def __init__(self, history):
-        self.worlds = {name: World(len(NODES)) for name in VOLUMES}
+        self.clusters = {name: HeartbeatCluster(len(NODES)) for name in VOLUMES}
         self.uses, self.last_logs, ids = {}, {}, count(1)
-        for world in self.worlds.values():
-            world.mounts, world.last_logs, world.ids = False, self.last_logs, ids
+        for cluster in self.clusters.values():
+            cluster.mounts, cluster.last_logs, cluster.ids = False, self.last_logs, ids
         for action, node, *volume in history:
             action(self, node, *volume)
             self._mount()
 
     def start(self, node, volume):
-        world = self.worlds[volume]
-        world.boot(node)
-        world.wait(8)
-        world.start(node)
-        world.wait(8)
+        cluster = self.clusters[volume]
+        cluster.boot(node)
+        cluster.wait(8)
+        cluster.start(node)
+        cluster.wait(8)
         self.uses[node] = volume
 
     def shut_down(self, node):
-        world = self.worlds[self.uses[node]]
-        world.nodes[node].lockspace, world.nodes[node].process.keeper.closing = False, True
-        world.wait(1)
-        assert world.stop_heartbeat(node)
+        cluster = self.clusters[self.uses[node]]
+        cluster.nodes[node].lockspace, cluster.nodes[node].process.keeper.closing = False, True
+        cluster.wait(1)
+        assert cluster.stop_heartbeat(node)
         self.power_off(node)
 
     def power_off(self, node):
-        world = self.worlds[self.uses.pop(node)]
-        world.power_off(node)
-        world.wait(2 * DEAD + 4)
+        cluster = self.clusters[self.uses.pop(node)]
+        cluster.power_off(node)
+        cluster.wait(2 * DEAD + 4)
 
     def _mount(self):
         for node, volume in self.uses.items():
-            world = self.worlds[volume]
-            if all(n in world.roster.members or roster.is_disarmed(world.roster, n) for n in NODES):
-                world.nodes[node].lockspace = True
+            cluster = self.clusters[volume]
+            if all(n in cluster.roster.members or roster.is_disarmed(cluster.roster, n) for n in NODES):
+                cluster.nodes[node].lockspace = True
 
     @property
     def writers(self):
         """The control volume of each node that has mounted."""
-        return {node: volume for node, volume in self.uses.items() if self.worlds[volume].nodes[node].lockspace}
+        return {node: volume for node, volume in self.uses.items() if self.clusters[volume].nodes[node].lockspace}
 
     def key(self):
         logs = (
-            frozenset((n, entry.member, bool(entry.armed)) for n, entry in world.roster.nodes.items())
-            for world in self.worlds.values()
+            frozenset((n, entry.member, bool(entry.armed)) for n, entry in cluster.roster.nodes.items())
+            for cluster in self.clusters.values()
         )
-        last = (self.last_logs.get(n) == world.roster.log_id for n in NODES for world in self.worlds.values())
+        last = (self.last_logs.get(n) == cluster.roster.log_id for n in NODES for cluster in self.clusters.values())
         return *logs, *last, frozenset(self.uses.items()), frozenset(self.writers)
 
     def steps(self, ends):

@@ -73,7 +73,7 @@ def fresh(suite: str, packages: tuple[str, ...] = ()) -> Iterator[Chroot]:
     tree = debian.bootstrap(suite, packages)
     with tempfile.TemporaryDirectory(prefix="chroot") as home:
         made = Chroot(tree, Path(home))
-        made.run(r"printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d").worked()
+        made.run(r"printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d").check()
         yield made
 
 
@@ -102,9 +102,9 @@ def built(suite: str) -> Path:
             cache.run("cp", "-r", *FILES, str(builder.files), cwd=SOURCE)
             shutil.copytree(wheels(suite), builder.files / "wheels")
             install, build = typed("build")
-            builder.run(f"apt-get update; {install}").worked()
+            builder.run(f"apt-get update; {install}").check()
             as_user = "chown -R nobody .; setpriv --reuid nobody --regid nogroup --clear-groups"
-            builder.run(f"{as_user} env HOME=/mnt PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/wheels {build}").worked()
+            builder.run(f"{as_user} env HOME=/mnt PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/wheels {build}").check()
             shutil.copytree(builder.files / "dist", new, dirs_exist_ok=True)
 
     parts = (part for file in files for part in (str(file), file.read_bytes()))

@@ -21,46 +21,46 @@ OPTION = re.compile(r"(?<![\w-])--?[a-zA-Z][a-z-]*")
 def test_lintian_finds_nothing(suite: str) -> None:
     with fresh(suite, BUILDER) as debian:
         shutil.copy(built(suite), debian.files)
-        debian.run("lintian --allow-root --fail-on error,warning --tag-display-limit 0 *.deb").worked()
+        debian.run("lintian --allow-root --fail-on error,warning --tag-display-limit 0 *.deb").check()
 
 
 def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) -> None:
     with fresh(suite) as debian:
         shutil.copy(built(suite), debian.files / "first.deb")
         (debian.files / "next.deb").write_bytes(next_version(built(suite)))
-        debian.run(f"{APT} update; {APT} install ./first.deb").worked()
+        debian.run(f"{APT} update; {APT} install ./first.deb").check()
         assert debian.run(ENABLED).out.split() == ["enabled"] * 2
-        assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld; dpkg-divert --list '*ocfs2*'").worked()
-        files = debian.run("dpkg -L ocfs2-controld").worked()
+        assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld; dpkg-divert --list '*ocfs2*'").check()
+        files = debian.run("dpkg -L ocfs2-controld").check()
         assert ("/pydantic/" in files) == (suite == "bookworm")
         assert "/psutil/" not in files, "Debian's psutil is new enough in both releases"
         assert ("/lvm-adopt" in files) == (suite == "trixie")
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
-        assert not debian.run(f"systemd-analyze verify --man=no {units}").worked()
+        assert not debian.run(f"systemd-analyze verify --man=no {units}").check()
 
         commands = re.findall(r"^/usr/s?bin/(.+)", files, re.MULTILINE)
         assert {"ocfs2_ctl", "ocfs2_mount", "o2cb_sandbox"} < set(commands)
         for command in commands:
-            shown = debian.run(f"{command} --help").worked()
+            shown = debian.run(f"{command} --help").check()
             assert shown.startswith(f"usage: {command} ")
-            page = debian.run(f"zcat /usr/share/man/man?/{command}.?.gz").worked().replace(r"\-", "-")
+            page = debian.run(f"zcat /usr/share/man/man?/{command}.?.gz").check().replace(r"\-", "-")
             assert [option for option in OPTION.findall(shown) if option not in f"{page} --help"] == [], command
         for command, typed, whole in (("ocfs2_ctl", "sta", "status"), ("o2cb_sandbox", "readd", "readdress")):
             tab = f"set +e; . /usr/share/bash-completion/completions/{command}; COMP_WORDS=({command} {typed})"
             tab += f"; COMP_CWORD=1; $(complete -p {command} | grep -o ' _[^ ]*') 2>/dev/null; echo ${{COMPREPLY[*]}}"
-            assert debian.run(tab).worked().split() == [whole]
+            assert debian.run(tab).check().split() == [whole]
         sandbox = "; ".join(f"o2cb_sandbox --home /tmp/box {words}" for words in ("up --nodes 1", "status", "down"))
-        assert "OK" in debian.run(f"runuser -u nobody -- sh -ec '{sandbox}'").worked()
+        assert "OK" in debian.run(f"runuser -u nobody -- sh -ec '{sandbox}'").check()
 
-        debian.run("echo '# mine' >>/etc/ocfs2/controld.toml; systemctl disable ocfs2_controld").worked()
-        debian.run(f"{APT} install ./next.deb dlm-controld").worked()
-        assert "+next" in debian.run("ocfs2_controld -V").worked()
+        debian.run("echo '# mine' >>/etc/ocfs2/controld.toml; systemctl disable ocfs2_controld").check()
+        debian.run(f"{APT} install ./next.deb dlm-controld").check()
+        assert "+next" in debian.run("ocfs2_controld -V").check()
         assert debian.run(ENABLED).out.split() == ["enabled", "disabled"], "an update must keep the operator's choice"
 
-        debian.run("systemctl enable ocfs2-metrics.timer").worked()
-        debian.run(f"{APT} remove ocfs2-controld; test ! -e /usr/lib/ocfs2-controld").worked()
-        assert not debian.run("find /etc/systemd -name 'ocfs2-metrics*'").worked()
-        debian.run(f"{APT} install ./next.deb; grep mine /etc/ocfs2/controld.toml").worked()
+        debian.run("systemctl enable ocfs2-metrics.timer").check()
+        debian.run(f"{APT} remove ocfs2-controld; test ! -e /usr/lib/ocfs2-controld").check()
+        assert not debian.run("find /etc/systemd -name 'ocfs2-metrics*'").check()
+        debian.run(f"{APT} install ./next.deb; grep mine /etc/ocfs2/controld.toml").check()
         assert debian.run(ENABLED).out.split() == ["enabled"] * 2
-        debian.run(f"{APT} purge ocfs2-controld").worked()
-        assert not debian.run("find /etc /usr /var/lib -name 'o*[-_]controld*' -o -name 'controld.toml*'").worked()
+        debian.run(f"{APT} purge ocfs2-controld").check()
+        assert not debian.run("find /etc /usr /var/lib -name 'o*[-_]controld*' -o -name 'controld.toml*'").check()

@@ -10,7 +10,7 @@ from graphlib import TopologicalSorter
 from unittest.mock import patch
 
 from ocfs2_controld.plugins.plocks import file, held, lane, manager
-from tests.plocks.world import FAULTS, LockCluster
+from tests.plocks.cluster import FAULTS, LockCluster
 
 _SERIAL = re.compile(rb"(?<=\x8a\x07).{5}NS|.{5}NS(?=\0)", re.DOTALL)
 """A serial in a pickle, as a number or within a packed record. Only which of them are equal matters."""

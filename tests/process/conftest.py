@@ -25,5 +25,5 @@ def up(request: pytest.FixtureRequest) -> Iterator[Up]:
         yield make
         failed = request.node.stash.get(FAILED, True)
         for lab in labs:
-            broken = lab.breaches() if failed else lab.judged()
+            broken = lab.violations() if failed else lab.final_violations()
             assert not broken, broken

@@ -1,7 +1,7 @@
 """kill -9 of a real daemon before each of its system calls that touch kernel tree, locks or sockets.
 
     python -m tests.process.killpoints --list                 the call sites of all scenarios
-    python -m tests.process.killpoints --scene death          one kill for each site of a scenario
+    python -m tests.process.killpoints --scenario death       one kill for each site of a scenario
     python -m tests.process.killpoints --site "flock run/"    only sites whose line in the list has this text
     python -m tests.process.killpoints --all                  also for each path and each count of a site
 
@@ -20,7 +20,7 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tests.process.killscenes import SCENES, Scene, Stage
+from tests.process.kill_scenarios import SCENARIOS, Scenario, Stage
 from tests.process.killsites import Places, Shot, Site, Strace, calls, killed_at, shots
 from tests.process.lab import CLUSTER, DAEMONS, O2CB, Daemon, Lab, Node, until
 from tests.support.waiting import DEADLINE
@@ -59,23 +59,23 @@ class Range:
 
     Args:
         lab: the cluster.
-        scene: the scenario.
+        scenario: the scenario.
     """
 
-    def __init__(self, lab: Lab, scene: Scene) -> None:
+    def __init__(self, lab: Lab, scenario: Scenario) -> None:
         self.lab = lab
-        self.scene = scene
+        self.scenario = scenario
         self.n1: Final[Node] = lab["n1"]
         self._runs = count(1)
 
     @classmethod
     @contextmanager
-    def open(cls, scene: Scene) -> Iterator["Range"]:
+    def open(cls, scenario: Scenario) -> Iterator["Range"]:
         """Open it with its own lab. At the end all daemons must be alive, and all invariants must hold."""
-        with Lab.up(2, scene.settings) as lab:
-            it = cls(lab, scene)
+        with Lab.up(2, scenario.settings) as lab:
+            it = cls(lab, scenario)
             yield it
-            broken = lab.judged()
+            broken = lab.final_violations()
             assert not broken, broken
 
     def record(self, *, each: bool = False) -> list[Shot]:
@@ -92,8 +92,8 @@ class Range:
                 output = self.lab.sandbox.root / f"{stage.volume.label}.{daemon}.strace"
                 trace = attached.enter_context(Strace.recorder(self.n1.process(daemon).pid, output))
                 traces.append((daemon, places, trace))
-            self.scene.begin(stage)
-            until(f"{self.scene.name} is over", lambda: self.scene.over(stage), PATIENT)
+            self.scenario.begin(stage)
+            until(f"{self.scenario.name} is over", lambda: self.scenario.over(stage), PATIENT)
             for *_, trace in traces:
                 trace.stop()
         self._rests(stage)
@@ -101,7 +101,7 @@ class Range:
         return [
             shot
             for daemon, places, trace in traces
-            for shot in shots(calls(trace.lines(), places), self.scene.name, daemon, each=each)
+            for shot in shots(calls(trace.lines(), places), self.scenario.name, daemon, each=each)
         ]
 
     def kill(self, shot: Shot, tries: int = TRIES) -> Kill:
@@ -131,16 +131,16 @@ class Range:
         output = self.lab.sandbox.root / f"{stage.volume.label}.strace"
         died: list[Site] = []
         with Strace.killer(victim.pid, output, shot, places) as strace:
-            self.scene.begin(stage)
-            what = f"{self.scene.name} is over, or {daemon} is killed"
-            until(what, lambda: not victim.alive() or self.scene.over(stage), PATIENT)
+            self.scenario.begin(stage)
+            what = f"{self.scenario.name} is over, or {daemon} is killed"
+            until(what, lambda: not victim.alive() or self.scenario.over(stage), PATIENT)
             if self._goes_on(daemon):
                 strace.stop()
             else:
                 strace.ended()
         # If it was killed while strace detached, the place is unknown, and the kill does not count.
         if not self._goes_on(daemon):
-            died = [Site(self.scene.name, daemon, c.name, c.about) for c in killed_at(strace.lines(), places)]
+            died = [Site(self.scenario.name, daemon, c.name, c.about) for c in killed_at(strace.lines(), places)]
             self.n1.start(daemon)
         self._rests(stage)
         self._new_client(stage)
@@ -161,7 +161,7 @@ class Range:
         """Let the cluster settle, and prepare the scenario."""
         number = next(self._runs)
         stage = Stage(self.lab, self.lab.volume(f"v{number}"), f"10.0.{1 + number // 250}.{1 + number % 250}")
-        self.scene.before(stage)
+        self.scenario.before(stage)
         self.n1.mark()
         return stage
 
@@ -177,12 +177,12 @@ class Range:
         on = {node.name: addresses[node.name] for node in self._on()}
         for node in self._on():
             _is_consistent(node, on)
-        broken = self.lab.breaches(at_rest=True)
+        broken = self.lab.violations(at_rest=True)
         assert not broken, broken
 
     def _fence(self) -> None:
         """With manual fencing, acknowledge each node that is off and waited for."""
-        if self.scene.settings.fencing != "manual":
+        if self.scenario.settings.fencing != "manual":
             self.n1.until_ocfs2("nobody is unfenced", lambda r: not r.unfenced)
             return
         for name in sorted({lost.name for lost in _waits(self.n1)} - {n.name for n in self._on()}):
@@ -244,44 +244,44 @@ def share(all_shots: Iterable[Shot], size: int) -> list[Shot]:
     return sorted(by_hash[:size], key=lambda shot: shot.site)
 
 
-def run(scene: Scene, size: int | None, *, each: bool = False) -> tuple[list[Kill], int]:
+def run(scenario: Scenario, size: int | None, *, each: bool = False) -> tuple[list[Kill], int]:
     """Kill at a sample of a scenario's sites (None: at all). Return the kills, and the number of sites.
 
     Raises:
         AssertionError: a kill was missed, or the recovery from it was wrong.
     """
-    with Range.open(scene) as it:
+    with Range.open(scenario) as it:
         found = it.record(each=each)
         chosen = found if size is None else share(found, size)
         return [it.kill(shot) for shot in chosen], len(found)
 
 
-def _list(scenes: Iterable[Scene], *, each: bool) -> None:
+def _list(scenarios: Iterable[Scenario], *, each: bool) -> None:
     total = 0
-    for scene in scenes:
-        with Range.open(scene) as it:
+    for scenario in scenarios:
+        with Range.open(scenario) as it:
             found = it.record(each=each)
         for shot in found:
             by = shot.path or "by count"
             print(f"{shot.site}   [{by}, {shot.when}]")
-        print(f"{scene.name}: {len(found)} sites", flush=True)
+        print(f"{scenario.name}: {len(found)} sites", flush=True)
         total += len(found)
     print(f"{total} sites in all")
 
 
-def _kill(scenes: Iterable[Scene], *, each: bool, size: int | None, only: str) -> int:
+def _kill(scenarios: Iterable[Scenario], *, each: bool, size: int | None, only: str) -> int:
     """Kill at all chosen sites, and return the number of failures. Each failure is followed by a new lab."""
     failed = made = 0
-    for scene in scenes:
+    for scenario in scenarios:
         left: list[Shot] | None = None
         while left is None or left:
             try:
-                with Range.open(scene) as it:
+                with Range.open(scenario) as it:
                     if left is None:
                         found = it.record(each=each)
                         wanted = [shot for shot in found if only in str(shot.site)]
                         left = wanted if size is None else share(wanted, size)
-                        print(f"{scene.name}: {len(left)} of {len(found)} sites", flush=True)
+                        print(f"{scenario.name}: {len(left)} of {len(found)} sites", flush=True)
                     while left:
                         kill = it.kill(left.pop(0))
                         made += 1
@@ -301,17 +301,19 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m tests.process.killpoints", description=(__doc__ or "").split("\n")[0]
     )
-    parser.add_argument("--scene", action="append", choices=[s.name for s in SCENES], help="only this one")
+    parser.add_argument(
+        "--scenario", "--scene", action="append", choices=[s.name for s in SCENARIOS], help="only this one"
+    )
     parser.add_argument("--all", action="store_true", help="each path and count behind a site, not only the first")
     parser.add_argument("--list", action="store_true", help="list the sites, kill nobody")
-    parser.add_argument("--share", type=int, metavar="N", help="only N sites of each scene, by a hash of the site")
+    parser.add_argument("--share", type=int, metavar="N", help="only N sites of each scenario, by a hash of the site")
     parser.add_argument("--site", default="", metavar="TEXT", help="only sites whose line in --list has this text")
     options = parser.parse_args()
-    scenes = [s for s in SCENES if options.scene is None or s.name in options.scene]
+    scenarios = [s for s in SCENARIOS if options.scenario is None or s.name in options.scenario]
     if options.list:
-        _list(scenes, each=options.all)
+        _list(scenarios, each=options.all)
         return 0
-    return 1 if _kill(scenes, each=options.all, size=options.share, only=options.site) else 0
+    return 1 if _kill(scenarios, each=options.all, size=options.share, only=options.site) else 0
 
 
 if __name__ == "__main__":

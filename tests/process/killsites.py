@@ -52,19 +52,19 @@ class Site:
     """Where a daemon can be killed.
 
     Attributes:
-        scene: the scenario's name.
+        scenario: the scenario's name.
         daemon: which one is killed.
         call: the system call.
         about: its subject, with numbers normalized.
     """
 
-    scene: str
+    scenario: str
     daemon: Daemon
     call: str
     about: str
 
     def __str__(self) -> str:
-        return f"{self.scene} {self.daemon} {self.call} {self.about}"
+        return f"{self.scenario} {self.daemon} {self.call} {self.about}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,12 +194,12 @@ class Strace:
         command = ("strace", "-f", "-y", "-s", "64", "-o", str(output), *options, "-p", str(pid))
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         assert self._process.stderr is not None
-        said = []
+        messages = []
         for line in self._process.stderr:
-            said.append(line)
+            messages.append(line)
             if "attached" in line:
                 return
-        raise AssertionError(f"strace cannot attach: {''.join(said)}")
+        raise AssertionError(f"strace cannot attach: {''.join(messages)}")
 
     @classmethod
     def recorder(cls, pid: int, output: Path) -> "Strace":
@@ -258,7 +258,7 @@ def calls(lines: Iterable[str], places: Places) -> Iterator[Call]:
             yield call
 
 
-def shots(recording: Iterable[Call], scene: str, daemon: Daemon, *, each: bool) -> list[Shot]:
+def shots(recording: Iterable[Call], scenario: str, daemon: Daemon, *, each: bool) -> list[Shot]:
     """How to hit each site of a recording once or, with `each`, for each of its paths and counts.
 
     A count above one applies to the first thread that reaches it.
@@ -268,7 +268,7 @@ def shots(recording: Iterable[Call], scene: str, daemon: Daemon, *, each: bool) 
     for call in recording:
         place = (call.thread, call.name, call.path)
         count[place] += 1
-        site = Site(scene, daemon, call.name, call.about)
+        site = Site(scenario, daemon, call.name, call.about)
         shot = Shot(site, call.path, count[place] if call.path else call.nth)
         found.setdefault((site, shot.path, shot.when) if each else (site,), shot)
     return list(found.values())

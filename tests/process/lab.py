@@ -6,7 +6,7 @@
         lab.hold("n1", "ocfs2_controld.membership")
         ...
         lab.rest()                               until REPORT shows that the cluster has settled
-        assert not lab.breaches()
+        assert not lab.violations()
 
 With `NodeSettings(driver="dlm")` the kernels have fs/dlm: `Node.dlm`, `Node.begin_lockspace`.
 
@@ -40,7 +40,7 @@ from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, read_record, write_config
 from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.sandbox.plan import Plan
-from tests.invariants import judge, report
+from tests.invariants import check_invariants, report
 from tests.invariants.loading import load
 from tests.process.node import CLUSTER, DAEMONS, O2CB, OCFS2, TRUSTED, Daemon, Node, Tool, Volume, exit_code
 from tests.sandbox_cleanup import cleaned_up
@@ -280,16 +280,16 @@ class Lab:
                 found.append(f"{node.name}: {group.label or group.fs} links {group.links}, not {members[group.fs]}")
         return found
 
-    def breaches(self, *, at_rest: bool = False) -> str:
+    def violations(self, *, at_rest: bool = False) -> str:
         """The checkers' report on the recorded history; "" if it was readable and no invariant was violated."""
         history = load(self.sandbox.root, at_rest=at_rest)
-        verdicts = judge(history)
+        verdicts = check_invariants(history)
         kept = all(verdict.kept for verdict in verdicts)
         # A daemon that never ran on a node has no log. Anything else that cannot be read is an error.
         unread = [p for p in history.problems if not re.fullmatch(r".*\.jsonl of .* is missing", p)]
         return "" if kept and not unread else report(history, verdicts)
 
-    def judged(self) -> str:
+    def final_violations(self) -> str:
         """The checkers' report at the end of a test. If the lab settles, it covers what must hold eventually too.
 
         A lab is not expected to settle if a daemon has exited on a running node.
@@ -298,7 +298,7 @@ class Lab:
         resting = all(node.lives(daemon) for node in on for daemon in DAEMONS)
         if resting:
             self.rest()
-        return self.breaches(at_rest=resting)
+        return self.violations(at_rest=resting)
 
     # Teardown.
 

@@ -73,7 +73,7 @@ class Tool:
         """What it has written so far."""
         return self.output.read_text()
 
-    def worked(self) -> None:
+    def check(self) -> None:
         """Wait for its exit, and assert that it succeeded."""
         assert self.wait() == 0, self.said()
 
@@ -347,11 +347,11 @@ class Node:
 
     def mount(self, volume: Volume, point: str) -> None:
         """Mount, and wait for it."""
-        self.begin_mount(volume, point).worked()
+        self.begin_mount(volume, point).check()
 
     def umount(self, point: str) -> None:
         """Unmount, and wait for it."""
-        self.tool("umount", point).worked()
+        self.tool("umount", point).check()
 
     def begin_lockspace(self, word: Literal["join", "leave"], name: str) -> Tool:
         """Start to join or leave a lockspace as LVM does, without asking for admission."""
@@ -359,7 +359,7 @@ class Node:
 
     def fenced(self, name: str) -> None:
         """Acknowledge, as the operator, that a failed node is off."""
-        self.tool("hb_ctl", "--fenced", name, "--yes-i-am-sure").worked()
+        self.tool("hb_ctl", "--fenced", name, "--yes-i-am-sure").check()
 
     def status(self) -> int:
         """The exit code of ocfs2_ctl status."""

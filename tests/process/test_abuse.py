@@ -186,11 +186,11 @@ def test_misbehaving_clients_are_answered_counted_and_delay_nobody(up: Up) -> No
     assert report.violations["protocol"] >= len(wordy) * (len(GARBAGE) - 1)
     screen = n1.tool("hb_ctl", "-I")
     assert screen.wait() == 0
-    told = next(
+    reported = next(
         line for line in screen.said().splitlines() if line.startswith("protocol violations seen by ocfs2_controld: ")
     )
     for kind in ("half_record", "too_many_connections", "protocol"):
-        assert f"{kind} {report.violations[kind]}" in told
+        assert f"{kind} {report.violations[kind]}" in reported
     assert resident(n1) - before < MEGABYTES << 20
 
 
@@ -202,13 +202,13 @@ def test_client_closing_at_any_point_leaves_nothing_behind(up: Up) -> None:
     def mounting(peer: Peer) -> None:
         """Its MOUNT is answered as soon as the previous client's group has been left."""
 
-        def told() -> bool:
+        def reported() -> bool:
             peer.say(mount(volume))
             code = peer.code()
             assert code in {0, errno.EBUSY}
             return code == 0
 
-        until("the mount is answered", told)
+        until("the mount is answered", reported)
 
     def ends(place: int, peer: Peer) -> None:
         record = client.encode(mount(volume))

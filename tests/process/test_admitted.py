@@ -25,5 +25,5 @@ def test_wait_survives_absent_daemons_and_refusals_until_an_unseen_node_is_fence
     )
     assert not waiter.ended()
     lab["n1"].fenced("n3")
-    waiter.worked()
+    waiter.check()
     lab["n1"].until_ocfs2("nothing is left of it", lambda report: not report.groups and not report.waits)

@@ -15,22 +15,22 @@ from pathlib import Path
 
 import pytest
 
-from tests.demo.__main__ import KEPT, judged
+from tests.demo.__main__ import KEPT, show_verdict
 from tests.demo.layout import WIDTH, Paper
-from tests.demo.scenes import RACE
+from tests.demo.scenarios import RACE
 
 pytestmark = pytest.mark.process
 
 ROOT = Path(__file__).parents[2]
 DEADLINE = 300.0
 COMMAND = (sys.executable, "-u", "-m", "tests.demo")
-DLM_SCENES = (
+DLM_SCENARIOS = (
     "A node mounts the volume",
     "A node fails and is fenced",
     "The daemons refuse to stop under a live mount",
     "Both daemons are killed under a live mount",
 )
-SCENES = (
+SCENARIOS = (
     "A healthy cluster",
     RACE,
     "o2cb_controld notices first",
@@ -46,7 +46,7 @@ STEP = re.compile(r" +\+[0-9.]+ s  (?P<who>.{17})  (?P<verb>[A-Z]+) ")
 
 @pytest.fixture(scope="module")
 def played() -> Iterator[tuple[list[str], Path]]:
-    """The output of a run of all scenes with links, and its directory."""
+    """The output of a run of all scenarios with links, and its directory."""
     run = subprocess.run(
         (*COMMAND, "--driver=links", "--keep"), cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False
     )
@@ -76,7 +76,7 @@ def in_order(found: list[str], wanted: list[str]) -> bool:
 def test_all_scenarios_run_in_order_and_violate_no_invariant(played: tuple[list[str], Path]) -> None:
     lines, _ = played
     titles = [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))]
-    assert titles == list(SCENES)
+    assert titles == list(SCENARIOS)
     assert lines[-1] == KEPT
     assert max(map(len, lines)) <= WIDTH
     assert len(lines) <= 300
@@ -87,27 +87,29 @@ def test_the_race_is_shown_from_both_sides(played: tuple[list[str], Path]) -> No
     lines, _ = played
     ocfs2, o2cb = "n1 ocfs2_controld", "n1 o2cb_controld"
     recovery = ["STOP", "FENCE", "FENCED", "START", "UNLINK", "STARTED", "UNLOCK", "FINISH"]
-    for story in SCENES[1:4]:
-        assert in_order(verbs(lines, story, ocfs2), recovery), story
-    assert verbs(lines, SCENES[1], o2cb) == ["SEES", "QUEUED", "RMDIR"]
-    assert verbs(lines, SCENES[2], o2cb) == ["SEES", "QUEUED", "RMDIR"]
-    assert verbs(lines, SCENES[3], o2cb) == ["SEES", "RMDIR"]
+    for scenario in SCENARIOS[1:4]:
+        assert in_order(verbs(lines, scenario, ocfs2), recovery), scenario
+    assert verbs(lines, SCENARIOS[1], o2cb) == ["SEES", "QUEUED", "RMDIR"]
+    assert verbs(lines, SCENARIOS[2], o2cb) == ["SEES", "QUEUED", "RMDIR"]
+    assert verbs(lines, SCENARIOS[3], o2cb) == ["SEES", "RMDIR"]
 
-    def place(story: str, who: str, verb: str) -> int:
-        begin = next(i for i, line in enumerate(lines) if story in line)
+    def place(scenario: str, who: str, verb: str) -> int:
+        begin = next(i for i, line in enumerate(lines) if scenario in line)
         return next(i for i, line in enumerate(lines) if i > begin and who in line and f" {verb} " in line)
 
-    assert place(SCENES[1], ocfs2, "STOP") < place(SCENES[1], o2cb, "QUEUED") < place(SCENES[1], ocfs2, "UNLINK")
-    assert place(SCENES[1], ocfs2, "UNLINK") < place(SCENES[1], o2cb, "RMDIR")
-    assert place(SCENES[2], o2cb, "QUEUED") < place(SCENES[2], ocfs2, "STOP")
-    assert place(SCENES[3], ocfs2, "FINISH") < place(SCENES[3], o2cb, "SEES")
+    assert (
+        place(SCENARIOS[1], ocfs2, "STOP") < place(SCENARIOS[1], o2cb, "QUEUED") < place(SCENARIOS[1], ocfs2, "UNLINK")
+    )
+    assert place(SCENARIOS[1], ocfs2, "UNLINK") < place(SCENARIOS[1], o2cb, "RMDIR")
+    assert place(SCENARIOS[2], o2cb, "QUEUED") < place(SCENARIOS[2], ocfs2, "STOP")
+    assert place(SCENARIOS[3], ocfs2, "FINISH") < place(SCENARIOS[3], o2cb, "SEES")
 
 
 def test_the_short_demo_leads_with_dlm_and_ends_with_the_original_race() -> None:
     run = subprocess.run(COMMAND, cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
     assert run.returncode == 0, run.stdout + run.stderr
     lines = run.stdout.splitlines()
-    assert [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))] == [*DLM_SCENES, RACE]
+    assert [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))] == [*DLM_SCENARIOS, RACE]
     assert len(lines) <= 100
     assert lines[-1] == KEPT
     recovery = ["QUEUED", "FREEZE", "OFF", "UNLINK", "RMDIR", "THAW"]
@@ -121,7 +123,7 @@ def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: P
     for record in home.rglob("*.jsonl"):
         (copy / record.relative_to(home)).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(record, copy / record.relative_to(home))
-    assert judged(copy, Paper(io.StringIO(), colour=False)) == KEPT
+    assert show_verdict(copy, Paper(io.StringIO(), colour=False)) == KEPT
     journal = copy / "n1" / "log" / "kernel.jsonl"
     entries = [json.loads(line) for line in journal.read_text().splitlines()]
     link = next(e for e in entries if e["call"] == "symlink" and e["path"].endswith("/n3"))
@@ -129,7 +131,7 @@ def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: P
     with journal.open("a") as file:
         file.write(json.dumps({**removal, "errno": errno.EBUSY}) + "\n")
     shown = io.StringIO()
-    assert judged(copy, Paper(shown, colour=False)).startswith("demo: 1 invariant violated: 1, ")
+    assert show_verdict(copy, Paper(shown, colour=False)).startswith("demo: 1 invariant violated: 1, ")
     assert "n3" in shown.getvalue()
 
 
@@ -142,7 +144,7 @@ def test_an_interrupted_demo_leaves_nothing_behind() -> None:
         text = ""
         for line in out:
             text += line
-            if DLM_SCENES[1] in line:
+            if DLM_SCENARIOS[1] in line:
                 process.send_signal(signal.SIGINT)
                 break
         text += out.read()

@@ -18,7 +18,7 @@ from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.home import clear_stop, set_stop
 from libo2cb.tools.mount import PAUSE
-from tests.invariants import judge
+from tests.invariants import check_invariants
 from tests.invariants.loading import load
 from tests.process.conftest import Up
 from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Lab, Node, Tool, Volume, until
@@ -31,7 +31,7 @@ DLM = NodeSettings(driver="dlm", fencing="manual", grace=300.0, join=120.0)
 def everywhere(lab: Lab, label: str) -> Volume:
     volume = lab.volume(label)
     for mount in [node.begin_mount(volume, f"/{label}") for node in lab.nodes.values()]:
-        mount.worked()
+        mount.check()
     lab.rest()
     return volume
 
@@ -54,7 +54,7 @@ def ends(tool: Tool, code: int) -> str:
     return " ".join(tool.said().split())
 
 
-def broken_without(lab: Lab, copy: Path, words: str) -> set[int]:
+def violated_without(lab: Lab, copy: Path, words: str) -> set[int]:
     """The invariants that would be violated without n1's last call that contains these words."""
     for record in lab.sandbox.root.rglob("*.jsonl"):
         (to := copy / record.relative_to(lab.sandbox.root)).parent.mkdir(parents=True, exist_ok=True)
@@ -62,7 +62,7 @@ def broken_without(lab: Lab, copy: Path, words: str) -> set[int]:
     lines = (path := copy / "n1/log/dlm.jsonl").read_text().splitlines(keepends=True)
     lines.remove([line for line in lines if words in line][-1])
     path.write_text("".join(lines))
-    return {verdict.invariant for verdict in judge(load(copy, at_rest=True)) if not verdict.kept}
+    return {verdict.invariant for verdict in check_invariants(load(copy, at_rest=True)) if not verdict.kept}
 
 
 def test_restarts_do_not_touch_the_kernel_and_a_dead_node_is_removed_before_the_start(up: Up, tmp_path: Path) -> None:
@@ -86,17 +86,17 @@ def test_restarts_do_not_touch_the_kernel_and_a_dead_node_is_removed_before_the_
     n1.kill(O2CB)
     n1.fenced("n2")
     until("n2 is unlinked", lambda: "2" not in n1.dlm.links[vm.uuid])
-    said = ends(n1.tool("hb_ctl", "-I", "--details"), 3)
-    assert "fencing n2 OK | node removal WAIT" in said
-    assert "the removal of n2 from the kernel" in said
-    assert f"LOCKSPACE LINKS {vm.uuid} 1 " in said
+    output = ends(n1.tool("hb_ctl", "-I", "--details"), 3)
+    assert "fencing n2 OK | node removal WAIT" in output
+    assert "the removal of n2 from the kernel" in output
+    assert f"LOCKSPACE LINKS {vm.uuid} 1 " in output
     assert members(n1, vm.uuid) == []
     n1.start(O2CB)
     lab.rest()
     assert members(n1, vm.uuid) == [1]
 
-    assert 19 in broken_without(lab, tmp_path, '"rmdir","path":"kernel/config/dlm/cluster/comms/2"')
-    assert 20 in broken_without(lab, tmp_path, "event_done")
+    assert 19 in violated_without(lab, tmp_path, '"rmdir","path":"kernel/config/dlm/cluster/comms/2"')
+    assert 20 in violated_without(lab, tmp_path, "event_done")
 
 
 @pytest.mark.long
@@ -105,14 +105,14 @@ def test_cluster_stack_and_slots_are_enforced_and_lockspace_owners_reported(up: 
     n1, n2 = lab["n1"], lab["n2"]
     suse, ours = lab.volume("suse", stack="pcmk", slots=1), lab.volume("ours")
     n1.mount(suse, "/suse")
-    said = ends(n1.begin_mount(ours, "/ours"), 32)
-    assert 'stack is "cman", and the kernel uses one stack at a time: now "pcmk", for /suse' in said
-    said = ends(n2.begin_mount(suse, "/suse"), 32)
-    assert "no journal slot is free: it has 1 slot, and is mounted on n1" in said
-    assert f"tunefs.ocfs2 -N 2 {suse.path}" in said
+    output = ends(n1.begin_mount(ours, "/ours"), 32)
+    assert 'stack is "cman", and the kernel uses one stack at a time: now "pcmk", for /suse' in output
+    output = ends(n2.begin_mount(suse, "/suse"), 32)
+    assert "no journal slot is free: it has 1 slot, and is mounted on n1" in output
+    assert f"tunefs.ocfs2 -N 2 {suse.path}" in output
     n2.mount(ours, "/ours")
     for name in ("lvm_global", "mine"):
-        n1.begin_lockspace("join", name).worked()
+        n1.begin_lockspace("join", name).check()
     lab.rest()
     found = json.loads(ends(n1.tool("hb_ctl", "-I", "--json"), 0))["lockspaces"]
     owners = {suse.uuid: "OCFS2", ours.uuid: "OCFS2", "lvm_global": "LVM", "mine": "tool"}
@@ -130,17 +130,17 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
     n1.until_ocfs2("no quorum", lambda report: not report.engine.quorate)
     admitted.process.send_signal(signal.SIGCONT)
     assert "ocfs2_controld refused the join: no quorum (1/3" in ends(admitted, 32)
-    said = ends(n1.tool("hb_ctl", "-I"), 2)
-    assert said.startswith("FROZEN")
-    assert "stopped n1 - /vm" in said
-    assert f"join of {late.uuid[:8]} refused" in said
+    output = ends(n1.tool("hb_ctl", "-I"), 2)
+    assert output.startswith("FROZEN")
+    assert "stopped n1 - /vm" in output
+    assert f"join of {late.uuid[:8]} refused" in output
 
     waiting = n1.begin_mount(late, "/late")
     until("the mount reports what it waits for", lambda: "for quorum (1/3 nodes present); gives up" in waiting.said())
     n1.umount("/vm")
     assert not n1.dlm.spaces
     lab.hub("heal")
-    waiting.worked()
+    waiting.check()
 
 
 @pytest.mark.long
@@ -156,9 +156,9 @@ def test_daemons_yield_to_dlm_controld_block_mounts_at_a_new_address_and_exit_cl
     for daemon in DAEMONS:
         n1.start(daemon)
     n1.ready()
-    n1.begin_lockspace("join", "lvm_vg").worked()
+    n1.begin_lockspace("join", "lvm_vg").check()
     assert "lockspace lvm_vg" in dict(lab.hub("ask_shutdown", node="n1", timeout=60.0)["vetoes"])[O2CB]
-    n1.begin_lockspace("leave", "lvm_vg").worked()
+    n1.begin_lockspace("leave", "lvm_vg").check()
     lab.rest()
     n1.signal(O2CB, signal.SIGTERM)
     assert "ocfs2_controld is running" in n1.event(O2CB, "signal_refused")["cause"]
@@ -197,10 +197,10 @@ def test_checkers_detect_a_lost_store_and_a_call_that_crashes_the_kernel() -> No
         n1, vm = lab["n1"], everywhere(lab, "vm")
         power.end(process for program, process in power.live_processes(n1.home) if program in {"store", OCFS2})
         until("the kernel stops it", lambda: not members(n1, vm.uuid))
-        assert "1 invariant violated" in lab.breaches()
-        assert "invariant 5," in lab.breaches()
+        assert "1 invariant violated" in lab.violations()
+        assert "invariant 5," in lab.violations()
         SandboxDlm(n1.home.root).rmdir("kernel/config/dlm/cluster/comms/1")
-        assert "invariant 21," in lab.breaches()
+        assert "invariant 21," in lab.violations()
 
 
 @contextmanager
@@ -236,7 +236,7 @@ def test_join_and_leave_survive_a_daemon_kill_at_each_step(
         assert members(n1, vm.uuid) == members(n2, vm.uuid) == [1, 2], join
         with killed_after(lab[name], OCFS2, *leave):
             umount = n2.tool("umount", "/vm")
-        umount.worked()
+        umount.check()
         lab.rest()
         assert (members(n1, vm.uuid), len(n2.dlm.spaces), len(n2.dlm.links)) == ([1], 0, 0), leave
 

@@ -46,11 +46,11 @@ class Ocfs2:
         (text,) = framing.Decoder().feed(got.record)
         return ordering.parse(text), got
 
-    def hear_of(self, *kinds: type) -> tuple[ordering.OrderingMessage, Received]:
+    def receive_one_of(self, *kinds: type) -> tuple[ordering.OrderingMessage, Received]:
         """The next message of one of these types."""
-        while not isinstance((heard := self.hear())[0], kinds):
+        while not isinstance((received := self.hear())[0], kinds):
             pass
-        return heard
+        return received
 
     def close(self) -> None:
         self.receiver.close()
@@ -139,7 +139,7 @@ def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
     dlm.spaces.stop(F)
     dlm.spaces.unlink(F, 2)
     ocfs2.say(Unlocked(2))
-    assert ocfs2.hear_of(Forgotten)[0] == Forgotten(life, F)
+    assert ocfs2.receive_one_of(Forgotten)[0] == Forgotten(life, F)
     assert 2 not in dlm.entries()
     dlm.spaces.start(F)
 
@@ -154,12 +154,12 @@ def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
     assert report.engine.ring is not None
     representative, sequence = map(int, report.engine.ring.split("."))
     ocfs2.say(LockIn(1, identity, Ring(sequence + 1, representative)))
-    queued = ocfs2.hear_of(Queued, Locked)[0]
+    queued = ocfs2.receive_one_of(Queued, Locked)[0]
     assert isinstance(queued, Queued)
     assert f"ring {representative}.{sequence + 1}" in queued.reason
     ocfs2.say(LockIn(2, identity, Ring(sequence, representative)))
-    said, got = ocfs2.hear_of(Queued, Locked)
-    assert said == Locked(2)
+    output, got = ocfs2.receive_one_of(Queued, Locked)
+    assert output == Locked(2)
     assert got.descriptor is not None
     got.descriptor.close()
     ocfs2.close()
@@ -183,8 +183,8 @@ def test_restart_recreates_all_entries_except_linked_ones(dlm: Dlm) -> None:
     ocfs2 = Ocfs2(dlm.n1)
     identity = NodeIdentity(2, report.nodes[1].address, report.nodes[1].port, "n2")
     ocfs2.say(LockIn(1, identity, Ring(0, 0)))
-    said, got = ocfs2.hear_of(Locked)
-    assert said == Locked(1)
+    output, got = ocfs2.receive_one_of(Locked)
+    assert output == Locked(1)
     dlm.spaces.stop(F)
     dlm.spaces.unlink(F, 2)
     dlm.spaces.start(F)

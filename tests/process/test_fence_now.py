@@ -25,13 +25,13 @@ def test_a_healthy_member_is_fenced_and_recovered(up):
         (("2", "--yes-i-am-sure"), "n2 is this node"),
         (("9", "--yes-i-am-sure"), "there is no node named 9"),
     ]:
-        code, said = fence_now(n2, *arguments)
+        code, output = fence_now(n2, *arguments)
         assert code
-        assert why in said
+        assert why in output
     assert n3.lives("ocfs2_controld")
 
-    code, said = fence_now(n2, "n3", "--yes-i-am-sure")
-    assert code == 0, said
-    assert "n3 is fenced" in said
+    code, output = fence_now(n2, "n3", "--yes-i-am-sure")
+    assert code == 0, output
+    assert "n3 is fenced" in output
     assert not n3.lives("ocfs2_controld")
     n1.group(vm, members=["n1"], links=[1])

@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
+from tests.process.kill_scenarios import SCENARIOS, Scenario
 from tests.process.killpoints import MissedError, Range, run, share
-from tests.process.killscenes import SCENES, Scene
 from tests.process.killsites import Places, Shot, Site, Strace, calls, killed_at, shots
 from tests.process.lab import O2CB
 from tests.support.waiting import DEADLINE
@@ -37,15 +37,16 @@ time.sleep(600)
 @needs_strace
 @pytest.mark.process
 @pytest.mark.parametrize(
-    "scene", [pytest.param(each, id=each.name, marks=() if each.name in QUICK else pytest.mark.long) for each in SCENES]
+    "scenario",
+    [pytest.param(each, id=each.name, marks=() if each.name in QUICK else pytest.mark.long) for each in SCENARIOS],
 )
 def test_cluster_recovers_from_a_kill_before_a_system_call(
-    scene: Scene, record_property: Callable[[str, object], None]
+    scenario: Scenario, record_property: Callable[[str, object], None]
 ) -> None:
-    kills, sites = run(scene, SHARE)
-    told = f"{scene.name}: killed before {len(kills)} of {sites} call sites"
-    record_property("kills", told)
-    print(told)
+    kills, sites = run(scenario, SHARE)
+    reported = f"{scenario.name}: killed before {len(kills)} of {sites} call sites"
+    record_property("kills", reported)
+    print(reported)
     assert len(kills) == min(SHARE, sites)
 
 
@@ -53,7 +54,7 @@ def test_cluster_recovers_from_a_kill_before_a_system_call(
 @pytest.mark.process
 @pytest.mark.short
 def test_kill_at_a_real_site_succeeds_and_at_a_missing_site_is_reported() -> None:
-    mount = SCENES[0]
+    mount = SCENARIOS[0]
     never = Shot(Site(mount.name, O2CB, "rmdir", "kernel/tree/never"), "{home}/kernel/tree/never", 1)
     with Range.open(mount) as it:
         with pytest.raises(MissedError, match="rmdir kernel/tree/never, but before nothing"):

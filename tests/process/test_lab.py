@@ -86,6 +86,6 @@ def test_checkers_detect_a_violation() -> None:
         n1.mount(vm, "/vm")
         n1.group(vm, links=[1])
         it.rest()
-        assert it.breaches(at_rest=True) == ""
+        assert it.violations(at_rest=True) == ""
         SandboxFs(n1.home.root).unlink(f"demo/heartbeat/{vm.uuid}/n1")
-        assert "broken" in it.breaches(at_rest=True)
+        assert "broken" in it.violations(at_rest=True)

@@ -61,8 +61,8 @@ def test_a_node_that_is_in_use_stays_up(up: Up) -> None:
     n1, vm = lab["n1"], lab.volume("vm")
     manage(n1, UP, "n1", vm)
     n1.mount(vm, "/vm")
-    said = manage(n1, DOWN, "n1", vm, code=1)
-    assert "would stay up in vm: it is in use there by /vm" in said
+    output = manage(n1, DOWN, "n1", vm, code=1)
+    assert "would stay up in vm: it is in use there by /vm" in output
     n1.umount("/vm")
     n1.group(vm, mount_points=[], links=[1])
     manage(n1, DOWN, "n1", vm)
@@ -76,9 +76,9 @@ def test_a_dead_node_is_down_when_it_is_fenced_and_not_before(up: Up) -> None:
     manage(n2, UP, "n2", vm)
     lab.power_off("n2")
     n1.until_ocfs2("n2 is lost", lambda r: any(g.lost for g in r.groups))
-    said = manage(n1, DOWN, "n2", vm, code=1)
-    assert "it has failed and is not yet fenced" in said
-    assert "fence ack n2" in said
+    output = manage(n1, DOWN, "n2", vm, code=1)
+    assert "it has failed and is not yet fenced" in output
+    assert "fence ack n2" in output
     assert "n2 is not up in vm: it has failed and is not yet fenced" in manage(n1, UP, "n2", vm, code=1), (
         "it should still be linked"
     )

@@ -119,7 +119,7 @@ def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     for daemon in DAEMONS:
         n1.event(daemon, "shutdown_answered", allow=True)
     n1.until_o2cb("the engine is missed", lambda r: not r.engine.up)
-    lab.command("engine", "n1", "start").worked()
+    lab.command("engine", "n1", "start").check()
     n1.ready()
 
 
@@ -127,7 +127,7 @@ def test_daemons_are_replaced_under_a_live_mount_without_kernel_changes(up: Up) 
     lab = up(1)
     n1, vm = lab["n1"], mounted(lab)
     before = n1.calls()
-    n1.tool("hb_ctl", "--replace").worked()
+    n1.tool("hb_ctl", "--replace").check()
     for daemon in DAEMONS:
         assert n1.exit_code(daemon) == 0
         assert n1.lines(daemon, "replaced")

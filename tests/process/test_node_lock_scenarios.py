@@ -3,11 +3,11 @@
 import pytest
 
 from tests.process.conftest import Up
-from tests.process.stories import NODES, SETTINGS, STORIES
+from tests.process.scenarios import NODES, SCENARIOS, SETTINGS
 
 pytestmark = pytest.mark.process
 
 
-@pytest.mark.parametrize("name", STORIES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_scenario_makes_the_expected_kernel_calls(up: Up, name: str) -> None:
-    STORIES[name](up(NODES.get(name, 2), SETTINGS), lambda: None)
+    SCENARIOS[name](up(NODES.get(name, 2), SETTINGS), lambda: None)

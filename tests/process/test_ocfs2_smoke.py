@@ -222,8 +222,8 @@ def test_a_daemon_is_replaced_under_a_live_mount(running: Node) -> None:
     node.mount("/mnt/a")
     node.wait_for("the group runs", lambda r: any(g.state == "running" and g.mount_points for g in r.groups))
     before = node.process("ocfs2_controld")
-    said = say("ocfs2_controld", str(node.home.clients), TRUSTED, client.Replace())
-    assert said.code == 0
+    output = say("ocfs2_controld", str(node.home.clients), TRUSTED, client.Replace())
+    assert output.code == 0
     assert exit_code(before) == 0
     assert node.links() == {node.superblock.uuid: ["n1"]}
     node.spawn("ocfs2_controld")

@@ -44,7 +44,7 @@ def test_killed_and_restarted_daemon_stops_no_group(up: Up) -> None:
     assert not mount.ended()
     assert not n1.lines(OCFS2, "group_stopped")
     n2.start(OCFS2)
-    mount.worked()
+    mount.check()
     for node in (n1, n2, n3):
         node.group(vm, members=["n1", "n2", "n3"], links=[1, 2, 3])
     lab.rest()
@@ -59,7 +59,7 @@ def test_replaced_daemon_stops_no_group(up: Up) -> None:
     lab.rest()
     for node in (n1, n2):
         node.mark()
-    n2.tool("hb_ctl", "--replace", OCFS2).worked()
+    n2.tool("hb_ctl", "--replace", OCFS2).check()
     assert n2.exit_code(OCFS2) == 0
     n1.event(OCFS2, "away", fs=vm.uuid)
     n2.start(OCFS2)
@@ -156,7 +156,7 @@ def test_join_completes_after_a_member_is_killed_before_the_start(up: Up) -> Non
     n1.event(OCFS2, "adopted", fs=vm.uuid)
     assert not mount.ended()
     lab.release("n2", f"{OCFS2}.channel")
-    mount.worked()
+    mount.check()
     n1.group(vm, members=["n1", "n2"], links=[1, 2], mount_points=["/vm"])
     assert n1.calls("unlink", "rmdir") == []
 
@@ -208,7 +208,7 @@ def test_mount_completes_while_its_daemon_is_dead(up: Up) -> None:
     mount.stopped()
     n1.kill(OCFS2)
     os.killpg(mount.process.pid, signal.SIGCONT)
-    mount.worked()
+    mount.check()
     n1.start(OCFS2)
     n1.ready()
     lab.rest()

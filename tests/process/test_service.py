@@ -117,7 +117,7 @@ def test_ready_is_sent_once_per_run_even_with_a_queued_change(monkeypatch: pytes
             o2cb.hear()
             ocfs2.hear()
             assert (o2cb.ready, ocfs2.ready) == (1, 1)
-        assert lab.judged() == ""
+        assert lab.final_violations() == ""
 
 
 def test_without_an_engine_nothing_is_ready_and_the_status_line_says_why(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,6 +1,6 @@
 """The searched model with the dlm driver.
 
-A mount requests admission only if the scene says so, and mounts and umounts also occur while the daemon is dead. The
+A mount requests admission only if the scenario says so, and mounts and umounts also occur while the daemon is dead. The
 kernel's own steps and the reading of a uevent are separate choices only on a careful node.
 """
 
@@ -15,11 +15,11 @@ from ocfs2_controld.drivers.dlm import stagger
 from ocfs2_controld.drivers.dlm.state import dlm_state, since_start
 from protocol import ordering
 from protocol.identity import NodeIdentity
-from tests.cluster.dlm.invariants import DlmInvariantWorld
-from tests.cluster.world import Choice, SimNode
-from tests.search.judge import FS, Broken
-from tests.search.scene import Option, Scene
-from tests.search.world import SearchWorld
+from tests.cluster.dlm.invariants import DlmInvariantCluster
+from tests.cluster.simulated import Choice, SimNode
+from tests.search.checks import FS, InvariantViolation
+from tests.search.model import SearchModel
+from tests.search.scenario import Option, Scenario
 
 
 def _end_delay(local):
@@ -29,20 +29,20 @@ def _end_delay(local):
     return replace(local, driver_state=replace(known, delayed=replace(known.delayed, until=0.0)))
 
 
-class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
-    """The model of a scene on stock kernels."""
+class DlmSearchModel(SearchModel, DlmInvariantCluster):
+    """The model of a scenario on stock kernels."""
 
     filesystems = "FG"
 
-    def __init__(self, scene: Scene) -> None:
-        troubles = {name for name, times in scene.budget._asdict().items() if times}
-        troubles |= {choice[0] for choice in scene.prelude} & {"cut"}
-        self._only_restarts = troubles <= {"kill_o", "kill_c"} and scene.budget.kill_c < scene.size
+    def __init__(self, scenario: Scenario) -> None:
+        troubles = {name for name, times in scenario.budget._asdict().items() if times}
+        troubles |= {choice[0] for choice in scenario.prelude} & {"cut"}
+        self._only_restarts = troubles <= {"kill_o", "kill_c"} and scenario.budget.kill_c < scenario.size
         self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late", "request", "wipe"}
         self._only_clean_leaves = troubles <= {"umount", "mount", "down"}
-        super().__init__(scene)
-        self.unparked = frozenset(() if scene.parked else self.nodes)
-        self.withdrawing = frozenset(self.nodes if scene.withdrawing else ())
+        super().__init__(scenario)
+        self.unparked = frozenset(() if scenario.parked else self.nodes)
+        self.withdrawing = frozenset(self.nodes if scenario.withdrawing else ())
 
     @property
     def beside(self) -> Any:
@@ -63,8 +63,8 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
     def _clients(self, node: SimNode) -> Iterator[Option]:
         b, me, state, programs = self.budget, str(node.number), node.ocfs2, node.kernel.programs
         joins = [p for p in programs if p.wants is Waits.JOIN]
-        can_ask = not self.scene.admitted or (state is not None and not node.ocfs2_todo and not node.clients)
-        if b.mount and can_ask and not joins and not node.mounts.get(self.scene.wanted):
+        can_ask = not self.scenario.admitted or (state is not None and not node.ocfs2_todo and not node.clients)
+        if b.mount and can_ask and not joins and not node.mounts.get(self.scenario.wanted):
             yield Option(("mount", me), False, "mount")
         if b.umount and node.mounts.get(FS):
             yield Option(("umount", me), False, "umount")
@@ -90,14 +90,14 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
         n = int(choice[1])
         match choice[0]:
             case "mount":
-                (self.client if self.scene.admitted else self.join)(n, self.scene.wanted)
+                (self.client if self.scenario.admitted else self.join)(n, self.scenario.wanted)
             case "umount":
                 self.umount(n, FS, silent=True)
             case "down":
                 self.ocfs2(n, SignalReceived("SIGTERM"))
                 self.power_off(n)
             case "client dies":
-                self.kill_mount(n, self.scene.wanted)
+                self.kill_mount(n, self.scenario.wanted)
             case "delay ends":
                 self._expire(n, _end_delay)
             case "deadline":
@@ -115,18 +115,20 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
 
     def _let_kernels_go_on(self) -> None:
         self._read_grants()
-        while choice := next((c for c in self._choices_of_kernels() if int(c[1]) not in self.scene.careful), None):
+        while choice := next((c for c in self._choices_of_kernels() if int(c[1]) not in self.scenario.careful), None):
             super()._take(choice)
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action, loud = node.ocfs2_todo[0], self.loud
         if isinstance(action, ocdo.Reset) and self._nobody_is_put_out:
-            raise Broken(f"invariant 5: n{node.number} resets itself, and was never partitioned: {action.why}")
+            raise InvariantViolation(
+                f"invariant 5: n{node.number} resets itself, and was never partitioned: {action.why}"
+            )
         super()._ocfs2_act(node)
         if isinstance(action, ocdo.CallKernel) and action.call is Call.STOP:
             self.loud = loud  # `shown` covers it
-            if self.begun and self._only_restarts and self.scene.parked and not self.scene.prelude:
-                raise Broken(f"invariant 5: n{node.number} stops a lockspace for the restart of a daemon")
+            if self.begun and self._only_restarts and self.scenario.parked and not self.scenario.prelude:
+                raise InvariantViolation(f"invariant 5: n{node.number} stops a lockspace for the restart of a daemon")
 
     # Nodes without o2cb_controld.
 

@@ -1,4 +1,4 @@
-"""The search: breadth first from a scene's initial state, then backwards from the stable states to check liveness."""
+"""Searches breadth first from a scenario's initial state, then backwards from the stable states to check liveness."""
 
 import contextlib
 import gc
@@ -11,15 +11,15 @@ from itertools import count
 
 from libo2cb.engine.port import Delivered
 from libo2cb.sandbox.engine.model import Key, Stream
-from tests.cluster.world import Choice
-from tests.search.fencing import world_of
-from tests.search.judge import Broken
+from tests.cluster.simulated import Choice
+from tests.search.checks import InvariantViolation
+from tests.search.fencing import model_of
+from tests.search.model import SearchModel
 from tests.search.reduce import Reduction
-from tests.search.scene import Option, Scene
+from tests.search.scenario import Option, Scenario
+from tests.search.stale_messages import SentMessage
 from tests.search.states import Saved
 from tests.search.steps import Steps
-from tests.search.words import Said
-from tests.search.world import SearchWorld
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Result:
     """What a search found.
 
     Attributes:
-        scene: the searched configuration.
+        scenario: the searched configuration.
         states: the number of states.
         steps: the number of transitions.
         closed: no limit was hit, so all states were visited.
@@ -44,7 +44,7 @@ class Result:
         rests: the keys of the stable states.
     """
 
-    scene: Scene
+    scenario: Scenario
     states: int
     steps: int
     closed: bool
@@ -54,28 +54,28 @@ class Result:
     endings: frozenset[tuple[object, ...]]
 
 
-def search(scene: Scene, most: int = 1_000_000, seconds: float = 1e9, *, first_only: bool = False) -> Result:
-    """Search the states of a scene.
+def search(scenario: Scenario, most: int = 1_000_000, seconds: float = 1e9, *, first_only: bool = False) -> Result:
+    """Search the states of a scenario.
 
     Args:
-        scene: the configuration to search.
+        scenario: the configuration to search.
         most: the maximum number of states.
         seconds: the time limit.
         first_only: stop at the first violation.
     """
-    return _Search(scene, most, seconds, first_only).go()
+    return _Search(scenario, most, seconds, first_only).go()
 
 
 class _Search:
-    def __init__(self, scene: Scene, most: int, seconds: float, first_only: bool) -> None:
-        self.scene = scene
+    def __init__(self, scenario: Scenario, most: int, seconds: float, first_only: bool) -> None:
+        self.scenario = scenario
         self.most = most
         self.end = time.monotonic() + seconds
         self.began = time.process_time()
         self.first_only = first_only
-        self.make = Steps(scene)
-        self.world, self.canon, self.states = self.make.world, self.make.canon, self.make.states
-        self.reduction = Reduction(scene, self.make) if scene.reduced else None
+        self.make = Steps(scenario)
+        self.cluster, self.canon, self.states = self.make.cluster, self.make.canon, self.make.states
+        self.reduction = Reduction(scenario, self.make) if scenario.reduced else None
         self.seen: dict[tuple[int, ...], int] = {}
         self.parent = array("i")
         self.by: list[Option] = []
@@ -117,7 +117,7 @@ class _Search:
         took = time.process_time() - self.began
         findings = list(self.invariants.values())
         return Result(
-            self.scene,
+            self.scenario,
             len(self.seen),
             self.make.count,
             self.closed,
@@ -129,10 +129,10 @@ class _Search:
 
     def _expand(self, saved: Saved) -> Iterator[Option]:
         """Take each step from a state in turn, and yield with the model in the resulting state."""
-        world = self.world
+        model = self.cluster
         self.states.load(saved)
-        every = list(world.options())
-        fusable = {o for o in every if world.fusable(o.choice)}
+        every = list(model.options())
+        fusable = {o for o in every if model.fusable(o.choice)}
         options = self.reduction.enough(saved, every) if self.reduction else every
         for option in options:
             if self.make.take(saved, option):
@@ -160,17 +160,17 @@ class _Search:
             self.closed = False
             return None
         try:
-            self.world.judge()
-        except Broken as e:
+            self.cluster.judge()
+        except InvariantViolation as e:
             self._broken(str(e), index, option)
             return None
         number = self.seen[key] = len(self.seen)
         self.parent.append(index)
         self.by.append(self.options.setdefault(option, option))
-        rest = self.world.at_rest()
+        rest = self.cluster.at_rest()
         self.rest.append(rest)
         if rest:
-            self.endings.add(_ending(self.world))
+            self.endings.add(_ending(self.cluster))
         self.queue.append((number, saved))
         return number
 
@@ -206,37 +206,37 @@ class _Search:
 _NO_DIGITS = str.maketrans("", "", "0123456789")
 
 
-def _ending(world: SearchWorld) -> tuple[object, ...]:
+def _ending(model: SearchModel) -> tuple[object, ...]:
     """The externally visible part of a stable state: the machines, without the daemons' internals."""
     return tuple(
-        (n.power, n.boots, n.kernel.regions, n.kernel.links, tuple(n.mounts), world.engine.engines[n.number].members)
-        for n in world.nodes.values()
+        (n.power, n.boots, n.kernel.regions, n.kernel.links, tuple(n.mounts), model.engine.engines[n.number].members)
+        for n in model.nodes.values()
     )
 
 
-def story(scene: Scene, finding: Finding) -> Iterator[str]:
+def trace_of(scenario: Scenario, finding: Finding) -> Iterator[str]:
     """The trace of a finding, step by step, with the daemons' actions."""
-    world = world_of(scene)
+    model = model_of(scenario)
     lines: list[str] = []
-    world.tell = lines.append
+    model.tell = lines.append
     for option in finding.path:
-        yield _name(world, option.choice)
-        with contextlib.suppress(Broken):
-            world.take(option)
-            world.judge()
+        yield _name(model, option.choice)
+        with contextlib.suppress(InvariantViolation):
+            model.take(option)
+            model.judge()
         yield from (f"      {x}" for x in lines)
         lines.clear()
     yield f"=> {finding.invariant}"
 
 
-def _name(world: SearchWorld, choice: Choice) -> str:
+def _name(model: SearchModel, choice: Choice) -> str:
     match choice:
         case ("killed", k, *rest):
-            return f"{_name(world, tuple(rest))}, and the daemon is killed after {k} calls of that step"
+            return f"{_name(model, tuple(rest))}, and the daemon is killed after {k} calls of that step"
         case ("deliver", n, listener, stream):
-            event = world.engine.ports[Key(int(n), listener, Stream(stream))].queue[0].event
+            event = model.engine.ports[Key(int(n), listener, Stream(stream))].queue[0].event
             payload: object = event.payload if isinstance(event, Delivered) else None
-            if isinstance(event, Delivered) and isinstance(payload, Said):
+            if isinstance(event, Delivered) and isinstance(payload, SentMessage):
                 words = ", ".join(type(w).__name__ for w in payload.envelope.words)
                 return f"n{n} {listener} reads n{event.sender.node}'s {words}"
             return f"n{n} {listener} hears {event}"
@@ -245,4 +245,4 @@ def _name(world: SearchWorld, choice: Choice) -> str:
     return " ".join(choice)
 
 
-__all__ = ["Finding", "Result", "search", "story"]
+__all__ = ["Finding", "Result", "search", "trace_of"]

@@ -9,20 +9,20 @@ from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import votes_lowered
 from protocol.frozen import FrozenMap
 from tests.cluster.reservations import Reservations, blank
-from tests.cluster.world import Choice, SimNode
-from tests.search.dlm import DlmSearchWorld
-from tests.search.judge import Broken
-from tests.search.scene import Budget, Option, Scene
-from tests.search.world import SearchWorld
+from tests.cluster.simulated import Choice, SimNode
+from tests.search.checks import InvariantViolation
+from tests.search.dlm import DlmSearchModel
+from tests.search.model import SearchModel
+from tests.search.scenario import Budget, Option, Scenario
 
 
-class OperatorWorld(DlmSearchWorld):
+class OperatorModel(DlmSearchModel):
     """An operator lowers the expected votes, asks for a fence, or restarts corosync."""
 
     def _faults(self) -> Iterator[Option]:
         yield from super()._faults()
         b = self.budget
-        for n in self.scene.victims or self.nodes:
+        for n in self.scenario.victims or self.nodes:
             state, engine = self.nodes[n].ocfs2, self.engine.engines[n]
             if state is None or engine.state is not Power.UP:
                 continue
@@ -36,7 +36,7 @@ class OperatorWorld(DlmSearchWorld):
     def options(self) -> Iterator[Option]:
         """With lowered votes, or without its own key, only an operator ends a node's wait for one that is off."""
         yield from super().options()
-        for n, node in self.nodes.items() if self.scene.budget.lower or self.scene.budget.wipe else ():
+        for n, node in self.nodes.items() if self.scenario.budget.lower or self.scenario.budget.wipe else ():
             state = node.ocfs2
             idle = state is not None and state.complete and not state.in_flight
             if idle and (votes_lowered(state) or state.fencing.key_lost):
@@ -46,7 +46,7 @@ class OperatorWorld(DlmSearchWorld):
     def _due(self, node: SimNode) -> bool:
         """The restart of corosync takes less time than the hold."""
         restarting = any(x.power and self.engine.engines[n].state is not Power.UP for n, x in self.nodes.items())
-        return not (self.scene.budget.stop and (restarting or not self.scene.budget.off)) and super()._due(node)
+        return not (self.scenario.budget.stop and (restarting or not self.scenario.budget.off)) and super()._due(node)
 
     def _take(self, choice: Choice) -> None:
         match choice:
@@ -70,18 +70,20 @@ class OperatorWorld(DlmSearchWorld):
         node.ocfs2 = replace(node.ocfs2, fencing=replace(fencing, holds=ended))
 
     def _ocfs2_act(self, node: SimNode) -> None:
-        routine = self.scene.budget.stop and self.scene.budget._replace(stop=0) == Budget()
+        routine = self.scenario.budget.stop and self.scenario.budget._replace(stop=0) == Budget()
         if routine and isinstance(action := node.ocfs2_todo[0], ocdo.RunFence | ocdo.Reset):
-            raise Broken(f"invariant 24: a restart of corosync makes n{node.number} do {type(action).__name__}")
+            raise InvariantViolation(
+                f"invariant 24: a restart of corosync makes n{node.number} do {type(action).__name__}"
+            )
         super()._ocfs2_act(node)
 
 
-class ReservationsWorld(Reservations, OperatorWorld):
+class ReservationsModel(Reservations, OperatorModel):
     """The same model, with fencing by SCSI reservations."""
 
-    def __init__(self, scene: Scene) -> None:
-        self.san = blank(scene.luns)
-        super().__init__(scene)
+    def __init__(self, scenario: Scenario) -> None:
+        self.san = blank(scenario.luns)
+        super().__init__(scenario)
 
     @property
     def beside(self):
@@ -116,15 +118,15 @@ class ReservationsWorld(Reservations, OperatorWorld):
 
     def _register(self, number, names):
         """A node whose fence was undone by a storage restart is no longer exempt once it has a key again."""
-        self.lied.discard(self.life(number))
+        self.falsely_fenced.discard(self.life(number))
         super()._register(number, names)
 
     def at_rest(self) -> bool:
         return not self.san.calls and not self.choices() and super().at_rest()
 
 
-def world_of(scene: Scene) -> SearchWorld:
-    """Return the model of a scene, in its initial state."""
-    if scene.luns:
-        return ReservationsWorld(scene)
-    return OperatorWorld(scene) if scene.dlm else SearchWorld(scene)
+def model_of(scenario: Scenario) -> SearchModel:
+    """Return the model of a scenario, in its initial state."""
+    if scenario.luns:
+        return ReservationsModel(scenario)
+    return OperatorModel(scenario) if scenario.dlm else SearchModel(scenario)

@@ -19,10 +19,10 @@ from libo2cb.engine.port import ChannelMembers, ChannelRing, Delivered
 from libo2cb.events import Log
 from libo2cb.sandbox.engine.model import Key, ModelError, Stream
 from o2cb_controld import actions as o2do
-from o2cb_controld import controller as o2mind
+from o2cb_controld import controller as o2cb_controller
 from o2cb_controld import events as o2ev
 from o2cb_controld.state import State as O2State
-from ocfs2_controld import controller as ocmind
+from ocfs2_controld import controller as ocfs2_controller
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ocev
 from ocfs2_controld.core.state import State as OcState
@@ -30,10 +30,10 @@ from protocol import ordering
 from protocol.group import Envelope, Expel, Goodbye, Statement, View, ViewMember
 from protocol.identity import NodeIdentity
 from tests.cluster.one_log import OneLog
-from tests.cluster.world import CLUSTER, O2CB, OCFS2, PORT, SimNode
-from tests.search.judge import Broken, JudgedWorld
-from tests.search.scene import Scene
-from tests.search.words import Said, living
+from tests.cluster.simulated import CLUSTER, O2CB, OCFS2, PORT, SimNode
+from tests.search.checks import CheckedModel, InvariantViolation
+from tests.search.scenario import Scenario
+from tests.search.stale_messages import SentMessage, living
 
 
 class Killed(Exception):
@@ -55,8 +55,8 @@ _QUIET = (
 """Actions that no other party can observe, or that go into a queue that is lost with their daemon."""
 
 
-class Machines(JudgedWorld):
-    """The nodes of a scene.
+class Machines(CheckedModel):
+    """The nodes of a scenario.
 
     Attributes:
         begun: the initial state has been reached; careful nodes act call by call from here on.
@@ -69,13 +69,13 @@ class Machines(JudgedWorld):
         uttered: the messages that ocfs2_controld sent in the last step.
     """
 
-    def __init__(self, scene: Scene) -> None:
-        super().__init__(scene.size, two_node=scene.two_node)
-        if scene.one_log:
+    def __init__(self, scenario: Scenario) -> None:
+        super().__init__(scenario.size, two_node=scenario.two_node)
+        if scenario.one_log:
             self.engine = OneLog(self.configuration, name=CLUSTER)
-        self.scene = scene
+        self.scenario = scenario
         self.manual_fences = True
-        self.restart = self.grace if scene.budget.stop else 0.0
+        self.restart = self.grace if scenario.budget.stop else 0.0
         self.stagger = 0.01  # time stands still, so a delay ends only by a choice (dlm.py)
         self.runs: dict[int, int] = {}
         self.fuse: int | None = None
@@ -84,8 +84,8 @@ class Machines(JudgedWorld):
         self.begun = False
         self._steps: dict[tuple[object, ...], tuple[object, ...]] = {}
         self.lasting: dict[int, object] = {}
-        self.said: dict[tuple[int, View | None], Said] = {}
-        self.uttered: tuple[Said, ...] = ()
+        self.said: dict[tuple[int, View | None], SentMessage] = {}
+        self.uttered: tuple[SentMessage, ...] = ()
         self._passed_over: set[tuple[int, ViewMember, int]] = set()
 
     def _pid(self, number: int, daemon: str) -> int:
@@ -95,7 +95,7 @@ class Machines(JudgedWorld):
         return number * 10 + self.runs[number]
 
     def start_o2cb(self, number: int) -> None:
-        if number in self.scene.full:
+        if number in self.scenario.full:
             super().start_o2cb(number)
             return
         node = self.nodes[number]
@@ -111,7 +111,7 @@ class Machines(JudgedWorld):
 
     def start_ocfs2(self, number: int) -> None:
         super().start_ocfs2(number)
-        if number not in self.scene.full:
+        if number not in self.scenario.full:
             self.nodes[number].connection = self.connections = self.connections + 1
             self.ocfs2(number, ocev.OrderingUp())
 
@@ -135,7 +135,7 @@ class Machines(JudgedWorld):
         key = id(state), event
         known: Any = self._steps.get(key)
         if known is None:
-            known = o2mind.step(state, inf if isinstance(event, o2ev.Tick) else 0.0, event)
+            known = o2cb_controller.step(state, inf if isinstance(event, o2ev.Tick) else 0.0, event)
             self._steps[key] = (*known, state)
             self.lasting[id(known[0])] = known[0]
         return known[0], known[1]
@@ -144,14 +144,14 @@ class Machines(JudgedWorld):
         key = id(state), *[(e.sender, id(e.envelope)) if isinstance(e, ocev.MessageDelivered) else e for e in taken]
         known: Any = self._steps.get(key)
         if known is None:
-            known = ocmind.step(state, self.now, taken)
+            known = ocfs2_controller.step(state, self.now, taken)
             self._steps[key] = (*known, state, taken)
             self.lasting[id(known[0])] = known[0]
         return known[0], known[1]
 
     def _waits(self, node: SimNode, action: Any) -> bool:
         """Actions that no other party can observe are performed at once, even on a careful node."""
-        return self.begun and node.number in self.scene.careful and not isinstance(action, _QUIET)
+        return self.begun and node.number in self.scenario.careful and not isinstance(action, _QUIET)
 
     def _burn(self, node: SimNode) -> None:
         if self.fuse is None or node.number != self.doomed:
@@ -169,19 +169,19 @@ class Machines(JudgedWorld):
             case ocdo.Multicast(envelope):
                 node.ocfs2_todo.popleft()
                 with contextlib.suppress(ModelError):  # its engine's CPG group is gone, and the message is lost
-                    said = self._say(node, envelope)
-                    self.engine.send(node.number, OCFS2, said)  # type: ignore[arg-type]  # no bytes
-                    self.uttered += (said,)
+                    sent = self._say(node, envelope)
+                    self.engine.send(node.number, OCFS2, sent)  # type: ignore[arg-type]  # no bytes
+                    self.uttered += (sent,)
                 self.audible |= self._is_heard(node)
             case ocdo.KeepRefs():
                 node.ocfs2_todo.popleft()
-            case ocdo.SendOrdering(message) if node.number not in self.scene.full:
+            case ocdo.SendOrdering(message) if node.number not in self.scenario.full:
                 node.ocfs2_todo.popleft()
                 self._hear_ordering(node, message)
             case _:
                 super()._ocfs2_act(node)
 
-    def _say(self, node: SimNode, envelope: Envelope) -> Said:
+    def _say(self, node: SimNode, envelope: Envelope) -> SentMessage:
         first = envelope.words[0]
         if isinstance(first, Statement | Expel):
             view: View | None = first.view
@@ -189,7 +189,7 @@ class Machines(JudgedWorld):
             view = None  # valid in any view
         else:
             view = node.ocfs2.view if node.ocfs2 is not None else None
-        return self.said.setdefault((id(envelope), view), Said(envelope, view))
+        return self.said.setdefault((id(envelope), view), SentMessage(envelope, view))
 
     def _is_heard(self, node: SimNode) -> bool:
         """Whether the message that this node has just sent can affect any node."""
@@ -197,10 +197,12 @@ class Machines(JudgedWorld):
         for key, port in self.engine.ports.items():
             if key.stream is not Stream.CHANNEL or self.engine.engines[key.node].ring != ring:
                 continue
-            *_, last = living(port.queue, expulsions=self.scene.budget.grace > 0)
+            *_, last = living(port.queue, expulsions=self.scenario.budget.grace > 0)
             event, state = port.queue[-1].event, self.nodes[key.node].ocfs2
-            told = any(isinstance(x.event, ChannelMembers | ChannelRing) for x in port.queue)
-            if last and (told or state is None or not isinstance(event, Delivered) or not self._is_dead(state, event)):
+            reported = any(isinstance(x.event, ChannelMembers | ChannelRing) for x in port.queue)
+            if last and (
+                reported or state is None or not isinstance(event, Delivered) or not self._is_dead(state, event)
+            ):
                 return True
         return False
 
@@ -217,19 +219,21 @@ class Machines(JudgedWorld):
                 self._pass_over(key.node, state, event)
 
     def _is_dead(self, state: OcState, event: Delivered) -> bool:
-        said: Any = event.payload
-        return state.channel.ring is not None and said.view is not None and said.view != state.view
+        message: Any = event.payload
+        return state.channel.ring is not None and message.view is not None and message.view != state.view
 
     def _pass_over(self, number: int, state: OcState, event: Delivered) -> None:
-        said: Any = event.payload
+        message: Any = event.payload
         sender = ViewMember(event.sender.node, event.sender.pid)
-        known = id(state), sender, id(said)
+        known = id(state), sender, id(message)
         if known in self._passed_over:
             return
-        after, todo = self._ocfs2_step(state, [ocev.MessageDelivered(sender, said.envelope)])
+        after, todo = self._ocfs2_step(state, [ocev.MessageDelivered(sender, message.envelope)])
         if after != state or any(not isinstance(x, Log) for x in todo):
-            words = ", ".join(type(w).__name__ for w in said.envelope.words)
-            raise Broken(f"invariant 7: n{number} acts on a message of n{sender.node} from another view: {words}")
+            words = ", ".join(type(w).__name__ for w in message.envelope.words)
+            raise InvariantViolation(
+                f"invariant 7: n{number} acts on a message of n{sender.node} from another view: {words}"
+            )
         self._passed_over.add(known)
 
     def _hear_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
@@ -255,7 +259,7 @@ class Machines(JudgedWorld):
         match action:
             case o2do.SendMessage(_, ordering.Queued() | ordering.Waiting()):
                 node.o2cb_todo.popleft()
-            case o2do.MakeNode(identity, local) if self.begun and node.number in self.scene.careful:
+            case o2do.MakeNode(identity, local) if self.begun and node.number in self.scenario.careful:
                 node.o2cb_todo[0] = Complete(identity, local)  # type: ignore[assignment]  # our own second half
                 node.kernel = node.kernel.make_bare_node(identity.name)
             case Complete(identity, local):

@@ -1,9 +1,9 @@
-"""Partial-order reduction (`Scene.reduced`): finds the steps of a state that represent all of its steps.
+"""Partial-order reduction (`Scenario.reduced`): finds the steps of a state that represent all of its steps.
 
 Nothing here assumes a property of the controllers. The steps in question are always executed by the controllers under
 test, in both orders where that matters. test_search.py compares the stable states with and without the reduction.
 
-**Stale messages** (`words.py`) are left out of the key, and sending one counts as silent.
+**Stale messages** (`stale_messages.py`) are left out of the key, and sending one counts as silent.
 
 **Silent steps go first.** The next CPG event of an ocfs2_controld is *silent* if handling it changes no kernel, client
 or fence, nothing that other nodes will read, and nothing that an invariant compares across nodes (whether a filesystem
@@ -33,9 +33,9 @@ from typing import TYPE_CHECKING
 from libo2cb.engine.port import Delivered
 from libo2cb.sandbox.engine.model import Key, ModelError, Stream
 from protocol.group import Statement
-from tests.cluster.world import OCFS2
+from tests.cluster.simulated import OCFS2
 from tests.search.canon import Part
-from tests.search.scene import Option, Scene
+from tests.search.scenario import Option, Scenario
 from tests.search.states import Saved
 from tests.search.steps import Steps
 
@@ -51,13 +51,13 @@ class Reduction:
     """Decides which steps need not be tried.
 
     Args:
-        scene: the searched configuration.
+        scenario: the searched configuration.
         steps: the step executor of the search.
     """
 
-    def __init__(self, scene: Scene, steps: Steps) -> None:
-        self._scene, self._steps = scene, steps
-        self._world, self._states, self._canon = steps.world, steps.states, steps.canon
+    def __init__(self, scenario: Scenario, steps: Steps) -> None:
+        self._scenario, self._steps = scenario, steps
+        self._cluster, self._states, self._canon = steps.cluster, steps.states, steps.canon
         # Results are cached by the ids of their inputs, which are kept alive.
         self._overtaking: dict[Hashable, bool] = {}
         self._calm: dict[Hashable, bool] = {}
@@ -83,7 +83,7 @@ class Reduction:
             own = [o for o in options if o.choice[1] == n and o.choice[0] not in _BESIDE]
             if any(o.choice[0] == "down" for o in own):
                 continue  # what a daemon sends as it exits depends on what it has read
-            if self._world.waits(int(n)):
+            if self._cluster.waits(int(n)):
                 own.append(Option(("deadline", n), False))  # a network partition may cause this
             if (
                 self._is_silent(saved, option)
@@ -96,17 +96,17 @@ class Reduction:
     def _may_be_first(self, option: Option) -> bool:
         """Whether reading this event here has no effect on other nodes."""
         n = int(option.choice[1])
-        event = self._world.engine.ports[Key(n, *_CHANNEL)].queue[0].event
+        event = self._cluster.engine.ports[Key(n, *_CHANNEL)].queue[0].event
         foreign = isinstance(event, Delivered) and event.sender.node != n
-        return n not in self._scene.full and not (self._scene.budget.unreceived and foreign)
+        return n not in self._scenario.full and not (self._scenario.budget.unreceived and foreign)
 
     def _is_silent(self, saved: Saved, option: Option) -> bool:
-        world, n = self._world, int(option.choice[1])
+        model, n = self._cluster, int(option.choice[1])
         self._states.load(saved)
-        before = world.shown(n)
+        before = model.shown(n)
         if not self._steps.well(saved, option):
             return False
-        return not world.loud and not world.audible and world.shown(n) == before
+        return not model.loud and not model.audible and model.shown(n) == before
 
     def _commute(self, saved: Saved, one: Option, other: Option) -> bool:
         """Whether two steps lead to the same state in either order."""
@@ -117,7 +117,7 @@ class Reduction:
         """The state after two steps; None if the second is impossible after the first, or an invariant is violated."""
         if not self._steps.well(saved, one):
             return None
-        if other.spends and other not in set(self._world.options()):
+        if other.spends and other not in set(self._cluster.options()):
             return None
         try:
             if not self._steps.go_on(other) or not self._steps.forgive():
@@ -129,7 +129,7 @@ class Reduction:
     def _overtakes(self, saved: Saved, option: Option) -> bool:
         """Whether a step commutes with every membership event that this node could receive before it."""
         self._states.load(saved)
-        n, ports = int(option.choice[1]), self._world.engine.ports
+        n, ports = int(option.choice[1]), self._cluster.engine.ports
         event = ports[Key(n, *_CHANNEL)].queue[0].event
         waiting = tuple([q.event for q in ports[Key(n, *_MEMBERSHIP)].queue])
         key = id(self._states.node(saved, n)), id(event), waiting
@@ -141,28 +141,28 @@ class Reduction:
 
     def _commutes_with_membership(self, saved: Saved, option: Option, waiting: int) -> bool:
         n = int(option.choice[1])
-        told = Option(("deliver", str(n), *_MEMBERSHIP))
+        reported = Option(("deliver", str(n), *_MEMBERSHIP))
         for _ in range(waiting):
-            if not self._swap(saved, option, told) or not self._steps.well(saved, told):
+            if not self._swap(saved, option, reported) or not self._steps.well(saved, reported):
                 return False
             saved = self._states.save()
         self._states.load(saved)
-        for event in list(self._world.may_be_told(n)):
+        for event in list(self._cluster.possible_memberships(n)):
             self._states.load(saved)
-            self._world.whisper(n, event)
-            if not self._swap(self._states.save(), option, told):
+            self._cluster.whisper(n, event)
+            if not self._swap(self._states.save(), option, reported):
                 return False
         return True
 
     def _swap(self, saved: Saved, one: Option, other: Option) -> bool:
         """Whether two steps of a node leave it in the same state in either order, and send the same messages."""
-        one_first, said, then = self._both(saved, one, other)
+        one_first, output, then = self._both(saved, one, other)
         other_first, before, after = self._both(saved, other, one)
-        return one_first is not None and (one_first, said, then) == (other_first, after, before)
+        return one_first is not None and (one_first, output, then) == (other_first, after, before)
 
     def _both(self, saved: Saved, one: Option, other: Option) -> tuple[object, list[Part], list[Part]]:
         """The node's state after two steps, and the messages sent in each; None if the steps are impossible."""
-        said: list[list[Part]] = []
+        messages: list[list[Part]] = []
         for i, option in enumerate((one, other)):
             try:
                 taken = self._steps.take(saved, option) if i == 0 else self._steps.go_on(option)
@@ -170,19 +170,19 @@ class Reduction:
                 taken = False
             if not taken or not self._steps.forgive():
                 return None, [], []
-            said.append([self._canon.part(x) for x in self._world.uttered])
+            messages.append([self._canon.part(x) for x in self._cluster.uttered])
         node = self._states.node(self._states.save(), int(one.choice[1]))
-        return self._canon.key([node]), said[0], said[1]
+        return self._canon.key([node]), messages[0], messages[1]
 
     # Lagging nodes.
 
     def _of_one_behind(self, saved: Saved, options: list[Option]) -> list[Option]:
         """The steps of one node that has not read the latest view, if they represent all steps."""
-        if self._scene.full or any(o.choice[0] != "deliver" for o in options):
+        if self._scenario.full or any(o.choice[0] != "deliver" for o in options):
             return []
         self._states.load(saved)
-        up = [n for n, node in self._world.nodes.items() if node.power]
-        behind = [n for n in up if self._world.is_behind(n)]
+        up = [n for n, node in self._cluster.nodes.items() if node.power]
+        behind = [n for n in up if self._cluster.is_behind(n)]
         if not behind or not all(self._is_calm(saved, n) for n in up):
             return []
         return [o for o in options if o.choice[1] == str(behind[0])]
@@ -190,7 +190,7 @@ class Reduction:
     def _is_calm(self, saved: Saved, number: int) -> bool:
         """Whether a node only stops groups and sends its state exchange message until it has read the latest view."""
         self._states.load(saved)
-        ports = [self._world.engine.ports[Key(number, OCFS2, x)] for x in Stream]
+        ports = [self._cluster.engine.ports[Key(number, OCFS2, x)] for x in Stream]
         key = (id(self._states.node(saved, number)), *[id(port) for port in ports])
         known = self._calm.get(key)
         if known is None:
@@ -199,24 +199,24 @@ class Reduction:
         return known
 
     def _stays_calm(self, saved: Saved, number: int) -> bool:
-        world, was_behind = self._world, self._world.is_behind(number)
+        model, was_behind = self._cluster, self._cluster.is_behind(number)
         todo = [saved]
         while todo:
             saved = todo.pop()
             for stream in Stream:
                 self._states.load(saved)
-                if was_behind and not world.is_behind(number):
+                if was_behind and not model.is_behind(number):
                     break
-                if not world.engine.ports[Key(number, OCFS2, stream)].queue:
+                if not model.engine.ports[Key(number, OCFS2, stream)].queue:
                     continue
-                before = world.shown(number)
+                before = model.shown(number)
                 if not self._steps.well(saved, Option(("deliver", str(number), OCFS2, stream))):
                     return False
                 stopped = {(fs, False, started) for fs, _, started in before}
-                only_stops = stopped.union(before).issuperset(world.shown(number))
-                words = [word for said in world.uttered for word in said.envelope.words]
+                only_stops = stopped.union(before).issuperset(model.shown(number))
+                words = [word for output in model.uttered for word in output.envelope.words]
                 speaks = words if not was_behind else [x for x in words if not isinstance(x, Statement)]
-                if world.loud or not only_stops or (world.audible and speaks):
+                if model.loud or not only_stops or (model.audible and speaks):
                     return False
                 todo.append(self._states.save())
         return True

@@ -13,10 +13,10 @@ from typing import Any
 from libo2cb.engine.port import Delivered
 from libo2cb.sandbox.engine.model import Port
 from ocfs2_controld.core.state import State as OcState
-from tests.cluster.world import Client, SimNode
+from tests.cluster.simulated import Client, SimNode
 from tests.search.canon import IGNORED, Canon, Part, Piece
-from tests.search.words import living
-from tests.search.world import SearchWorld
+from tests.search.model import SearchModel
+from tests.search.stale_messages import living
 
 Saved = tuple[Piece, ...]
 
@@ -25,12 +25,12 @@ class States:
     """The states of one search.
 
     Args:
-        world: the model, which is in one of these states.
+        model: the model, which is in one of these states.
         canon: the search's store of parts.
     """
 
-    def __init__(self, world: SearchWorld, canon: Canon) -> None:
-        self._world = world
+    def __init__(self, model: SearchModel, canon: Canon) -> None:
+        self._cluster = model
         self._canon = canon
         self._pieces: dict[Hashable, Piece] = {}
         self._from: Saved = ()
@@ -41,33 +41,33 @@ class States:
 
     def load(self, saved: Saved) -> None:
         """Restore a saved state, loading only the pieces that differ."""
-        world, at = self._world, self._at
-        for i, x in enumerate(world.nodes.values()):
+        model, at = self._cluster, self._at
+        for i, x in enumerate(model.nodes.values()):
             if at[i] is not saved[i]:
                 _load_node(x, saved[i].saved)
-        world.engine.engines, world.engine.ports = dict(saved[-2].saved[0]), dict(saved[-2].saved[1])
+        model.engine.engines, model.engine.ports = dict(saved[-2].saved[0]), dict(saved[-2].saved[1])
         (
-            world.engine.nodes,
+            model.engine.nodes,
             fences,
-            world.budget,
+            model.budget,
             recovered,
             addresses,
             runs,
-            lied,
+            falsely_fenced,
             made,
-            world.connections,
-            world.beside,
+            model.connections,
+            model.beside,
         ) = saved[-1].saved
-        world.fences, world.recovered = list(fences), set(recovered)
-        world.addresses, world.runs = dict(addresses), dict(runs)
-        world.lied, world.made = set(lied), dict(made)
-        world.fuse = None
+        model.fences, model.recovered = list(fences), set(recovered)
+        model.addresses, model.runs = dict(addresses), dict(runs)
+        model.falsely_fenced, model.made = set(falsely_fenced), dict(made)
+        model.fuse = None
         self._from, self._at = saved, _NOWHERE
 
     def save(self) -> Saved:
         """Save everything that can change. Equal values share one object."""
         found, at = [], []
-        for i, (n, node) in enumerate(self._world.nodes.items()):
+        for i, (n, node) in enumerate(self._cluster.nodes.items()):
             piece: Piece | None = self._from[i] if self._from else None
             unchanged = piece is not None and _is_at(node, piece.saved)
             at.append(piece if unchanged else None)
@@ -77,7 +77,7 @@ class States:
 
     def node(self, saved: Saved, number: int) -> Piece:
         """The piece of a node."""
-        return saved[list(self._world.nodes).index(number)]
+        return saved[list(self._cluster.nodes).index(number)]
 
     def _piece(self, parts: list[Part], saved: tuple[Any, ...], beside: Hashable = None) -> Piece:
         key = tuple([id(p) for p in parts]), beside
@@ -87,8 +87,8 @@ class States:
         return piece
 
     def _node(self, n: int, node: SimNode) -> Piece:
-        part, plain, full = self._canon.part, self._canon.plain, n in self._world.scene.full
-        lasting = self._world.lasting
+        part, plain, full = self._canon.part, self._canon.plain, n in self._cluster.scenario.full
+        lasting = self._cluster.lasting
         kernel, o2cb, ocfs2 = plain(node.kernel), part(node.o2cb, lasting=id(node.o2cb) in lasting), None
         mine = [kernel, o2cb, plain((node.power, node.boots, tuple(node.mounts), node.reading))]
         mine.append(plain(_Connected(abs(node.connection), node.connection < 0) if full else None))
@@ -105,7 +105,9 @@ class States:
             (c, y.fs, y.service, y.mounts, y.hold, tuple(y.answered), y.mounted) for c, y in node.clients.items()
         )
         if clients:
-            mine.append(part(tuple(_Connected(c, (fs, hold, told, up)) for c, fs, _, _, hold, told, up in clients)))
+            mine.append(
+                part(tuple(_Connected(c, (fs, hold, reported, up)) for c, fs, _, _, hold, reported, up in clients))
+            )
         mounts = tuple((fs, tuple(points)) for fs, points in node.mounts.items())
         queues = tuple(node.o2cb_todo), tuple(node.ocfs2_todo), tuple(node.ocfs2_inbox)
         more = tuple(node.to_o2cb), tuple(node.to_ocfs2)
@@ -117,7 +119,7 @@ class States:
         return self._piece(mine, saved, beside)
 
     def _engine(self) -> Piece:
-        engine, before = self._world.engine, self._from[-2].saved if self._from else ((), ())
+        engine, before = self._cluster.engine, self._from[-2].saved if self._from else ((), ())
         if _same(engine.engines, before[0]) and _same(engine.ports, before[1]):
             return self._from[-2]
         plain, whole = self._canon.plain, self._canon.whole
@@ -130,23 +132,23 @@ class States:
         return self._piece(mine, saved)
 
     def _rest(self) -> Piece:
-        world, plain = self._world, self._canon.plain
+        model, plain = self._cluster, self._canon.plain
         saved = (
-            *(world.engine.nodes, tuple(world.fences), world.budget, frozenset(world.recovered)),
-            *(tuple(world.addresses.items()), tuple(world.runs.items())),
-            *(frozenset(world.lied), tuple(sorted(world.made.items())), world.connections, world.beside),
+            *(model.engine.nodes, tuple(model.fences), model.budget, frozenset(model.recovered)),
+            *(tuple(model.addresses.items()), tuple(model.runs.items())),
+            *(frozenset(model.falsely_fenced), tuple(sorted(model.made.items())), model.connections, model.beside),
         )
         if self._from and saved == self._from[-1].saved:
             return self._from[-1]
         mine = [plain(x) for x in saved[:4]]
         mine += [
-            plain(tuple(sorted(world.addresses.items()))),
-            plain(tuple(sorted(world.runs.items()))),
+            plain(tuple(sorted(model.addresses.items()))),
+            plain(tuple(sorted(model.runs.items()))),
             plain(saved[6]),
             plain(saved[7]),
-            plain(world.beside),
+            plain(model.beside),
         ]
-        return self._piece(mine, saved, world.connections)
+        return self._piece(mine, saved, model.connections)
 
     def _split(self, state: OcState) -> list[Part]:
         return [self._canon.part(getattr(state, name)) for name in self._fields]
@@ -157,8 +159,8 @@ class States:
 
     def _split_port(self, port: Port) -> list[Part]:
         found = [self._canon.plain((port.pid, port.attached, port.view, port.outbox))]
-        scene = self._world.scene
-        alive = living(port.queue, expulsions=scene.budget.grace > 0) if scene.reduced else repeat(True)
+        scenario = self._cluster.scenario
+        alive = living(port.queue, expulsions=scenario.budget.grace > 0) if scenario.reduced else repeat(True)
         for queued, counts in zip(port.queue, alive, strict=False):
             event = queued.event
             if not isinstance(event, Delivered):

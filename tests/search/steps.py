@@ -1,30 +1,30 @@
 """Executes single steps of the model from a saved state."""
 
 from tests.search.canon import Canon
-from tests.search.fencing import world_of
-from tests.search.judge import Broken
-from tests.search.scene import Option, Scene
+from tests.search.checks import InvariantViolation
+from tests.search.fencing import model_of
+from tests.search.scenario import Option, Scenario
 from tests.search.states import Saved, States
 
 
 class Steps:
-    """The model of a scene, which can take a step from any of its states.
+    """The model of a scenario, which can take a step from any of its states.
 
     Args:
-        scene: the searched configuration.
+        scenario: the searched configuration.
 
     Attributes:
-        world: the model, in the state after the last step.
+        model: the model, in the state after the last step.
         canon: the search's store of parts.
         states: the search's states.
         count: steps so far.
         bad: the invariant that the last step violated, until it is cleared.
     """
 
-    def __init__(self, scene: Scene) -> None:
-        self.world = world_of(scene)
-        self.canon = Canon(places=scene.budget.unreceived > 0)
-        self.states = States(self.world, self.canon)
+    def __init__(self, scenario: Scenario) -> None:
+        self.cluster = model_of(scenario)
+        self.canon = Canon(places=scenario.budget.unreceived > 0)
+        self.states = States(self.cluster, self.canon)
         self.count = 0
         self.bad: str | None = None
 
@@ -37,8 +37,8 @@ class Steps:
         """Take a step from the current state."""
         self.count += 1
         try:
-            return self.world.take(option)
-        except Broken as e:
+            return self.cluster.take(option)
+        except InvariantViolation as e:
             self.bad = str(e)
             return True
 

@@ -12,23 +12,23 @@ from ocfs2_controld.group import phases
 from protocol.group import Group, Phase
 from protocol.identity import Ring
 from tests.search.__main__ import main
-from tests.search.broken import break_minds
 from tests.search.canon import Canon
-from tests.search.explore import Finding, search, story
-from tests.search.scene import Scene
-from tests.search.scenes import FENCING, LONGER, SCENES, SHORT
-from tests.search.world import SearchWorld
+from tests.search.explore import Finding, search, trace_of
+from tests.search.model import SearchModel
+from tests.search.mutate import apply_mutations
+from tests.search.scenario import Scenario
+from tests.search.scenarios import FENCING, LONGER, SCENARIOS, SHORT
 
 
-def told(scene: Scene, findings: list[Finding]) -> str:
-    return "\n".join(line for finding in findings for line in story(scene, finding))
+def describe(scenario: Scenario, findings: list[Finding]) -> str:
+    return "\n".join(line for finding in findings for line in trace_of(scenario, finding))
 
 
 @pytest.mark.parametrize("name", [*SHORT, *(pytest.param(name, marks=pytest.mark.long) for name in LONGER)])
 def test_every_state_of_a_small_model_satisfies_the_invariants_and_can_reach_a_stable_state(name: str) -> None:
-    scene = SCENES[name]
-    result = search(scene, 50_000)
-    assert not result.findings, told(scene, result.findings)
+    scenario = SCENARIOS[name]
+    result = search(scenario, 50_000)
+    assert not result.findings, describe(scenario, result.findings)
     assert result.closed
     assert result.rests
 
@@ -43,9 +43,9 @@ def test_every_state_of_a_small_model_satisfies_the_invariants_and_can_reach_a_s
     ],
 )
 def test_the_reduction_loses_no_stable_state(name: str) -> None:
-    scene = SCENES[name]
-    whole = search(replace(scene, reduced=False), 50_000)
-    reduced = search(scene, 50_000)
+    scenario = SCENARIOS[name]
+    whole = search(replace(scenario, reduced=False), 50_000)
+    reduced = search(scenario, 50_000)
     assert whole.closed
     assert reduced.endings == whole.endings
     assert reduced.states < whole.states
@@ -57,28 +57,28 @@ def test_states_that_answer_a_lockin_differently_are_not_merged() -> None:
 
 
 def test_two_searches_find_the_same_states() -> None:
-    one, two = (search(SCENES["ordering-o-killed"], 50_000) for _ in range(2))
+    one, two = (search(SCENARIOS["ordering-o-killed"], 50_000) for _ in range(2))
     assert (one.states, one.steps, one.rests, one.endings) == (two.states, two.steps, two.rests, two.endings)
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("name", [scene.name for scene in FENCING])
+@pytest.mark.parametrize("name", [scenario.name for scenario in FENCING])
 def test_every_fencing_scene_is_searched_completely(name: str) -> None:
-    scene = SCENES[name]
-    result = search(scene)
-    assert not result.findings, told(scene, result.findings)
+    scenario = SCENARIOS[name]
+    result = search(scenario)
+    assert not result.findings, describe(scenario, result.findings)
     assert result.closed
 
 
 @pytest.mark.apart
 def test_no_scene_violates_an_invariant_within_four_minutes_of_search(capsys: pytest.CaptureFixture[str]) -> None:
-    code, said = main(["--all", "--seconds", "240"]), capsys.readouterr().out
-    assert code == 0, said
-    assert f"{len(SCENES)} worlds" in said
+    code, output = main(["--all", "--seconds", "240"]), capsys.readouterr().out
+    assert code == 0, output
+    assert f"{len(SCENARIOS)} models" in output
 
 
 def test_a_search_that_hits_its_limit_is_marked_incomplete() -> None:
-    result = search(SCENES["group2-death"], 50)
+    result = search(SCENARIOS["group2-death"], 50)
     assert not result.closed
     assert result.states == 50
 
@@ -123,7 +123,7 @@ FOUND, FRESH, RESTART, ALONE = (
 
 
 @pytest.mark.parametrize(
-    ("edits", "world", "invariant"),
+    ("edits", "model", "invariant"),
     [
         (["a-grant-of-any-request"], "ordering-grant", "invariant 4"),
         (["words-of-another-change"], "group2-join-c-killed", "invariant 7"),
@@ -136,44 +136,44 @@ FOUND, FRESH, RESTART, ALONE = (
         pytest.param(["zero-for-an-elder-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.slow),
     ],
 )
-def test_a_removed_rule_is_found(edits: list[str], world: str, invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    break_minds(monkeypatch, edits)
-    assert invariant in _first(world)
+def test_a_removed_rule_is_found(edits: list[str], model: str, invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply_mutations(monkeypatch, edits)
+    assert invariant in _first(model)
 
 
 def test_one_message_of_a_restarted_daemon_restarts_the_group_on_all_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its kernel no longer runs the group. It reports that, and no other rule is needed."""
-    break_minds(monkeypatch, [FOUND, FRESH, RESTART])
-    scene = SCENES["group2-c-killed"]
-    result = search(scene, 5000)
+    apply_mutations(monkeypatch, [FOUND, FRESH, RESTART])
+    scenario = SCENARIOS["group2-c-killed"]
+    result = search(scenario, 5000)
     assert result.closed
-    assert not result.findings, told(scene, result.findings)
+    assert not result.findings, describe(scenario, result.findings)
 
 
 def test_a_mutation_outside_a_function_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(LookupError, match="in no function"):
-        break_minds(monkeypatch, ["a-failed-fence-is-a-fence"])
+        apply_mutations(monkeypatch, ["a-failed-fence-is-a-fence"])
 
 
 def test_a_node_that_does_not_leave_in_time_is_evicted_by_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Some time must pass in this scene, or the eviction would never occur."""
+    """Some time must pass in this scenario, or the eviction would never occur."""
     evicted: list[int] = []
-    real = SearchWorld.evict
+    real = SearchModel.evict
 
-    def watched(world: SearchWorld, number: int, target: int) -> None:
+    def watched(model: SearchModel, number: int, target: int) -> None:
         evicted.append(target)
-        real(world, number, target)
+        real(model, number, target)
 
-    monkeypatch.setattr(SearchWorld, "evict", watched)
-    scene = SCENES["group3-put-out"]
-    result = search(scene, 3000)
-    assert not result.findings, told(scene, result.findings)
+    monkeypatch.setattr(SearchModel, "evict", watched)
+    scenario = SCENARIOS["group3-put-out"]
+    result = search(scenario, 3000)
+    assert not result.findings, describe(scenario, result.findings)
     assert 3 in evicted
 
 
 def _first(name: str) -> str:
     """The trace of the first violation."""
-    scene = SCENES[name]
-    result = search(scene, 50_000, first_only=True)
+    scenario = SCENARIOS[name]
+    result = search(scenario, 50_000, first_only=True)
     assert result.findings, f"no violation found in {result.states} states"
-    return told(scene, result.findings[:1])
+    return describe(scenario, result.findings[:1])

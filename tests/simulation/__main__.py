@@ -22,8 +22,8 @@ from tests.simulation.administration import AdministrationRun
 from tests.simulation.coverage import TABLES, Coverage, watched
 from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import OperatorRun, ReservationsRun
-from tests.simulation.nemesis import STEPS, Run
 from tests.simulation.o2cb import O2cbRun
+from tests.simulation.scheduler import STEPS, Run
 from tests.simulation.shrink import failure_of, shrunk
 
 HOUR = 3600.0
@@ -41,13 +41,13 @@ def replay(run: Run, *, shrink: bool) -> int:
     """Print the trace of one run; with --shrink, a failing run is minimized first."""
     failure = failure_of(run)
     shown = shrunk(run, failure) if failure is not None and shrink else run
-    print("\n".join(shown.story))
+    print("\n".join(shown.trace))
     if failure is not None:
         faults = [d for d in shown.decisions if d[0] != "do"]
         print(f"{len(shown.decisions)} decisions, {len(faults)} of them faults or time")
         print(f"seed {run.seed}: {type(failure).__name__}: {failure}")
         return 1
-    tally = run.world.tally
+    tally = run.cluster.tally
     done = f"{tally.steps} steps, {sum(tally.faults.values())} faults, {tally.mounts} mounts, {tally.starts} STARTs"
     print(f"seed {run.seed}: {done}, {tally.seconds:.0f} s simulated: 0 invariants violated")
     return 0
@@ -62,7 +62,7 @@ def many(kind: type[Run], first: int, last: int | None, steps: int, hours: float
                 break
             run = kind(seed, steps=steps)
             failure = failure_of(run)
-            coverage.add(run.world.tally)
+            coverage.add(run.cluster.tally)
             if failure is not None:
                 broken += 1
                 print(f"seed {seed}: {type(failure).__name__}: {failure}", flush=True)

@@ -11,9 +11,9 @@ from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
 from tests.cluster.reservations import blank
-from tests.cluster.world import O2CB, OCFS2
+from tests.cluster.simulated import O2CB, OCFS2
 from tests.simulation.fencing import StorageFaults
-from tests.simulation.nemesis import STEPS, at_rest, begin, settle
+from tests.simulation.scheduler import STEPS, at_rest, begin, settle
 
 MOST_NODES = 5
 RESTART_SECONDS = 10.0
@@ -23,25 +23,25 @@ RESTART_SECONDS = 10.0
 class Administration(StorageFaults):
     """The events of an episode. Each ends by itself or by `repair`, so any subset of a run's events is a valid run."""
 
-    world: HealthyNodes
+    cluster: HealthyNodes
 
     def _up(self, n):
-        return n in self.world.configured and self._runs(n, Activity.UP)
+        return n in self.cluster.configured and self._runs(n, Activity.UP)
 
     def _is_whole(self, besides=0):
         """Whether all nodes but this one are in one ring."""
-        w = self.world
+        w = self.cluster
         nodes = [n for n in w.configured if n != besides]
         return all(map(self._up, nodes)) and len({w.engine.engines[n].ring for n in nodes}) == 1
 
     def _later(self, n, seconds, run):
-        life = self.world.life(n)
-        self.world.after(seconds, lambda: self._node(n).life == life and run())
+        life = self.cluster.life(n)
+        self.cluster.after(seconds, lambda: self._node(n).life == life and run())
 
     # Time.
 
     def on_steps(self, count):
-        w = self.world
+        w = self.cluster
         for _ in range(count):
             if not (choices := w.choices()):
                 break
@@ -49,14 +49,14 @@ class Administration(StorageFaults):
         return True
 
     def on_seconds(self, seconds):
-        settle(self.world, self.world.random, seconds)
+        settle(self.cluster, self.cluster.random, seconds)
         return True
 
     # Failures.
 
     def on_power_loss(self, n, connecting):
         """With `connecting`, the other kernels were just opening a connection to it."""
-        w = self.world
+        w = self.cluster
         if not self._node(n).power:
             return False
         if connecting:
@@ -65,25 +65,25 @@ class Administration(StorageFaults):
         return True
 
     def on_partition(self, side):
-        side = tuple(n for n in side if n in self.world.configured)
-        return len(side) < len(self.world.configured) and self.on_cut(side, ())
+        side = tuple(n for n in side if n in self.cluster.configured)
+        return len(side) < len(self.cluster.configured) and self.on_cut(side, ())
 
     def on_switch_reboots(self, seconds):
         """One switch carries corosync and the fence devices."""
-        w = self.world
+        w = self.cluster
         w.engine.cut([[n] for n in w.configured])
         w.devices_unreachable = True
         w.after(seconds, self._switch_returns)
         return True
 
     def _switch_returns(self):
-        self.world.tell("the switch is back")
-        self.world.devices_unreachable = False
-        self.world.engine.heal()
+        self.cluster.tell("the switch is back")
+        self.cluster.devices_unreachable = False
+        self.cluster.engine.heal()
 
     def on_freeze(self, n, declared_off, seconds):
         """A virtual machine is paused, and an operator may declare it off. Its peer's o2cb_controld is restarting."""
-        w = self.world
+        w = self.cluster
         peers = [other for other in w.configured if other != n and self._up(other)]
         if not self._up(n) or not peers:
             return False
@@ -100,13 +100,13 @@ class Administration(StorageFaults):
 
     def on_slow_disk(self, n, seconds):
         """The commands of this node's SCSI fences take long."""
-        self.world.held.add(f"n{n} agent")
-        self.world.after(seconds, lambda: self.world.held.discard(f"n{n} agent"))
+        self.cluster.held.add(f"n{n} agent")
+        self.cluster.after(seconds, lambda: self.cluster.held.discard(f"n{n} agent"))
         return True
 
     def on_storage_outage(self, n, seconds):
         """A node loses network and storage, and the storage restarts before the node reaches it again."""
-        w = self.world
+        w = self.cluster
         if not any(disk.reserved for disk in w.san.disks) or len(w.configured) < 3 or not self.on_partition((n,)):
             return False
         w.held.add(f"n{n} poll")
@@ -123,16 +123,16 @@ class Administration(StorageFaults):
     def on_restart_corosync(self, n, seconds):
         if not self._up(n):
             return False
-        self.world.engine.stop_engine(n)
+        self.cluster.engine.stop_engine(n)
         self._later(n, seconds, lambda: self.on_engine_start(n, singleton=True))
         return True
 
     def on_boot(self, n):
-        return n in self.world.configured and self.on_power_on(n, "", singleton=True)
+        return n in self.cluster.configured and self.on_power_on(n, "", singleton=True)
 
     def on_change_method(self, n, method):
         """The node starts sbd before its daemon is replaced, and stops it afterwards."""
-        w, host = self.world, self.world.hosts[n]
+        w, host = self.cluster, self.cluster.hosts[n]
         daemons = all(w.nodes[x].ocfs2 is not None for x in w.configured)
         if n not in w.configured or not self._is_whole() or not daemons or host.method is Method.SCSI:
             return False
@@ -148,7 +148,7 @@ class Administration(StorageFaults):
 
     def on_set_up_reservations(self, pauses):
         """Set up reservations on all nodes at once, with volumes mounted."""
-        w = self.world
+        w = self.cluster
         if not self._is_whole() or w.hosts[w.configured[0]].method is Method.SCSI:
             return False
         for n, seconds in zip(w.configured, pauses, strict=False):
@@ -158,7 +158,7 @@ class Administration(StorageFaults):
 
     def on_remove_node(self, n):
         """The node may have failed, be partitioned, or still run."""
-        w = self.world
+        w = self.cluster
         if n not in w.configured or len(w.configured) < 3 or not self._is_whole(besides=n):
             return False
         w.remove_host(n)
@@ -166,7 +166,7 @@ class Administration(StorageFaults):
 
     def on_add_node(self, same_name):
         """The new machine gets the lowest free id, as with `pvecm add`."""
-        w = self.world
+        w = self.cluster
         if len(w.configured) == MOST_NODES or not self._is_whole():
             return False
         n = min(set(range(1, MOST_NODES + 1)) - set(w.configured))
@@ -178,12 +178,12 @@ class Administration(StorageFaults):
 
     def on_repair(self):
         """The operator repairs the network, does what status asks for, and mounts again."""
-        w = self.world
+        w = self.cluster
         self.on_seconds(CALL_SECONDS)
         self.on_heal()
         for _ in range(4):
             for n in w.configured:
-                if self._node(n).power and w.life(n) in w.lied:
+                if self._node(n).power and w.life(n) in w.falsely_fenced:
                     w.power_off(n)
             self.on_seconds(CALL_SECONDS)
             self._acknowledge_strays()
@@ -191,21 +191,24 @@ class Administration(StorageFaults):
                 if not self.on_boot(n) and w.uses_reservations(n):
                     self.help_out(n)
             self.on_seconds(CALL_SECONDS)
-            if all(self._node(n).power and w.life(n) not in w.lied for n in w.configured) and not self._is_busy():
+            if (
+                all(self._node(n).power and w.life(n) not in w.falsely_fenced for n in w.configured)
+                and not self._is_busy()
+            ):
                 break
         at_rest(w)
         w.came_to_rest()
         return True
 
     def _is_busy(self):
-        w = self.world
+        w = self.cluster
         states = [w.nodes[n].ocfs2 for n in w.configured]
         stopped = any(not local.running for state in states if state for local in state.locals.values())
         return stopped or any(state is None or state.fencing.join_obstacle or state.fences for state in states)
 
     def _acknowledge_strays(self):
         """Switch the removed machines off, and confirm that for every node that is off."""
-        w = self.world
+        w = self.cluster
         w.strays.clear()
         for at in w.configured:
             state = self._node(at).ocfs2
@@ -227,34 +230,34 @@ class AdministrationRun:
         self.random = r = random.Random(seed)  # noqa: S311 (the seed determines the run)
         drawn = r.choice((2, 2, 3, 3, 3, 4, 5))
         self.seed, self.size, self.steps = seed, size or drawn, steps
-        self.story, self.decisions = [], []
+        self.trace, self.decisions = [], []
         self.method = r.choice((*Method, Method.SCSI))
-        options = {"tell": self.story.append, "two_node": r.random() < 0.8, "recorded": recorded}
-        self.world = w = HealthyNodes(self.size, self.method, seed, **options)
+        options = {"tell": self.trace.append, "two_node": r.random() < 0.8, "recorded": recorded}
+        self.cluster = w = HealthyNodes(self.size, self.method, seed, **options)
         w.san = blank(r.choice((1, 2)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
-        self.faults = Administration(w, self.story.append)
+        self.faults = Administration(w, self.trace.append)
 
     def fault(self, name, *args):
         self.decisions.append((name, *args))
         return self.faults.apply(name, *args)
 
     def go(self):
-        """Run. Raises Broken if an invariant is violated."""
-        begin(self.world)
+        """Run. Raises InvariantViolation if an invariant is violated."""
+        begin(self.cluster)
         for _ in range(self.random.choice((1, 2))):
             self._episode()
         self.conclude(self)
-        return self.world.tally
+        return self.cluster.tally
 
     @staticmethod
     def conclude(run):
         if run.decisions[-1:] != [("repair",)]:
             run.faults.apply("repair")
-        run.world.finish()
+        run.cluster.finish()
 
     def _episode(self):
-        r, w = self.random, self.world
+        r, w = self.random, self.cluster
         for n in w.configured:
             for fs, share in (("F", 0.85), ("G", 0.15)):
                 if r.random() < share:
@@ -267,14 +270,14 @@ class AdministrationRun:
         self.fault("repair")
 
     def _some_node(self):
-        return self.random.choice(self.world.configured)
+        return self.random.choice(self.cluster.configured)
 
     def _victim(self):
         """Events mostly concern one node, as when a failed node is removed."""
         return self.target if self.random.random() < 0.7 else self._some_node()
 
     def _some_nodes(self):
-        return tuple(n for n in self.world.configured if self.random.random() < 0.6) or (self._some_node(),)
+        return tuple(n for n in self.cluster.configured if self.random.random() < 0.6) or (self._some_node(),)
 
     def _pause(self):
         return round(self.random.uniform(0.1, RESTART_SECONDS), 1)
@@ -282,7 +285,7 @@ class AdministrationRun:
     def _failure(self):
         r, n = self.random, self._victim()
         if r.random() < 0.4:
-            self.fault("slow disk", self.world.configured[0], r.choice((3.0, 20.0)))
+            self.fault("slow disk", self.cluster.configured[0], r.choice((3.0, 20.0)))
         events = (
             *[("power loss", n, r.random() < 0.3)] * 2,
             *[("partition", (n,))] * 2,
@@ -302,7 +305,7 @@ class AdministrationRun:
         """Packages are updated on several nodes at once."""
         r = self.random
         daemons, corosync = r.choice(((1.0, 0.0), (1.0, 0.0), (0.0, 1.0), (0.6, 0.4)))
-        for n in self._some_nodes() if r.random() < 0.6 else self.world.configured:
+        for n in self._some_nodes() if r.random() < 0.6 else self.cluster.configured:
             if r.random() < corosync:
                 self.fault("restart corosync", n, self._pause())
             if r.random() < daemons:

@@ -15,7 +15,7 @@ from ocfs2_controld.drivers.links.mounts import USAGE
 from ocfs2_controld.fence.coordinator import FENCING
 from ocfs2_controld.mount.clients import SESSIONS
 from protocol.group import Phase
-from tests.cluster.judged import Tally
+from tests.cluster.checked import Tally
 
 TABLES: tuple[Table[Any, Any, Any], ...] = (PHASES, USAGE, SESSIONS, FENCING, NODE, REQUEST, SHUTDOWN)
 """All transition tables of both controllers."""

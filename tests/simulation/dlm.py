@@ -4,32 +4,32 @@ from errno import ENOMEM
 
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call
-from tests.cluster.dlm.judged import DlmJudged
+from tests.cluster.checked import O2CB, OCFS2
+from tests.cluster.dlm.checked import DlmCheckedCluster
 from tests.cluster.dlm.port import ModelPort
-from tests.cluster.judged import O2CB, OCFS2
-from tests.cluster.world import Choice
+from tests.cluster.simulated import Choice
+from tests.simulation.episodes import WALKS
 from tests.simulation.faults import Faults
-from tests.simulation.nemesis import STEPS, Run
-from tests.simulation.plots import WALKS
+from tests.simulation.scheduler import STEPS, Run
 
 
 class DlmFaults(Faults):
     """The faults of a cluster with fs/dlm."""
 
-    world: DlmJudged
+    cluster: DlmCheckedCluster
 
     def on_join(self, n: int, fs: str) -> bool:
         """mount(2) without admission, whether or not a daemon runs."""
         if not self._node(n).power or self._node(n).mounts.get(fs):
             return False
-        self.world.join(n, fs)
+        self.cluster.join(n, fs)
         return True
 
     def on_kill_mount(self, n: int, fs: str) -> bool:
-        return self.world.kill_mount(n, fs)
+        return self.cluster.kill_mount(n, fs)
 
     def on_read_all(self, n: int) -> bool:
-        return self.world.read_all(n)
+        return self.cluster.read_all(n)
 
     def on_kill_in_link(self, n: int) -> bool:
         """ocfs2_controld is killed between creating a link's directory and writing its node id."""
@@ -38,18 +38,18 @@ class DlmFaults(Faults):
         if not isinstance(call, CallKernel) or call.call is not Call.LINK:
             return False
         ModelPort(node).begin_link(call.fs, call.number)
-        self.world.kill_ocfs2(n)
+        self.cluster.kill_ocfs2(n)
         return True
 
 
 class DlmRun(Run):
     """One seeded run. It is not recorded, because the checkers of a recording need a sandbox's journal of fs/dlm."""
 
-    kind, faults_kind = DlmJudged, DlmFaults
+    kind, faults_kind = DlmCheckedCluster, DlmFaults
 
     def __init__(self, seed: int, *, size: int | None = None, steps: int = STEPS, recorded: bool = False) -> None:
         super().__init__(seed, size=size, steps=steps, recorded=recorded)
-        r, w = self.random, self.world
+        r, w = self.random, self.cluster
         w.versions.clear()  # no release of group protocol 1.0 has this driver
         w.unparked = frozenset(self.some(r.choice((0.0, 0.0, 0.5, 1.0))))
         w.withdrawing = frozenset(n for n in w.nodes if (seed + n) % 3 == 0)
@@ -58,7 +58,7 @@ class DlmRun(Run):
         self.unadmitted = r.choice((0.0, 0.5, 1.0))
         self.busy = r.choice((0.0, 0.3, 0.9))
         self.filesystems = r.choice(("F", "FG"))
-        self.plots += [DlmRun.between_calls] * (5 if w.careful else 1) + [DlmRun.comeback, DlmRun.again] * 2
+        self.episodes += [DlmRun.between_calls] * (5 if w.careful else 1) + [DlmRun.comeback, DlmRun.again] * 2
 
     def do(self, choice: Choice) -> None:
         if choice[0] == "deliver" and choice[2] == OCFS2 and self.chance(self.busy):
@@ -92,7 +92,7 @@ class DlmRun(Run):
 
     def between_calls(self) -> None:
         """Advance a join, a leave or a recovery by a few kernel calls on one node, and then kill daemons."""
-        r, nodes = self.random, self.world.nodes
+        r, nodes = self.random, self.cluster.nodes
         if self.chance(0.5):
             self.begin_change(r.choice(self.filesystems))
         else:
@@ -118,7 +118,7 @@ class DlmRun(Run):
         n = self._a_member_dies()
         self.until(lambda: False, self.random.choice(WALKS))
         self.fault("power on", n, "", False)
-        self.until(lambda: self.world.nodes[n].standing(n) is not None)
+        self.until(lambda: self.cluster.nodes[n].standing(n) is not None)
         self.fault("mount", n, self.random.choice(self.filesystems), False)
         self.walk(self.random.choice(WALKS) * 3)
         self.random.choice((self.respawn, self.burst, self.lag))()

@@ -9,10 +9,10 @@ from errno import EINVAL
 
 from libo2cb.sandbox.engine.model import Activity, ShutdownVerdict
 from o2cb_controld import events as o2ev
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from protocol.client import ClientMessage, Fenced, Mount, Unmount
-from tests.cluster.judged import O2CB, OCFS2, Broken, Judged
-from tests.cluster.world import CLUSTER, Client, SimNode, uuid
+from tests.cluster.checked import O2CB, OCFS2, CheckedCluster, InvariantViolation
+from tests.cluster.simulated import CLUSTER, Client, SimNode, uuid
 
 Decision = tuple[object, ...]
 """("do", choice), ("time", most), or the name of a fault with its arguments."""
@@ -22,12 +22,12 @@ class Faults:
     """The faults of one simulated cluster.
 
     Args:
-        world: the cluster.
+        cluster: the cluster.
         tell: called with each fault that is injected.
     """
 
-    def __init__(self, world: Judged, tell: Callable[[str], None]) -> None:
-        self.world = world
+    def __init__(self, cluster: CheckedCluster, tell: Callable[[str], None]) -> None:
+        self.cluster = cluster
         self.tell = tell
         self.never: set[int] = set()
         self._known: dict[str, Callable[..., bool]] = {
@@ -41,7 +41,7 @@ class Faults:
 
     def apply(self, name: str, *args: object) -> bool:
         """Inject a fault, and return whether it applied."""
-        w = self.world
+        w = self.cluster
         tables = [n.ocfs2.table for n in w.nodes.values() if n.ocfs2 is not None and n.ocfs2.table is not None]
         self.tell(f"-- {' '.join([name, *map(_shown, args)])}")
         if not self._known[name](*args):
@@ -53,10 +53,10 @@ class Faults:
         return True
 
     def _node(self, n: int) -> SimNode:
-        return self.world.nodes[n]
+        return self.cluster.nodes[n]
 
     def _runs(self, n: int, *states: Activity) -> bool:
-        return self._node(n).power and self.world.engine.engines[n].state in states
+        return self._node(n).power and self.cluster.engine.engines[n].state in states
 
     # Clients.
 
@@ -64,12 +64,12 @@ class Faults:
         node = self._node(n)
         if not node.power or node.ocfs2 is None or node.mounts.get(fs):
             return False
-        self.world.client(n, fs, hold=hold)
+        self.cluster.client(n, fs, hold=hold)
         return True
 
     def on_client_dies(self, n: int, which: int, mounts: bool) -> bool:
         """A client dies. If it had its reply, it may have mounted without reporting that."""
-        w, node = self.world, self._node(n)
+        w, node = self.cluster, self._node(n)
         if not node.clients:
             return False
         connection = sorted(node.clients)[which % len(node.clients)]
@@ -83,51 +83,51 @@ class Faults:
     def on_umount(self, n: int, fs: str, silent: bool) -> bool:
         if not self._node(n).mounts.get(fs):
             return False
-        self.world.umount(n, fs, silent=silent)
+        self.cluster.umount(n, fs, silent=silent)
         return True
 
     def on_stranger(self, n: int, fs: str, what: int) -> bool:
         """A client that is not root sends a request (invariant 14)."""
-        w, node = self.world, self._node(n)
+        w, node = self.cluster, self._node(n)
         if node.ocfs2 is None or OCFS2 in node.paused or node.ocfs2_todo:
             return False
         w.connections += 1
         connection = w.connections
         client = node.clients[connection] = Client(n, fs, "ocfs2", mounts=False, hold=True)
-        peer = told.Peer(1000 + connection, 1000, float(connection), "stranger", False)
+        peer = ev.Peer(1000 + connection, 1000, float(connection), "stranger", False)
         others = [x.name for x in w.nodes.values()]
         words: list[ClientMessage] = [Mount("ocfs2", uuid(fs), CLUSTER, f"/dev/{fs}", "ocfs2")]
         words += [Unmount("ocfs2", uuid(fs), "ocfs2"), *(Fenced(x, "") for x in others)]
         word = words[what % len(words)]
         before = node.ocfs2.locals, node.ocfs2.table
-        w.ocfs2(n, told.ClientOpened(connection, peer), told.ClientRequest(connection, word, f"dev{fs}", None, fs))
+        w.ocfs2(n, ev.ClientOpened(connection, peer), ev.ClientRequest(connection, word, f"dev{fs}", None, fs))
         after = node.ocfs2
         assert after is not None
         if (after.locals, after.table) != before:
-            raise Broken(f"invariant 14: n{n} has obeyed a client that is not root: {word}")
+            raise InvariantViolation(f"invariant 14: n{n} has obeyed a client that is not root: {word}")
         while node.ocfs2_todo:
             w.do(("ocfs2 acts", str(n)))
         if not client.answered or client.answered[0] == 0:
-            raise Broken(f"invariant 14: n{n} answers an unprivileged {word} with {client.answered}")
+            raise InvariantViolation(f"invariant 14: n{n} answers an unprivileged {word} with {client.answered}")
         w.client_dies(n, connection)
         return True
 
     def on_garbage(self, n: int) -> bool:
         """A client sends a record that cannot be parsed (invariant 13)."""
-        w, node = self.world, self._node(n)
+        w, node = self.cluster, self._node(n)
         if node.ocfs2 is None:
             return False
         w.connections += 1
-        peer = told.Peer(1000 + w.connections, 0, float(w.connections), "noise", True)
+        peer = ev.Peer(1000 + w.connections, 0, float(w.connections), "noise", True)
         node.clients[w.connections] = Client(n, "F", "", mounts=False)
-        w.ocfs2(n, told.ClientOpened(w.connections, peer), told.BadClientRequest(w.connections, EINVAL, "no such word"))
+        w.ocfs2(n, ev.ClientOpened(w.connections, peer), ev.BadClientRequest(w.connections, EINVAL, "no such word"))
         return True
 
     # Fences.
 
     def on_fence(self, which: int) -> bool:
         """A fence device confirms that the node is off; some devices never do."""
-        w = self.world
+        w = self.cluster
         able = [i for i, (_, target) in enumerate(w.fences) if target not in self.never]
         if not able:
             return False
@@ -136,7 +136,7 @@ class Faults:
         return True
 
     def on_fence_fails(self, which: int) -> bool:
-        w = self.world
+        w = self.cluster
         if not w.fences:
             return False
         w.fence_done(which % len(w.fences), ok=False)
@@ -149,7 +149,7 @@ class Faults:
 
     def on_lie(self, which: int) -> bool:
         """An operator declares a node off although it is running."""
-        w = self.world
+        w = self.cluster
         if not w.fences:
             return False
         w.lie(which % len(w.fences))
@@ -157,27 +157,27 @@ class Faults:
 
     def on_acknowledge(self, n: int, target: int, honest: bool) -> bool:
         """An operator powers a node off and acknowledges the fence; without `honest`, the node keeps running."""
-        w, node = self.world, self._node(n)
+        w, node = self.cluster, self._node(n)
         if node.ocfs2 is None or n == target:
             return False
         if honest:
             w.power_off(target)
         elif self._node(target).power:
-            w.lied.add(w.life(target))
+            w.falsely_fenced.add(w.life(target))
         w.connections += 1
         node.clients[w.connections] = Client(n, "the operator", "", mounts=False, hold=True)
-        peer = told.Peer(1000 + w.connections, 0, float(w.connections), "ocfs2_hb_ctl", True)
-        w.ocfs2(n, told.ClientOpened(w.connections, peer), told.ClientRequest(w.connections, Fenced(f"n{target}", "-")))
+        peer = ev.Peer(1000 + w.connections, 0, float(w.connections), "ocfs2_hb_ctl", True)
+        w.ocfs2(n, ev.ClientOpened(w.connections, peer), ev.ClientRequest(w.connections, Fenced(f"n{target}", "-")))
         return True
 
     def on_fence_now(self, n: int, target: int) -> bool:
         if self._node(n).ocfs2 is None:
             return False
-        self.world.fence_now(n, target)
+        self.cluster.fence_now(n, target)
         return True
 
     def on_lower_votes(self, n: int) -> bool:
-        return self.world.lower_votes(n)
+        return self.cluster.lower_votes(n)
 
     def help_out(self, n: int) -> None:
         """Hook for what an operator must do on a running node after all faults have ended; does nothing here."""
@@ -187,27 +187,27 @@ class Faults:
     def on_power_off(self, n: int, unreceived: tuple[int, ...]) -> bool:
         if not self._node(n).power:
             return False
-        self.world.power_off(n, unreceived=unreceived)
+        self.cluster.power_off(n, unreceived=unreceived)
         return True
 
     def on_power_on(self, n: int, address: str, singleton: bool) -> bool:
         if self._node(n).power:
             return False
         if address:
-            self.world.readdress(n, address)
-        self.world.power_on(n, singleton=singleton)
+            self.cluster.readdress(n, address)
+        self.cluster.power_on(n, singleton=singleton)
         return True
 
     def on_readdress(self, n: int, address: str) -> bool:
         """The configuration is reloaded, whatever the node is doing."""
-        self.world.readdress(n, address)
+        self.cluster.readdress(n, address)
         return True
 
     def on_kill(self, n: int, daemon: str) -> bool:
         node = self._node(n)
         if (node.o2cb if daemon == O2CB else node.ocfs2) is None:
             return False
-        (self.world.kill_o2cb if daemon == O2CB else self.world.kill_ocfs2)(n)
+        (self.cluster.kill_o2cb if daemon == O2CB else self.cluster.kill_ocfs2)(n)
         return True
 
     def on_start(self, n: int, daemon: str) -> bool:
@@ -215,21 +215,21 @@ class Faults:
         if not node.power or (node.o2cb if daemon == O2CB else node.ocfs2) is not None:
             return False
         if daemon == OCFS2:
-            self.world.versions.pop(n, None)  # the program was updated meanwhile
-        (self.world.start_o2cb if daemon == O2CB else self.world.start_ocfs2)(n)
+            self.cluster.versions.pop(n, None)  # the program was updated meanwhile
+        (self.cluster.start_o2cb if daemon == O2CB else self.cluster.start_ocfs2)(n)
         return True
 
     def on_pause(self, n: int, daemon: str) -> bool:
         node = self._node(n)
         if (node.o2cb if daemon == O2CB else node.ocfs2) is None or daemon in node.paused:
             return False
-        self.world.pause(n, daemon)
+        self.cluster.pause(n, daemon)
         return True
 
     def on_go_on(self, n: int, daemon: str) -> bool:
         if daemon not in self._node(n).paused:
             return False
-        self.world.go_on(n, daemon)
+        self.cluster.go_on(n, daemon)
         return True
 
     def on_signal(self, n: int, daemon: str, name: str) -> bool:
@@ -238,40 +238,40 @@ class Faults:
         if (node.o2cb if daemon == O2CB else node.ocfs2) is None:
             return False
         if daemon == O2CB:
-            self.world.o2cb(n, o2ev.Signal(name))
+            self.cluster.o2cb(n, o2ev.Signal(name))
         else:
-            self.world.ocfs2(n, told.SignalReceived(name))
+            self.cluster.ocfs2(n, ev.SignalReceived(name))
         return True
 
     # Network and engine.
 
     def on_cut(self, side: tuple[int, ...], unreceived: tuple[int, ...]) -> bool:
-        if not 0 < len(side) < len(self.world.nodes):
+        if not 0 < len(side) < len(self.cluster.nodes):
             return False
-        self.world.engine.cut([side], unreceived=unreceived)
+        self.cluster.engine.cut([side], unreceived=unreceived)
         return True
 
     def on_heal(self) -> bool:
-        if not any(e.side for e in self.world.engine.engines.values()):
+        if not any(e.side for e in self.cluster.engine.engines.values()):
             return False
-        self.world.engine.heal()
+        self.cluster.engine.heal()
         return True
 
     def on_engine_crash(self, n: int, unreceived: tuple[int, ...]) -> bool:
         if not self._runs(n, Activity.UP):
             return False
-        self.world.engine.crash(n, unreceived=unreceived)
+        self.cluster.engine.crash(n, unreceived=unreceived)
         return True
 
     def on_engine_stop(self, n: int) -> bool:
         if not self._runs(n, Activity.UP):
             return False
-        self.world.engine.stop_engine(n)
+        self.cluster.engine.stop_engine(n)
         return True
 
     def on_engine_asks(self, n: int) -> bool:
         """The engine is asked to stop: it asks its listeners, and stops unless one refuses (invariant 15)."""
-        w = self.world
+        w = self.cluster
         if not self._runs(n, Activity.UP):
             return False
         if w.engine.question(n) is None:
@@ -284,25 +284,25 @@ class Faults:
     def on_engine_start(self, n: int, singleton: bool) -> bool:
         if not self._runs(n, Activity.DOWN):
             return False
-        self.world.engine.start_engine(n, singleton=singleton)
+        self.cluster.engine.start_engine(n, singleton=singleton)
         return True
 
     def on_fast_restart(self, n: int, singleton: bool, unreceived: tuple[int, ...]) -> bool:
         if not self._runs(n, Activity.UP):
             return False
-        self.world.engine.fast_restart(n, singleton=singleton, unreceived=unreceived)
+        self.cluster.engine.fast_restart(n, singleton=singleton, unreceived=unreceived)
         return True
 
     def on_hang(self, n: int, unreceived: tuple[int, ...]) -> bool:
         if not self._runs(n, Activity.UP):
             return False
-        self.world.engine.hang(n, unreceived=unreceived)
+        self.cluster.engine.hang(n, unreceived=unreceived)
         return True
 
     def on_resume(self, n: int, singleton: bool) -> bool:
         if not self._runs(n, Activity.HUNG):
             return False
-        self.world.engine.resume(n, singleton=singleton)
+        self.cluster.engine.resume(n, singleton=singleton)
         return True
 
     # The kernel.

@@ -1,12 +1,12 @@
 """Seeded runs with the dlm driver that add the faults of fencing: those of operators and of the storage."""
 
 from ocfs2_controld.core.settings import FencingKind
-from tests.cluster.dlm.judged import DlmJudged
-from tests.cluster.judged import OCFS2
+from tests.cluster.checked import OCFS2
+from tests.cluster.dlm.checked import DlmCheckedCluster
 from tests.cluster.reservations import Reservations, blank
 from tests.simulation.dlm import DlmFaults, DlmRun
-from tests.simulation.nemesis import STEPS
-from tests.simulation.plots import WALKS
+from tests.simulation.episodes import WALKS
+from tests.simulation.scheduler import STEPS
 
 
 class OperatorRun(DlmRun):
@@ -14,11 +14,11 @@ class OperatorRun(DlmRun):
 
     def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
         super().__init__(seed, size=size or (2, 3, 2, 4)[seed % 4], steps=steps, recorded=recorded)
-        self.world.restart = self.random.choice((0.0, 30.0))
-        self.plots += [OperatorRun.operator] * 4
+        self.cluster.restart = self.random.choice((0.0, 30.0))
+        self.episodes += [OperatorRun.operator] * 4
 
 
-class ReservationsJudged(Reservations, DlmJudged):
+class ReservationsCheckedCluster(Reservations, DlmCheckedCluster):
     """The checked cluster. Two nodes always have two_node, so that both fence."""
 
     def __init__(self, size, **options):
@@ -28,21 +28,21 @@ class ReservationsJudged(Reservations, DlmJudged):
 class StorageFaults(DlmFaults):
     """The faults of a cluster with reservations."""
 
-    world: ReservationsJudged
+    cluster: ReservationsCheckedCluster
 
     def on_agent_times_out(self, which):
-        calls = self.world.san.calls
+        calls = self.cluster.san.calls
         if calls:
-            self.world.end_call(which % len(calls))
+            self.cluster.end_call(which % len(calls))
         return bool(calls)
 
     def on_storage_restarts(self):
-        self.world.wipe()
+        self.cluster.wipe()
         return True
 
     def on_unfence(self, n):
         """`ocfs2_ctl fence unfence`."""
-        w = self.world
+        w = self.cluster
         if not w._is_idle(w.nodes[n]):
             return False
         w.poll(n, operator=True)
@@ -50,7 +50,7 @@ class StorageFaults(DlmFaults):
 
     def help_out(self, n):
         """What status advises: unfence a node that has lost its key, and reboot one for which that is refused."""
-        w = self.world
+        w = self.cluster
         if self.on_unfence(n) and (state := w.nodes[n].ocfs2) is not None:
             obstacle = state.fencing.join_obstacle
             if obstacle is not None and obstacle.do.startswith("reboot"):
@@ -61,18 +61,18 @@ class StorageFaults(DlmFaults):
 class ReservationsRun(OperatorRun):
     """One seeded run with fencing by SCSI reservations."""
 
-    kind, faults_kind = ReservationsJudged, StorageFaults
+    kind, faults_kind = ReservationsCheckedCluster, StorageFaults
 
     def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
         super().__init__(seed, size=size, steps=steps, recorded=recorded)
-        r, w = self.random, self.world
+        r, w = self.random, self.cluster
         w.san = blank(r.choice((1, 2)))
         w.fence_delay = r.choice((0.0, 0.0, 20.0))
-        self.plots += [ReservationsRun.duel] * 8 + [ReservationsRun.lost_reservations] * 2
+        self.episodes += [ReservationsRun.duel] * 8 + [ReservationsRun.lost_reservations] * 2
 
     def duel(self):
         """A partition heals during the fences, whose agents are slow, time out, or lose their daemon."""
-        r, w = self.random, self.world
+        r, w = self.random, self.cluster
         for node in self.here("F", mounted=False):
             self.fault("mount", node.number, "F", False)
         self.until(lambda: not w.choices())

@@ -6,7 +6,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from multiprocessing import get_context
 
-from tests.simulation.nemesis import STEPS, Run
+from tests.simulation.scheduler import STEPS, Run
 from tests.simulation.shrink import failure_of
 
 BLOCK = 25

@@ -113,9 +113,9 @@ class Compared:
         outcome = self.new[0](view, statements, rules, alone)
         dlm = rules.replays_fenced
         if outcome.minor == self.old["protocol.group"].MINOR:
-            said = [self._read(s) for s in statements]
+            messages = [self._read(s) for s in statements]
             more = {"rules": rules, "alone": alone} if outcome.minor >= 3 else {"dlm": dlm} if dlm else {}
-            old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said, **more)
+            old = self.old["ocfs2_controld.change"].reconcile(messages[0].view, messages, **more)
             self.changes += 1
             assert outcome.change == old.change
             stale = getattr(old, ("put_out", "void", "void", "stale")[outcome.minor])

@@ -6,9 +6,9 @@ left, down to single decisions (Zeller's ddmin, without its complements). A deci
 
 from collections.abc import Callable, Sequence
 
-from tests.cluster.judged import Broken
+from tests.cluster.checked import InvariantViolation
 from tests.simulation.faults import Decision
-from tests.simulation.nemesis import Replay, Run
+from tests.simulation.scheduler import Replay, Run
 
 TRIES = 2000
 """The maximum number of replays."""
@@ -17,7 +17,11 @@ TRIES = 2000
 def kind_of(failure: BaseException) -> str:
     """What identifies a failure: the invariant and its text, without nodes, numbers and names."""
     text = f"{type(failure).__name__}: {failure}"
-    return "".join(c for c in text if not c.isdigit())[:66] if isinstance(failure, Broken) else type(failure).__name__
+    return (
+        "".join(c for c in text if not c.isdigit())[:66]
+        if isinstance(failure, InvariantViolation)
+        else type(failure).__name__
+    )
 
 
 def failure_of(run: Run | Replay) -> BaseException | None:

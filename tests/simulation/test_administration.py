@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.search.broken import break_minds
+from tests.search.mutate import apply_mutations
 from tests.simulation.administration import AdministrationRun
 from tests.simulation.many import everywhere, failures
 from tests.simulation.shrink import failure_of
@@ -13,7 +13,7 @@ def test_no_healthy_node_is_lost_and_no_writer_is_overlooked():
 
 
 def test_random_runs_find_a_removed_rule(monkeypatch):
-    break_minds(monkeypatch, ["a-disk-is-reserved-beside-an-unseen-node"])
+    apply_mutations(monkeypatch, ["a-disk-is-reserved-beside-an-unseen-node"])
     assert any("has a mount and no key" in str(failure_of(AdministrationRun(seed))) for seed in range(37, 70))
 
 

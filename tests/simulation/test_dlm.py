@@ -5,16 +5,16 @@ import pytest
 from o2cb_controld.actions import RemoveNode
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call
-from tests.cluster.judged import Broken
-from tests.cluster.world import uuid
-from tests.search.broken import break_minds
+from tests.cluster.checked import InvariantViolation
+from tests.cluster.simulated import uuid
+from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.dlm import DlmRun
 from tests.simulation.many import everywhere
-from tests.simulation.nemesis import Replay
+from tests.simulation.scheduler import Replay
 from tests.simulation.shrink import failure_of
-from tests.transcripts.cluster_output import Told
-from tests.transcripts.cluster_story import Story
+from tests.transcripts.cluster_commands import Interpreter
+from tests.transcripts.cluster_output import TranscriptCluster
 
 F = uuid("F")
 STOP, START, ANSWER = (CallKernel(call, F) for call in (Call.STOP, Call.START, Call.ANSWER))
@@ -31,8 +31,8 @@ def test_no_seed_violates_an_invariant() -> None:
 
 
 def test_a_joiner_whose_address_is_changed_is_not_linked_at_the_new_one() -> None:
-    world = after("hold n2 ocfs2.channel", "join n3 F", "readdress n3 10.0.0.33", "release n2 ocfs2.channel")
-    assert world.nodes[1].ocfs2.present[3].identity.address == "10.0.0.13"
+    cluster = after("hold n2 ocfs2.channel", "join n3 F", "readdress n3 10.0.0.33", "release n2 ocfs2.channel")
+    assert cluster.nodes[1].ocfs2.present[3].identity.address == "10.0.0.13"
 
 
 def test_the_link_of_a_refused_join_is_not_lost_between_two_membership_changes():
@@ -50,20 +50,20 @@ def test_replaying_the_decisions_reproduces_the_run() -> None:
     run.go()
     again = Replay(run, run.decisions)
     again.go()
-    assert again.story == run.story
+    assert again.trace == run.trace
 
 
 def test_random_runs_find_a_start_on_an_old_node_entry(monkeypatch: pytest.MonkeyPatch) -> None:
-    break_minds(monkeypatch, ["start-on-the-old-entry"])
+    apply_mutations(monkeypatch, ["start-on-the-old-entry"])
     assert any("old comms entry" in str(failure_of(DlmRun(seed))) for seed in range(40))
 
 
-def after(*lines: str) -> Told:
+def after(*lines: str) -> TranscriptCluster:
     """Return the cluster after F runs on n1 and n2 and these transcript lines have been executed."""
-    story = Story()
+    trace = Interpreter()
     for line in ("set driver dlm", "running 3 F n1 n2", *lines):
-        story.command(line)
-    return story.world
+        trace.command(line)
+    return trace.cluster
 
 
 @pytest.mark.parametrize(
@@ -79,44 +79,44 @@ def after(*lines: str) -> Told:
     ],
 )
 def test_a_harmful_kernel_call_fails_the_run(lines: tuple[str, ...], calls: tuple[CallKernel, ...], rule: str) -> None:
-    world = after(*lines)
-    world.nodes[1].ocfs2_todo.extend(calls)
-    with pytest.raises(Broken, match=rule):
-        world.ocfs2(1)
+    cluster = after(*lines)
+    cluster.nodes[1].ocfs2_todo.extend(calls)
+    with pytest.raises(InvariantViolation, match=rule):
+        cluster.ocfs2(1)
 
 
 def test_removing_a_node_entry_under_a_running_lockspace_fails_the_run() -> None:
-    world = after()
-    with pytest.raises(Broken, match=r"invariant 1: .* while a running lockspace has it"):
-        world._removing(world.nodes[1], 2)
+    cluster = after()
+    with pytest.raises(InvariantViolation, match=r"invariant 1: .* while a running lockspace has it"):
+        cluster._removing(cluster.nodes[1], 2)
 
 
 def test_removing_the_local_entry_during_a_join_fails_the_run() -> None:
-    world = after("hold n3 uevent", "join n3 F")
-    world.nodes[3].o2cb_todo.append(RemoveNode(3, "3"))
-    with pytest.raises(Broken, match=r"invariant 21: .* local comms entry"):
-        world.do(("o2cb acts", "3"))
+    cluster = after("hold n3 uevent", "join n3 F")
+    cluster.nodes[3].o2cb_todo.append(RemoveNode(3, "3"))
+    with pytest.raises(InvariantViolation, match=r"invariant 21: .* local comms entry"):
+        cluster.do(("o2cb acts", "3"))
 
 
 def test_rejoining_on_an_old_link_fails_the_run() -> None:
-    world = after("pause n1 ocfs2", "umount n2 F", "join n2 F")
+    cluster = after("pause n1 ocfs2", "umount n2 F", "join n2 F")
     for call in (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), LINK):
-        world._carry_out(world.nodes[2], call)
-    with pytest.raises(Broken, match=r"invariant 19: .* n1 keeps its old locks"):
-        world._carry_out(world.nodes[2], START)
+        cluster._carry_out(cluster.nodes[2], call)
+    with pytest.raises(InvariantViolation, match=r"invariant 19: .* n1 keeps its old locks"):
+        cluster._carry_out(cluster.nodes[2], START)
 
 
 def test_an_unanswered_uevent_fails_the_run() -> None:
-    world = after("hold n1 uevent", "umount n1 F")
-    world._uevents(world.nodes[1])
-    with pytest.raises(Broken, match="invariant 20: n1 leaves the leave of F waiting"):
-        world.judge()
-    with pytest.raises(Broken, match=r"invariant 20: .* hangs in the kernel"):
-        world.finish()
+    cluster = after("hold n1 uevent", "umount n1 F")
+    cluster._uevents(cluster.nodes[1])
+    with pytest.raises(InvariantViolation, match="invariant 20: n1 leaves the leave of F waiting"):
+        cluster.judge()
+    with pytest.raises(InvariantViolation, match=r"invariant 20: .* hangs in the kernel"):
+        cluster.finish()
 
 
 def test_a_join_that_waits_too_long_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    break_minds(monkeypatch, ["a-join-waits-for-ever"])
-    world = after("kill n1 o2cb", "join n3 F", "wait 91")
-    with pytest.raises(Broken, match=r"invariant 20: .* past its deadline"):
-        world.judge_waits()
+    apply_mutations(monkeypatch, ["a-join-waits-for-ever"])
+    cluster = after("kill n1 o2cb", "join n3 F", "wait 91")
+    with pytest.raises(InvariantViolation, match=r"invariant 20: .* past its deadline"):
+        cluster.check_waits()

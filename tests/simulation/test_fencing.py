@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.search.broken import break_minds
+from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.fencing import OperatorRun, ReservationsRun
 from tests.simulation.many import everywhere
@@ -10,13 +10,13 @@ from tests.simulation.shrink import failure_of
 
 
 def test_no_seed_with_reservations_violates_an_invariant():
-    coverage, story = Coverage(), []
+    coverage, trace = Coverage(), []
     for run in map(ReservationsRun, range(16)):
         coverage.add(run.go())
-        story += run.story
+        trace += run.trace
     assert {"agent times out", "storage restarts", "unfence", "lower votes", "fence now"} <= coverage.faults.keys()
-    assert sum("removes the key" in line for line in story) > 10
-    assert any("resets this node: this node is fenced" in line for line in story)
+    assert sum("removes the key" in line for line in trace) > 10
+    assert any("resets this node: this node is fenced" in line for line in trace)
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def test_no_seed_with_reservations_violates_an_invariant():
     ],
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
-    break_minds(monkeypatch, [edit])
+    apply_mutations(monkeypatch, [edit])
     assert any(invariant in str(failure_of(kind(seed))) for seed in range(40))
 
 

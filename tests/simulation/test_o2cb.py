@@ -10,10 +10,10 @@ from o2cb_controld.events import Signal
 from tests.cluster import one_log
 from tests.cluster.one_log import OneLog
 from tests.search.explore import search
-from tests.search.scenes import SCENES
+from tests.search.scenarios import SCENARIOS
 from tests.simulation.many import everywhere
-from tests.simulation.nemesis import begin
 from tests.simulation.o2cb import O2cbRun
+from tests.simulation.scheduler import begin
 
 LONGEST_STALL = 158.0
 """Seconds for which a partition blocks the log with O2CB's default timeouts, without the recovery."""
@@ -30,28 +30,28 @@ def test_a_thousand_seeds_violate_no_invariant():
 
 def test_rule_1_without_the_sync_a_first_mount_is_lost(monkeypatch):
     monkeypatch.setattr(OneLog, "synced", False)
-    assert search(SCENES["o2cb-first-mount"], first_only=True).findings
+    assert search(SCENARIOS["o2cb-first-mount"], first_only=True).findings
 
 
 def test_with_the_votes_of_corosync_the_last_node_never_recovers(monkeypatch):
     monkeypatch.setattr(one_log, "VOTES", DEFAULT_VOTES)
-    assert search(SCENES["o2cb-death"], first_only=True).findings
+    assert search(SCENARIOS["o2cb-death"], first_only=True).findings
 
 
 @pytest.mark.parametrize(("grace", "survives"), [(30.0, False), (240.0, True)])
 def test_rule_10_a_stalled_log_costs_a_healthy_node_unless_the_grace_time_is_longer(grace, survives):
-    world = O2cbRun(0, size=3).world
-    world.grace, world.manual_fences = grace, False
-    begin(world)
-    for node in world.nodes:
-        world.join(node, "F")
-        world.settle()
-    world.held.add("n2 ocfs2_controld.channel")  # the log blocks just before n2 reads that n3 leaves
-    world.umount(3, "F", silent=True)
-    world.wait(LONGEST_STALL)
-    world.held.clear()
-    world.wait(1)
-    assert world.nodes[2].power is survives
+    cluster = O2cbRun(0, size=3).cluster
+    cluster.grace, cluster.manual_fences = grace, False
+    begin(cluster)
+    for node in cluster.nodes:
+        cluster.join(node, "F")
+        cluster.settle()
+    cluster.held.add("n2 ocfs2_controld.channel")  # the log blocks just before n2 reads that n3 leaves
+    cluster.umount(3, "F", silent=True)
+    cluster.wait(LONGEST_STALL)
+    cluster.held.clear()
+    cluster.wait(1)
+    assert cluster.nodes[2].power is survives
 
 
 @pytest.mark.parametrize(("engine", "exits"), [('"o2cb", volume = "/srv/control"', True), ('"corosync"', False)])
@@ -59,14 +59,14 @@ def test_rule_11_the_daemons_could_never_stop_if_they_counted_the_control_volume
     """It cannot be unmounted while they run. The configuration decides only which mounts they see."""
     monkeypatch.setattr(mounts, "_read_table", lambda: b"9 1 8:1 / /srv/control rw - ocfs2 /dev/sda1 rw\n")
     seen = choose_mounts(parse(f'engine = {{ kind = {engine} }}\nkernel.driver = "dlm"')).mounts()
-    world = O2cbRun(0, size=2).world
-    begin(world)
-    world.join(1, "F")
-    world.settle()
-    world.umount(1, "F", silent=True)
-    world.settle()
-    world.kill_ocfs2(1)
-    world.settle()
-    world.nodes[1].mounts["G"] = [mount.mount_point for mount in seen]
-    world.o2cb(1, Signal("SIGTERM"))
-    assert (world.nodes[1].o2cb is None) is exits
+    cluster = O2cbRun(0, size=2).cluster
+    begin(cluster)
+    cluster.join(1, "F")
+    cluster.settle()
+    cluster.umount(1, "F", silent=True)
+    cluster.settle()
+    cluster.kill_ocfs2(1)
+    cluster.settle()
+    cluster.nodes[1].mounts["G"] = [mount.mount_point for mount in seen]
+    cluster.o2cb(1, Signal("SIGTERM"))
+    assert (cluster.nodes[1].o2cb is None) is exits

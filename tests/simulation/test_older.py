@@ -7,9 +7,9 @@ import pytest
 from ocfs2_controld.group import delivery, views
 from protocol.handshake import Version
 from tests.simulation.dlm import DlmRun
-from tests.simulation.nemesis import Run
 from tests.simulation.older import RELEASES, Compared, NoHistory, load, unpack
-from tests.transcripts.cluster_story import Story
+from tests.simulation.scheduler import Run
+from tests.transcripts.cluster_commands import Interpreter
 
 
 def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compared:
@@ -25,7 +25,7 @@ def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compa
 
 def test_old_and_new_daemons_compute_the_same_table(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     both = beside(0, tmp_path, monkeypatch)
-    runs = [run for run in map(Run, range(120)) if run.world.versions]
+    runs = [run for run in map(Run, range(120)) if run.cluster.versions]
     for run in runs:
         run.go()
     assert both.changes > 100
@@ -37,7 +37,7 @@ def test_the_rules_of_version_1_1_apply_with_a_daemon_of_that_version(
 ) -> None:
     both = beside(1, tmp_path, monkeypatch)
     for run in map(Run, range(10)):
-        run.world.versions = {1: Version(1, 1)}
+        run.cluster.versions = {1: Version(1, 1)}
         run.go()
     assert both.changes > 20
     # Where the two differ: the rules `unseen` and `doomed`.
@@ -48,10 +48,10 @@ def test_the_rules_of_version_1_1_apply_with_a_daemon_of_that_version(
             "start n3 ocfs2; heal; start n1 ocfs2"
         ),
     ):
-        story = Story()
+        trace = Interpreter()
         for line in f"set version n2 1.1; {lines}".split(";"):
-            story.command(line)
-        assert not story.world.nodes[1].power
+            trace.command(line)
+        assert not trace.cluster.nodes[1].power
 
 
 def test_the_rules_of_version_1_2_apply_with_a_daemon_of_that_version(
@@ -59,7 +59,7 @@ def test_the_rules_of_version_1_2_apply_with_a_daemon_of_that_version(
 ) -> None:
     both = beside(2, tmp_path, monkeypatch)
     for run in (*map(Run, range(3)), *map(DlmRun, range(5))):
-        run.world.versions = {1: Version(1, 2)}
+        run.cluster.versions = {1: Version(1, 2)}
         run.go()
     assert both.changes > 20
 
@@ -72,10 +72,10 @@ def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, 
         "running 3 F n1 n2 n3; fail n3; strike 3; kill n1 ocfs2; kill n2 ocfs2; start n1 ocfs2; start n2 ocfs2",
         "running 3 F n1 n2; fail n3; kill n1 ocfs2; kill n2 ocfs2; start n1 ocfs2; start n2 ocfs2",
     ):
-        story = Story()
+        trace = Interpreter()
         for line in f"set driver dlm; set fencing manual; set version n1 1.3; {lines}".split(";"):
-            story.command(line)
+            trace.command(line)
     for run in map(DlmRun, range(3)):
-        run.world.versions = {1: Version(1, 3)}
+        run.cluster.versions = {1: Version(1, 3)}
         run.go()
     assert both.changes > 20

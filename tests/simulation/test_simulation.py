@@ -3,11 +3,11 @@
 import pytest
 
 from ocfs2_controld.core.actions import Evict
-from tests.cluster.judged import Broken, Judged
-from tests.cluster.world import World, uuid
+from tests.cluster.checked import CheckedCluster, InvariantViolation
+from tests.cluster.simulated import SimulatedCluster, uuid
 from tests.simulation.coverage import TABLES, Coverage, watched
 from tests.simulation.many import everywhere, failures
-from tests.simulation.nemesis import Replay, Run
+from tests.simulation.scheduler import Replay, Run
 from tests.simulation.shrink import failure_of, kind_of, shrunk
 
 FLOORS = {
@@ -62,44 +62,44 @@ def test_a_group_that_stops_during_a_mount_reports_what_it_waits_for() -> None:
 def test_parallel_runs_pass_and_failing_seeds_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     assert list(everywhere(0, 4)) == []
     monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
-    told = failures(0, 40)
-    assert told
-    assert all(line.startswith("seed ") and "invariant" in line for line in told)
+    reported = failures(0, 40)
+    assert reported
+    assert all(line.startswith("seed ") and "invariant" in line for line in reported)
 
 
 def test_the_same_seed_gives_the_same_run() -> None:
     runs = [Run(7), Run(7)]
     for run in runs:
         run.go()
-    assert runs[0].story == runs[1].story
+    assert runs[0].trace == runs[1].trace
     assert runs[0].decisions == runs[1].decisions
 
 
 def test_a_killed_daemon_keeps_no_lock_that_it_was_about_to_take() -> None:
-    world = World(1, careful=True)
-    world.power_on(1)
-    world.settle()
-    world.client(1, "F")
-    node = world.nodes[1]
+    cluster = SimulatedCluster(1, careful=True)
+    cluster.power_on(1)
+    cluster.settle()
+    cluster.client(1, "F")
+    node = cluster.nodes[1]
     while node.reading is None:
-        world.do(world.choices()[0])
+        cluster.do(cluster.choices()[0])
     assert any(f.file == "1" for f in node.kernel.flocks)
-    world.kill_ocfs2(1)
+    cluster.kill_ocfs2(1)
     assert [f.file for f in node.kernel.flocks if not f.exclusive] == []
 
 
 def test_inquorate_node_evicts_nobody() -> None:
-    world = Judged(3, careful=True)
-    for number in world.nodes:
-        world.power_on(number)
-    world.settle()
-    world.engine.cut([[1], [2, 3]])
-    world.nodes[1].ocfs2_todo.append(Evict(2, "it was decided before the cut"))
-    world.do(("ocfs2 acts", "1"))
-    world.settle()
-    world.nodes[1].ocfs2_todo.append(Evict(3, "it was decided after it"))
-    with pytest.raises(Broken, match="invariant 6: n1 evicts n3 without quorum"):
-        world.do(("ocfs2 acts", "1"))
+    cluster = CheckedCluster(3, careful=True)
+    for number in cluster.nodes:
+        cluster.power_on(number)
+    cluster.settle()
+    cluster.engine.cut([[1], [2, 3]])
+    cluster.nodes[1].ocfs2_todo.append(Evict(2, "it was decided before the cut"))
+    cluster.do(("ocfs2 acts", "1"))
+    cluster.settle()
+    cluster.nodes[1].ocfs2_todo.append(Evict(3, "it was decided after it"))
+    with pytest.raises(InvariantViolation, match="invariant 6: n1 evicts n3 without quorum"):
+        cluster.do(("ocfs2 acts", "1"))
 
 
 def test_replaying_the_decisions_reproduces_the_run() -> None:
@@ -107,7 +107,7 @@ def test_replaying_the_decisions_reproduces_the_run() -> None:
     run.go()
     again = Replay(run, run.decisions)
     again.go()
-    assert again.story == run.story
+    assert again.trace == run.trace
 
 
 def test_a_failing_run_is_minimized(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -124,15 +124,15 @@ def test_a_failing_run_is_minimized(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_three_nodes_mount_and_one_dies() -> None:
-    world = World(3)
+    cluster = SimulatedCluster(3)
     for n in (1, 2, 3):
-        world.power_on(n)
-    world.settle()
+        cluster.power_on(n)
+    cluster.settle()
     for n in (1, 2, 3):
-        world.client(n, "F")
-        world.settle()
-    world.power_off(3)
-    world.settle()
+        cluster.client(n, "F")
+        cluster.settle()
+    cluster.power_off(3)
+    cluster.settle()
     for n in (1, 2):
-        assert world.nodes[n].kernel.links == {(uuid("F"), "n1"), (uuid("F"), "n2")}
-        assert [x.name for x in world.nodes[n].kernel.nodes] == ["n1", "n2"]
+        assert cluster.nodes[n].kernel.links == {(uuid("F"), "n1"), (uuid("F"), "n2")}
+        assert [x.name for x in cluster.nodes[n].kernel.nodes] == ["n1", "n2"]

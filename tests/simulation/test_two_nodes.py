@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from tests.cluster.invariants import InvariantWorld
-from tests.cluster.world import uuid
+from tests.cluster.invariants import InvariantCluster
+from tests.cluster.simulated import uuid
 
 DELAY = 20.0
 
 
-class TwoNodes(InvariantWorld):
+class TwoNodes(InvariantCluster):
     def __init__(self, seed, delay=DELAY, survivor=""):
         super().__init__(2, two_node=True, careful=True)
         self.chance = random.Random(seed)  # noqa: S311 (reproducible from the seed)
@@ -61,39 +61,39 @@ class TwoNodes(InvariantWorld):
 def test_exactly_one_node_survives_each_of_a_hundred_partitions():
     for seed in range(100):
         named, number = [("", 1), ("n2", 2), ("N2", 2), ("nobody", 1)][seed % 4]
-        world = TwoNodes(seed, survivor=named)
-        world.mount()
-        world.cut()
-        assert world.run(60) == [number], seed
-        assert world.nodes[number].ocfs2.local(uuid("F")).running, seed
+        cluster = TwoNodes(seed, survivor=named)
+        cluster.mount()
+        cluster.cut()
+        assert cluster.run(60) == [number], seed
+        assert cluster.nodes[number].ocfs2.local(uuid("F")).running, seed
 
 
 def test_without_the_delay_both_nodes_are_powered_off():
-    world = TwoNodes(0, delay=0.0)
-    world.mount()
-    world.cut()
-    assert world.run(60) == []
+    cluster = TwoNodes(0, delay=0.0)
+    cluster.mount()
+    cluster.cut()
+    assert cluster.run(60) == []
 
 
 def test_a_survivor_that_dies_is_fenced_after_the_delay():
-    world = TwoNodes(0)
-    world.mount()
-    world.power_off(1)
-    world.run(DELAY - 1)
-    assert not world.fences
-    assert not world.nodes[2].ocfs2.local(uuid("F")).running
-    world.run(15)
-    assert world.nodes[2].ocfs2.local(uuid("F")).running
+    cluster = TwoNodes(0)
+    cluster.mount()
+    cluster.power_off(1)
+    cluster.run(DELAY - 1)
+    assert not cluster.fences
+    assert not cluster.nodes[2].ocfs2.local(uuid("F")).running
+    cluster.run(15)
+    assert cluster.nodes[2].ocfs2.local(uuid("F")).running
 
 
 @pytest.mark.parametrize("later", [1, 100])
 def test_one_node_survives_if_the_daemons_start_while_partitioned(later):
-    world = TwoNodes(0)
+    cluster = TwoNodes(0)
     for number in (1, 2):
-        world.kill_ocfs2(number)
-    world.cut()
+        cluster.kill_ocfs2(number)
+    cluster.cut()
     for number in (1, 2):
-        world.start_ocfs2(number)
-    world.run(later)
-    world.mount()
-    assert world.run(90) == [1]
+        cluster.start_ocfs2(number)
+    cluster.run(later)
+    cluster.mount()
+    assert cluster.run(90) == [1]

@@ -40,7 +40,7 @@ def member(number: int) -> ChannelMember:
     return ChannelMember(number, 100 + number)
 
 
-def told(state: State, *events: Event) -> tuple[State, list[do.Action]]:
+def feed(state: State, *events: Event) -> tuple[State, list[do.Action]]:
     """Feed the events to the controller one per step; return its state and all its actions."""
     done: list[do.Action] = []
     for event in events:
@@ -51,7 +51,7 @@ def told(state: State, *events: Event) -> tuple[State, list[do.Action]]:
 
 def statement(number: int, view: View, *, blocks: bytes = BLOCKS, table: GroupTable | None = None) -> MessageDelivered:
     node = NODES[number - 1]
-    said = Statement(
+    message = Statement(
         view=view,
         life=Life(number, f"boot{number}"),
         incarnation=f"run{number}",
@@ -64,7 +64,7 @@ def statement(number: int, view: View, *, blocks: bytes = BLOCKS, table: GroupTa
         away=(),
         doubt=False,
     )
-    return MessageDelivered(ViewMember(number, 100 + number), Envelope(None, (said,)))
+    return MessageDelivered(ViewMember(number, 100 + number), Envelope(None, (message,)))
 
 
 def view(ring: Ring, *numbers: int) -> View:
@@ -74,7 +74,7 @@ def view(ring: Ring, *numbers: int) -> View:
 def started() -> State:
     """The state of n1 in a CPG group with n2 and n3, before it has sent anything."""
     state = controller.begin(Settings("boot1", "run1", 101, LINKS, blocks=BLOCKS))
-    state, _ = told(
+    state, _ = feed(
         state,
         MountsRead(EMPTY),
         KernelFound(EMPTY),

@@ -65,12 +65,14 @@ def plain(line: str) -> str:
     return " ".join(line.split())
 
 
-def follows(shown: list[str], said: list[str]) -> str:
+def follows(shown: list[str], output: list[str]) -> str:
     """The first documented line that is missing from the output or out of order; empty if there is none."""
-    lines = iter([plain(line) for line in said])
+    lines = iter([plain(line) for line in output])
     for line in shown:
         begin, dots, _ = line.partition("...")
-        if line != "..." and not any(said.startswith(plain(begin)) if dots else said == plain(begin) for said in lines):
+        if line != "..." and not any(
+            output.startswith(plain(begin)) if dots else output == plain(begin) for output in lines
+        ):
             return line
     return ""
 
@@ -105,16 +107,18 @@ def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | N
         except subprocess.TimeoutExpired:
             os.killpg(shell.pid, signal.SIGKILL)
             pytest.fail(f"it hangs after:\n{shell.communicate()[0]}")
-    said = re.split(r"^@@ .*\n", output, flags=re.MULTILINE)[1:]
+    printed = re.split(r"^@@ .*\n", output, flags=re.MULTILINE)[1:]
     assert shell.returncode == 0, output
-    assert len(said) == len(steps) + 1
-    for (body, shown), text in zip(steps, said, strict=False):
+    assert len(printed) == len(steps) + 1
+    for (body, shown), text in zip(steps, printed, strict=False):
         assert follows(shown, text.splitlines()) == "", f"the page shows, for\n{body}\na line that is not in\n{text}"
     for page in (DOCS.parent / "README.md", DOCS / "status.md"):
         samples = [body.splitlines() for info, body in blocks(page) if info == "text sandbox"]
         assert samples
         for shown in samples:
-            assert any(not follows(shown, text.splitlines()) for text in said), f"{page.name} shows {shown}:\n{output}"
+            assert any(not follows(shown, text.splitlines()) for text in printed), (
+                f"{page.name} shows {shown}:\n{output}"
+            )
     assert not (home / "box" / "hub.json").exists(), "the sandbox is still running"
 
 

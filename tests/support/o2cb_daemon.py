@@ -115,8 +115,8 @@ class Lab:
         )
         self.null = os.open(os.devnull, os.O_WRONLY)
         self.logger = Logger(Origin("o2cb_controld", "1"), descriptor=self.null)
-        hands = KernelExecutor(O2cbTree(self.kernel), SandboxMounts(home / "mounts"), self.locks)
-        self.daemon = Daemon(config, Ports(self.engine, hands, trusted), self.logger)
+        executor = KernelExecutor(O2cbTree(self.kernel), SandboxMounts(home / "mounts"), self.locks)
+        self.daemon = Daemon(config, Ports(self.engine, executor, trusted), self.logger)
 
     def names(self) -> list[str]:
         return [n.name for n in self.kernel.nodes("prod")] if self.kernel.clusters() else []

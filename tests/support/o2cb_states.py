@@ -3,7 +3,7 @@
 from libo2cb.engine.port import ConfiguredNode, EngineUp, Members
 from libo2cb.kernel.port import NodeEntry
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.controller import step
 from o2cb_controld.state import State
 from protocol.identity import NodeIdentity, Ring
@@ -17,7 +17,7 @@ def standing(i: NodeIdentity, *, local: bool = False) -> NodeEntry:
     return NodeEntry(i.name, i.number, i.address, i.port, local)
 
 
-def run(state: State, *events: told.ControllerEvent, now: float = 0.0) -> tuple[State, list[do.Action]]:
+def run(state: State, *events: ev.ControllerEvent, now: float = 0.0) -> tuple[State, list[do.Action]]:
     all_actions: list[do.Action] = []
     for event in events:
         state, actions = step(state, now, event)
@@ -29,7 +29,7 @@ def settled(*members: int) -> State:
     state, _ = run(
         State("links", 7777),
         EngineUp("prod", 1, CONFIGURED),
-        told.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
+        ev.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
         Members(Ring(4, 1), True, members or (1, 2), (1, 2), ()),
     )
     return state

@@ -1,6 +1,6 @@
 """The steps of random walks through o2cb_controld's transcript language."""
 
-from tests.transcripts.ordering_world import ScriptedOcfs2, World
+from tests.transcripts.ordering_node import OrderingNode, ScriptedOcfs2
 
 LINES = [
     "fail n2",
@@ -38,27 +38,27 @@ LINES = [
 ]
 
 
-def possible(world: World, line: str) -> bool:
+def possible(cluster: OrderingNode, line: str) -> bool:
     """Whether this step is allowed now: the script must follow ocfs2_controld's side of the protocol."""
-    side = world.ocfs2
+    side = cluster.ocfs2
     assert isinstance(side, ScriptedOcfs2)
-    up = world.state is not None
+    up = cluster.state is not None
     match line.split():
         case ["o2cb", "starts"]:
             return not up
         case ["o2cb", *_] | ["signal", *_]:
             return up
         case ["ocfs2", "connects"]:
-            return up and not world.connected
+            return up and not cluster.connected
         case ["ocfs2", "asks", *_]:
-            return world.connected
+            return cluster.connected
         case ["ocfs2", "links", _]:
             return bool(side.held)  # whatever was granted must match the existing entry
         case ["ocfs2", "closes", *_]:
-            return not world.kernel.linked("n2")
+            return not cluster.kernel.linked("n2")
         case ["engine", "down", _]:
-            return world.engine_up
+            return cluster.engine_up
         case ["engine", "up"]:
-            return not world.engine_up
+            return not cluster.engine_up
         case _:
-            return world.engine_up or line.startswith(("ocfs2", "wait", "pin", "unpin"))
+            return cluster.engine_up or line.startswith(("ocfs2", "wait", "pin", "unpin"))

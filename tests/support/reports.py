@@ -4,14 +4,14 @@ from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import Ocfs2Report, dump, parse
 from ocfs2_controld.runtime.queries import FirstSeen
 from ocfs2_controld.status.report import Facts, build
-from tests.cluster.world import World
+from tests.cluster.simulated import SimulatedCluster
 
 STARTED = 1_700_000_000.0
 
 
-def report(world: World, number: int, **more: object) -> Ocfs2Report:
+def report(sim: SimulatedCluster, number: int, **more: object) -> Ocfs2Report:
     """The node's current report, parsed back from JSON as the tools do."""
-    node = world.nodes[number]
+    node = sim.nodes[number]
     assert node.ocfs2 is not None
     sightings = FirstSeen()
     sightings.update(node.ocfs2, 0.0)
@@ -23,16 +23,16 @@ def report(world: World, number: int, **more: object) -> Ocfs2Report:
     }
     facts = Facts(
         process=DaemonRun("0.1.0", node.ocfs2_pid, node.ocfs2.settings.incarnation, node.boot, STARTED),
-        made=STARTED + world.now,
+        made=STARTED + sim.now,
         **values,  # type: ignore[arg-type]  # fields of Facts
     )
-    return parse(dump(build(node.ocfs2, world.now, facts)), Ocfs2Report)
+    return parse(dump(build(node.ocfs2, sim.now, facts)), Ocfs2Report)
 
 
-def cluster(size: int, kind: type[World] = World, **options: object) -> World:
-    world = kind(size, **options)  # type: ignore[arg-type]  # its own arguments
+def cluster(size: int, kind: type[SimulatedCluster] = SimulatedCluster, **options: object) -> SimulatedCluster:
+    sim = kind(size, **options)  # type: ignore[arg-type]  # its own arguments
     for number in range(1, size + 1):
-        world.power_on(number)
-    world.settle()
-    world.wait(1)
-    return world
+        sim.power_on(number)
+    sim.settle()
+    sim.wait(1)
+    return sim

@@ -22,7 +22,7 @@ def mount_small(cluster, megabytes, block=4096, more=""):
     options = f"-F -q -N 2 -J size=8M -b {block} -U {disk.uuid} --cluster-stack=pcmk --cluster-name={NAME} {more}"
     command = ("mkfs.ocfs2", *options.split(), disk.image, str((megabytes << 20) // block))
     subprocess.run(command, check=True, stdin=subprocess.DEVNULL, capture_output=True)
-    cluster.each(lambda node: cluster.run(node, "blockdev --flushbufs /dev/vda").worked(), cluster.on)
+    cluster.each(lambda node: cluster.run(node, "blockdev --flushbufs /dev/vda").check(), cluster.on)
     cluster.mount_all()
 
 
@@ -86,9 +86,9 @@ class SlowWriter:
         self.cluster.until(f"n{self.node} writes", lambda: len(self.files()) > before + 1)
 
     def end(self) -> None:
-        self.cluster.run(self.node, f"touch /run/{self.name}.enough").worked()
+        self.cluster.run(self.node, f"touch /run/{self.name}.enough").check()
         self.cluster.until("the writer ends", lambda: self.files() and "enough" in self.said.read_text())
 
     def is_whole_on(self, node: int) -> None:
         files = self.files()
-        assert self.cluster.run(node, f"cat {self.point}/{self.name}.{{0..{files[-1]}}}").worked().split() == files
+        assert self.cluster.run(node, f"cat {self.point}/{self.name}.{{0..{files[-1]}}}").check().split() == files

@@ -17,9 +17,9 @@ MOUNT = "srv-vm.mount"
 def stays_mounted(machine: System) -> Iterator[None]:
     """Assert that the volume is never unmounted within the block."""
     since = f"findmnt {POINT} >/dev/null && systemctl show -P ActiveEnterTimestampMonotonic {MOUNT}"
-    before = machine.run(since).worked()
+    before = machine.run(since).check()
     yield
-    assert machine.run(since).worked() == before
+    assert machine.run(since).check() == before
 
 
 def pid(machine: System, *before: int, unit: str = O2CB) -> int:
@@ -46,8 +46,8 @@ def write(*nodes: System) -> None:
         node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")
 
 
-def in_order(said: str, *units: str) -> None:
-    assert re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said) == list(units), said
+def in_order(output: str, *units: str) -> None:
+    assert re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", output) == list(units), output
 
 
 MKFS = "mkfs.ocfs2 -F -q -N 2 -b 4096 -C 4096 -J size=4M --cluster-stack=cman --cluster-name=prod"

@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 
 from libo2cb.events import Event, Field, Log
-from tests.cluster.world import O2CB, uuid
+from tests.cluster.simulated import O2CB, uuid
 
 SHORT = {uuid(fs): fs for fs in "FGHIJ"}
 _FIRST_BOOT = re.compile(r"\b(\d+)/boot1\b")

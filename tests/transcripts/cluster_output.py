@@ -4,18 +4,18 @@ from collections import Counter
 from typing import Any, Final
 
 from libo2cb.events import Event, Log
-from ocfs2_controld.core.events import Event as MindEvent
+from ocfs2_controld.core.events import Event as ControllerEvent
 from protocol.group import GroupTable, Phase
-from tests.cluster.dlm.judged import DlmJudged
-from tests.cluster.judged import Broken, Judged
+from tests.cluster.checked import CheckedCluster, InvariantViolation
+from tests.cluster.dlm.checked import DlmCheckedCluster
 from tests.cluster.reservations import Reservations
-from tests.cluster.world import SimNode, uuid
+from tests.cluster.simulated import SimNode, uuid
 from tests.transcripts.cluster_lines import own_line, plain, shared_line
 
 _KINDS: Final = ("members", "lost", "away", "joiner", "queue")
 
 
-class Told(Judged):
+class TranscriptCluster(CheckedCluster):
     """The checked cluster, with a transcript's output."""
 
     def __init__(self, size: int, **options: Any) -> None:
@@ -30,7 +30,7 @@ class Told(Judged):
     def _line(self, text: str) -> None:
         self.lines.append(plain(text.replace(": STATUS ", ": ")))
 
-    def ocfs2(self, number: int, *events: MindEvent) -> None:
+    def ocfs2(self, number: int, *events: ControllerEvent) -> None:
         self._completing.discard(number)
         super().ocfs2(number, *events)
 
@@ -61,7 +61,7 @@ class Told(Judged):
         if news and (node.number not in self._completing or entry.event is Event.CHANGE_COMPLETE):
             self.lines.append(line)
 
-    def judge_end(self) -> None:
+    def check_end(self) -> None:
         """Check the settled state: the nodes of one change have the same table, and link what it says."""
         self.judge()
         tables: dict[str, GroupTable] = {}
@@ -70,15 +70,15 @@ class Told(Judged):
             if state is None or state.table is None or state.channel.change is None:
                 continue
             if tables.setdefault(state.channel.change, state.table) != state.table:
-                raise Broken(f"n{node.number} has another table than others in its change")
+                raise InvariantViolation(f"n{node.number} has another table than others in its change")
             for fs, g in state.table.groups.items():
                 local = state.locals.get(fs)
                 ours = local is not None and local.running and state.me in g.members and g.phase is Phase.RUN
                 if ours and {*node.linked(fs)} != {x.node for x in g.members}:
-                    raise Broken(f"n{node.number} runs {plain(fs)} with other links than members")
+                    raise InvariantViolation(f"n{node.number} runs {plain(fs)} with other links than members")
 
 
-class DlmTold(Told, DlmJudged):
+class DlmTranscriptCluster(TranscriptCluster, DlmCheckedCluster):
     """The same on stock kernels.
 
     "stop" and "start" stand for the write to `control` just before them. Only n1's o2cb_controld is shown.
@@ -100,7 +100,7 @@ class DlmTold(Told, DlmJudged):
             self._line(f"n{node.number} ocfs2: has refused {fields['fs']}: {fields['cause']}")
 
 
-class ReservationsTold(Reservations, DlmTold):
+class ReservationsTranscriptCluster(Reservations, DlmTranscriptCluster):
     """The same with fencing by SCSI reservations."""
 
 

@@ -3,13 +3,13 @@
 from typing import TYPE_CHECKING, Protocol
 
 from libo2cb.engine.port import MembershipEvent
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from protocol.identity import NodeIdentity
 from protocol.ordering import Locked
-from tests.transcripts.retelling import StoryError
+from tests.transcripts.regeneration import TranscriptError
 
 if TYPE_CHECKING:
-    from tests.transcripts.ordering_world import World
+    from tests.transcripts.ordering_node import OrderingNode
 
 
 class Ocfs2Side(Protocol):
@@ -41,8 +41,8 @@ class ScriptedOcfs2:
     ocfs2 killed
     """
 
-    def __init__(self, world: "World") -> None:
-        self.world = world
+    def __init__(self, node: "OrderingNode") -> None:
+        self.node = node
         self.wanted: dict[int, NodeIdentity] = {}
         self.held: dict[NodeIdentity, int] = {}
         self.request = 0
@@ -59,13 +59,13 @@ class ScriptedOcfs2:
     def command(self, words: list[str]) -> None:
         match words:
             case ["connects"]:
-                self.world.connect()
+                self.node.connect()
                 self.request, self.wanted = 0, {}
             case ["asks", "lock", node]:
-                self._ask(self.world.identity(node))
+                self._ask(self.node.identity(node))
             case ["cancels", request]:
                 self.wanted.pop(int(request))
-                self.world.tell(told.LockCancelled(self.world.connection, int(request)))
+                self.node.tell(ev.LockCancelled(self.node.connection, int(request)))
             case ["reads"]:
                 self._read()
             case ["links", link]:
@@ -77,21 +77,21 @@ class ScriptedOcfs2:
             case ["service"]:
                 self._hold_service()
             case ["no", "service"]:
-                self.world.kernel = self.world.kernel.close("service", False, "ocfs2")
+                self.node.kernel = self.node.kernel.close("service", False, "ocfs2")
             case ["killed"]:
                 self._die()
             case _:
-                raise StoryError(f"ocfs2 {words}")
+                raise TranscriptError(f"ocfs2 {words}")
 
     def _ask(self, identity: NodeIdentity) -> None:
-        if not self.world.connected:
-            raise StoryError("ocfs2 is not connected")
+        if not self.node.connected:
+            raise TranscriptError("ocfs2 is not connected")
         self.request += 1
         self.wanted[self.request] = identity
-        self.world.tell(told.LockRequested(self.world.connection, self.request, identity))
+        self.node.tell(ev.LockRequested(self.node.connection, self.request, identity))
 
     def _read(self) -> None:
-        w = self.world
+        w = self.node
         while w.socket:
             message, number = w.socket.popleft()
             if number is None or not isinstance(message, Locked):
@@ -106,7 +106,7 @@ class ScriptedOcfs2:
             w.say(f"ocfs2: holds the lock of {identity.name}")
 
     def _link(self, fs: str, name: str) -> None:
-        w = self.world
+        w = self.node
         node = w.kernel.node(name)
         if node is None or not node.complete:
             raise AssertionError(f"invariant 2: {name} is not complete")
@@ -117,29 +117,29 @@ class ScriptedOcfs2:
         w.kernel = w.kernel.link(fs, node.name)
 
     def _unlink(self, fs: str, name: str) -> None:
-        w = self.world
+        w = self.node
         w.kernel = w.kernel.unlink(fs, name)
         if not any(region == fs for region, _ in w.kernel.links):
             w.kernel = w.kernel.remove_region(fs)
 
     def _close(self, name: str, *, hint: bool) -> None:
-        w = self.world
+        w = self.node
         if w.kernel.linked(name):
-            raise StoryError(f"{name} is still linked")
+            raise TranscriptError(f"{name} is still linked")
         number = w.number(name)
         for identity in [i for i in self.held if i.number == number]:
             for _ in range(self.held.pop(identity)):
                 w.kernel = w.kernel.close(str(number), False, "ocfs2")
         if hint and w.connected:
-            w.tell(told.HintUnlocked(w.connection, number))
+            w.tell(ev.HintUnlocked(w.connection, number))
 
     def _hold_service(self) -> None:
-        held = self.world.kernel.flock("service", False, "ocfs2")
-        self.world.say(f"ocfs2: {'holds' if held else 'cannot hold'} the service lock")
-        self.world.kernel = held or self.world.kernel
+        held = self.node.kernel.flock("service", False, "ocfs2")
+        self.node.say(f"ocfs2: {'holds' if held else 'cannot hold'} the service lock")
+        self.node.kernel = held or self.node.kernel
 
     def _die(self) -> None:
-        w = self.world
+        w = self.node
         w.kernel = w.kernel.close_all("ocfs2").close_all("the socket")
         self.held, self.wanted = {}, {}
         w.socket.clear()

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from tests.cluster.kernel import Refusal
 from tests.expected import check
-from tests.transcripts.classic_world import STORIES, ClassicWorld, NoOcfs2, retold
-from tests.transcripts.retelling import StoryError
+from tests.transcripts.classic_node import TRANSCRIPTS, ClassicNode, NoOcfs2, regenerated
+from tests.transcripts.regeneration import TranscriptError
 
-FILES = sorted(STORIES.glob("*.txt"))
+FILES = sorted(TRANSCRIPTS.glob("*.txt"))
 BACK_TOO_LATE = "thread slow; drop n2; thread works; thread works; add n2"
 """n2 is back in the configuration when its rmdir, or a call before it, is in line."""
 LINES = [
@@ -34,31 +34,31 @@ LINES = [
 
 @pytest.mark.parametrize("path", FILES, ids=[p.stem for p in FILES])
 def test_transcript_matches_the_output(path: Path) -> None:
-    check(path, retold(path.read_text()))
+    check(path, regenerated(path.read_text()))
 
 
-def possible(world: ClassicWorld, line: str) -> bool:
+def possible(cluster: ClassicNode, line: str) -> bool:
     match line.split():
         case ["o2cb", "starts"]:
-            return world.state is None
+            return cluster.state is None
         case ["o2cb" | "signal", *_]:
-            return world.state is not None
+            return cluster.state is not None
         case ["engine", "down", _]:
-            return world.engine_up
+            return cluster.engine_up
         case ["engine", "up"]:
-            return not world.engine_up
+            return not cluster.engine_up
         case ["drop" | "add" | "reload" | "fail" | "back", *_]:
-            return world.engine_up
+            return cluster.engine_up
         case _:
             return True
 
 
-def try_each(world: ClassicWorld, lines: list[str]) -> None:
+def try_each(cluster: ClassicNode, lines: list[str]) -> None:
     for line in [each for step in lines for each in step.split("; ")]:
-        if possible(world, line):
+        if possible(cluster, line):
             try:
-                world.command(line)
-            except (Refusal, StoryError):
+                cluster.command(line)
+            except (Refusal, TranscriptError):
                 continue  # the kernel or the transcript refuses it, so the step is skipped
 
 
@@ -66,23 +66,23 @@ def try_each(world: ClassicWorld, lines: list[str]) -> None:
 @given(st.lists(st.sampled_from(LINES), max_size=40))
 @example([BACK_TOO_LATE, "thread works", BACK_TOO_LATE])  # the second time its mkdir is overtaken, then its rmdir
 def test_random_walk_keeps_the_invariants_and_settles(lines: list[str]) -> None:
-    world = ClassicWorld(lambda _: NoOcfs2())
-    world.command("running n1 n2")
-    try_each(world, lines)
-    try_each(world, ["thread fast", "unmounts F", "unmounts G", "unpin n2", "debugfs on", "engine up", "wait 30"])
-    if world.state is None:
-        world.command("o2cb starts")
-    world._dies_in_mkdir = False
-    world.command("wait 30")
-    assert world.state is not None
-    assert world.state.ready, world.state.unready
-    taken = [n for n in world.configured if [m.address for m in world.configured].count(n.address) > 1]
-    want = {n.name: n.address for n in world.configured if n not in taken}
-    assert {n.name: n.address for n in world.kernel.nodes if n.name in want} == want
-    assert all(n.complete for n in world.kernel.nodes)
-    assert {n.name for n in world.kernel.nodes} <= {n.name for n in world.configured}
-    assert not world.kernel.flocks
-    assert not world.state.totals.surprises
+    cluster = ClassicNode(lambda _: NoOcfs2())
+    cluster.command("running n1 n2")
+    try_each(cluster, lines)
+    try_each(cluster, ["thread fast", "unmounts F", "unmounts G", "unpin n2", "debugfs on", "engine up", "wait 30"])
+    if cluster.state is None:
+        cluster.command("o2cb starts")
+    cluster._dies_in_mkdir = False
+    cluster.command("wait 30")
+    assert cluster.state is not None
+    assert cluster.state.ready, cluster.state.unready
+    taken = [n for n in cluster.configured if [m.address for m in cluster.configured].count(n.address) > 1]
+    want = {n.name: n.address for n in cluster.configured if n not in taken}
+    assert {n.name: n.address for n in cluster.kernel.nodes if n.name in want} == want
+    assert all(n.complete for n in cluster.kernel.nodes)
+    assert {n.name for n in cluster.kernel.nodes} <= {n.name for n in cluster.configured}
+    assert not cluster.kernel.flocks
+    assert not cluster.state.totals.surprises
     if not taken:
-        assert not world.state.slots
-        world.at_rest()
+        assert not cluster.state.slots
+        cluster.at_rest()

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.judged import Broken
+from tests.cluster.checked import InvariantViolation
 from tests.expected import check
-from tests.transcripts.cluster_world import HERE, files, retell
-from tests.transcripts.retelling import StoryError
+from tests.transcripts.cluster_transcripts import HERE, files, regenerate
+from tests.transcripts.regeneration import TranscriptError
 
 FILES = files()
 RULES = (
@@ -35,12 +35,12 @@ RULES = (
 
 @pytest.mark.parametrize("path", FILES, ids=[f"{p.parent.name}-{p.stem}" for p in FILES])
 def test_transcript_matches_the_output(path: Path) -> None:
-    check(path, retell(path.read_text()))
+    check(path, regenerate(path.read_text()))
 
 
 def test_all_sixteen_pair_transcripts_exist() -> None:
-    told = {p.stem[:2] for p in FILES if p.parent.name == "pair"}
-    assert told == {f"{n:02}" for n in range(16)}
+    reported = {p.stem[:2] for p in FILES if p.parent.name == "pair"}
+    assert reported == {f"{n:02}" for n in range(16)}
 
 
 def test_each_rule_has_a_transcript() -> None:
@@ -49,13 +49,13 @@ def test_each_rule_has_a_transcript() -> None:
 
 def test_transcript_that_violates_an_invariant_fails() -> None:
     """An operator acknowledges the fence of a node that keeps writing. No daemon can know that, but the checkers do."""
-    story = "set fencing manual\nrunning 3 F n1 n2 n3\ncut n1 n2 | n3\nacknowledge n1 n3\n----\n"
-    with pytest.raises(Broken, match="invariant 11"):
-        retell(story)
+    transcript = "set fencing manual\nrunning 3 F n1 n2 n3\ncut n1 n2 | n3\nacknowledge n1 n3\n----\n"
+    with pytest.raises(InvariantViolation, match="invariant 11"):
+        regenerate(transcript)
 
 
 @pytest.mark.parametrize(
-    ("story", "why"),
+    ("transcript", "why"),
     [
         ("running 2\nsing\n----\n", "unknown: sing"),
         ("running 2\nfail x\n----\n", "no node: x"),
@@ -66,6 +66,6 @@ def test_transcript_that_violates_an_invariant_fails() -> None:
         ("mount n1 F\n----\n", "no cluster yet"),
     ],
 )
-def test_invalid_line_is_named(story: str, why: str) -> None:
-    with pytest.raises(StoryError, match=why):
-        retell(story)
+def test_invalid_line_is_named(transcript: str, why: str) -> None:
+    with pytest.raises(TranscriptError, match=why):
+        regenerate(transcript)

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from tests.expected import check
-from tests.transcripts.ordering_world import STORIES, retell
+from tests.transcripts.ordering_node import TRANSCRIPTS, regenerate
 
-FILES = sorted(STORIES.glob("*.txt"))
+FILES = sorted(TRANSCRIPTS.glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=[p.stem for p in FILES])
 def test_transcript_matches_the_output(path: Path) -> None:
-    check(path, retell(path.read_text()))
+    check(path, regenerate(path.read_text()))

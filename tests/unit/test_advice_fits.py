@@ -30,10 +30,10 @@ from libo2cb.status.screens import headline, status
 from libo2cb.status.setup import Setup
 from libo2cb.tools import mount, umount
 from protocol.identity import Ring
-from tests.cluster.world import World
+from tests.cluster.simulated import SimulatedCluster
 from tests.support.reports import report
-from tests.unit import group_scenes, node_scenes
-from tests.unit.node_scenes import NODES
+from tests.unit import group_scenarios, node_scenarios
+from tests.unit.node_scenarios import NODES
 from tests.unit.tool_daemons import IMAGE
 
 LABELS: Final = (b"cman", b"o2cb", b"pcmk", b"\0\0\0\0")
@@ -114,31 +114,31 @@ RULES: Final = (
 )
 
 
-def of_nodes(case: Case) -> Iterator[node_scenes.Node]:
+def of_nodes(case: Case) -> Iterator[node_scenarios.Node]:
     """Each scenario of o2cb_controld that this driver can reach, at several times."""
     setup = case.setup
-    scenes = [
-        scene
-        for scene in vars(node_scenes).values()
-        if callable(scene) and getattr(scene, "__annotations__", {}).keys() == {"setup", "return"}
+    scenarios = [
+        scenario
+        for scenario in vars(node_scenarios).values()
+        if callable(scenario) and getattr(scenario, "__annotations__", {}).keys() == {"setup", "return"}
     ]
-    assert len(scenes) > 15
-    linked = {node_scenes.readdressed, node_scenes.a_dead_node_is_linked, node_scenes.changes_places}
-    beating = {node_scenes.beats_outside, node_scenes.beats_unseen}
-    renumbered = {node_scenes.renumbered, node_scenes.another_was_renumbered}
-    listening = {node_scenes.port_taken, node_scenes.no_interface_has_it}
+    assert len(scenarios) > 15
+    linked = {node_scenarios.readdressed, node_scenarios.a_dead_node_is_linked, node_scenarios.changes_places}
+    beating = {node_scenarios.beats_outside, node_scenarios.beats_unseen}
+    renumbered = {node_scenarios.renumbered, node_scenarios.another_was_renumbered}
+    listening = {node_scenarios.port_taken, node_scenarios.no_interface_has_it}
     never = linked if setup.driver == "classic" else beating
     never |= set() if setup.engine == "corosync" else renumbered
     never |= listening if setup.driver in {"sandbox", "dlm"} else set()
-    for scene in scenes:
-        if scene not in never:
+    for scenario in scenarios:
+        if scenario not in never:
             for seconds in (0.0, 6.0, 66.0):
-                node = scene(setup)
+                node = scenario(setup)
                 node.after(seconds)
                 yield node
 
 
-def counting(case: Case) -> Iterator[node_scenes.Node]:
+def counting(case: Case) -> Iterator[node_scenarios.Node]:
     """Clusters of two and three nodes that count votes so, and what comes and goes."""
     setup, votes = case.setup, case.votes
     for size in (2, 3):
@@ -148,12 +148,12 @@ def counting(case: Case) -> Iterator[node_scenes.Node]:
             for event in (None, EngineDown("it went away"), EngineUp("other", 1, NODES)):
                 # The sandbox counts one vote a node, and waits for nobody. On O2CB all members have quorum.
                 quorate = setup.engine == "o2cb" or (setup.engine == "sandbox" and 2 * here > size)
-                node = node_scenes.Node(setup).tell(up, Members(Ring(9, 1), quorate, members, members, ()))
+                node = node_scenarios.Node(setup).tell(up, Members(Ring(9, 1), quorate, members, members, ()))
                 node.tell(*filter(None, (event,)))
                 node.after(6.0)
                 yield node
     if corosync(case):
-        yield node_scenes.Node(setup).tell(as_corosync_tells())
+        yield node_scenarios.Node(setup).tell(as_corosync_tells())
 
 
 def as_corosync_tells() -> EngineUp:
@@ -168,36 +168,36 @@ def as_corosync_tells() -> EngineUp:
 
 
 @cache
-def worlds(setup: Setup) -> tuple[World, ...]:
+def clusters(setup: Setup) -> tuple[SimulatedCluster, ...]:
     """Each scenario of ocfs2_controld."""
-    scenes = [
-        scene
-        for scene in vars(group_scenes).values()
-        if callable(scene) and getattr(scene, "__annotations__", {}).keys() == {"setup", "return"}
+    scenarios = [
+        scenario
+        for scenario in vars(group_scenarios).values()
+        if callable(scenario) and getattr(scenario, "__annotations__", {}).keys() == {"setup", "return"}
     ]
-    assert len(scenes) > 9
-    return tuple(world for scene in scenes if has_quorum(world := scene(setup)) or setup.engine != "o2cb")
+    assert len(scenarios) > 9
+    return tuple(cluster for scenario in scenarios if has_quorum(cluster := scenario(setup)) or setup.engine != "o2cb")
 
 
-def has_quorum(world: World) -> bool:
-    return all(node.ocfs2.engine.quorate for node in world.nodes.values() if node.power and node.ocfs2 is not None)
+def has_quorum(cluster: SimulatedCluster) -> bool:
+    return all(node.ocfs2.engine.quorate for node in cluster.nodes.values() if node.power and node.ocfs2 is not None)
 
 
 def of_groups(case: Case) -> Iterator[Facts]:
     """Each scenario of ocfs2_controld, as each node sees it."""
-    for world in worlds(case.setup) if links(case) else ():
-        for number, node in world.nodes.items():
+    for cluster in clusters(case.setup) if links(case) else ():
+        for number, node in cluster.nodes.items():
             if node.power and node.ocfs2 is not None:
                 engine = node.ocfs2.engine
                 node.ocfs2.engine = replace(engine, votes=case.votes, two_node=case.two_node)
-                yield Facts(ocfs2=report(world, number, driver=case.setup.driver), setup=case.setup)
+                yield Facts(ocfs2=report(cluster, number, driver=case.setup.driver), setup=case.setup)
                 node.ocfs2.engine = engine
 
 
 def logged(case: Case) -> Iterator[str]:
-    for world in worlds(case.setup) if links(case) else ():
-        assert isinstance(world, group_scenes.Heard)
-        yield from world.causes
+    for cluster in clusters(case.setup) if links(case) else ():
+        assert isinstance(cluster, group_scenarios.RecordingCluster)
+        yield from cluster.causes
 
 
 def of_tools(setup: Setup) -> Iterator[str]:
@@ -227,14 +227,14 @@ def of_tools(setup: Setup) -> Iterator[str]:
         for label in LABELS:
             volume.write_bytes(IMAGE.read_bytes().replace(b"cman", label))
             for command, arguments in (*commands, (mount.main, [str(volume), str(home / "point")])):
-                heard = StringIO()
-                with redirect_stderr(heard), redirect_stdout(heard):
+                received = StringIO()
+                with redirect_stderr(received), redirect_stdout(received):
                     command([*arguments, "--config", str(config)])
-                yield from heard.getvalue().replace(name, "HOME").splitlines()
+                yield from received.getvalue().replace(name, "HOME").splitlines()
 
 
 @cache
-def said(case: Case) -> tuple[str, ...]:
+def shown_lines(case: Case) -> tuple[str, ...]:
     """Every line that an operator reads in this setup."""
     lines: list[str] = []
     plain = case.votes == DEFAULT_VOTES and not case.two_node
@@ -266,7 +266,7 @@ def test_no_message_names_what_its_setup_lacks(case: Case) -> None:
         f"{rule.words}: {line}"
         for rule in RULES
         if not rule.fits(case)
-        for line in said(case)
+        for line in shown_lines(case)
         if re.search(rule.words, line)
     ]
     assert not wrong, "\n".join(wrong)
@@ -274,4 +274,4 @@ def test_no_message_names_what_its_setup_lacks(case: Case) -> None:
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.words)
 def test_each_rule_matches_some_message(rule: Rule) -> None:
-    assert any(re.search(rule.words, line) for case in cases() if rule.fits(case) for line in said(case))
+    assert any(re.search(rule.words, line) for case in cases() if rule.fits(case) for line in shown_lines(case))

@@ -26,10 +26,10 @@ from libo2cb.sandbox.engine.ports import SandboxChannel
 from libo2cb.sandbox.engine.wire import MAX_LINE, MAX_PAYLOAD
 from libo2cb.sandbox.engine.wire import encode as line
 from libo2cb.sandbox.plan import Plan
-from o2cb_controld import events as o2told
+from o2cb_controld import events as o2ev
 from o2cb_controld.controller import step as o2step
 from o2cb_controld.state import ShutdownPhase
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.table import MAX_GROUPS
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.runtime.ordering_client import OrderingClient
@@ -41,7 +41,7 @@ from protocol.frozen import FrozenMap
 from protocol.group import Assembler, BadEnvelope, Claim, Envelope, Goodbye, Inside, Statement, View, ViewMember, codec
 from protocol.identity import Life, NodeIdentity, Ring
 from tests.cluster.manual import F, ManualCluster
-from tests.cluster.world import uuid
+from tests.cluster.simulated import uuid
 from tests.engine.hubs import running_hub
 from tests.engine.recorder import PATIENCE, EventRecorder
 from tests.support.lock_granter import DEADLINE, US, Granter
@@ -85,41 +85,41 @@ def test_limits_in_the_operator_pages_match_the_code(page: str, words: str, cons
 
 def test_filesystem_beyond_the_limit_is_refused_with_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_FILESYSTEMS", 2)
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    assert desk.call().mount(fs="G") == []
-    assert desk.call().mount(fs="H") == [
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    assert cluster.call().mount(fs="G") == []
+    assert cluster.call().mount(fs="H") == [
         (errno.ENOSPC, "This node uses 2 filesystems, and the limit is 2: unmount one first"),
     ]
-    assert desk.call().mount(fs="F") == [(114, "Already mounted, go ahead")]
-    desk.settle()
-    assert uuid("H") not in desk.state.locals
+    assert cluster.call().mount(fs="F") == [(114, "Already mounted, go ahead")]
+    cluster.settle()
+    assert uuid("H") not in cluster.state.locals
 
 
 def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_GROUPS", 2)
-    desk = ManualCluster(2)
+    cluster = ManualCluster(2)
     for fs in "FG":
-        desk.client(2, fs)
-        desk.settle()
-    refused = desk.call().mount(fs="H")
+        cluster.client(2, fs)
+        cluster.settle()
+    refused = cluster.call().mount(fs="H")
     assert refused == [
         (errno.ENOSPC, "The cluster uses 2 filesystems, and the limit is 2: unmount one everywhere first")
     ]
-    here = desk.call()
+    here = cluster.call()
     assert here.mount(fs="G") == []
-    desk.settle()
+    cluster.settle()
     assert here.codes == [0], "a group that is there already may have one more member"
 
 
 def test_service_beyond_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_SERVICES", 2)
-    desk = ManualCluster()
-    desk.used("ocfs2", "by hand")
-    (code, text) = desk.call().mount("by another hand")[0]
+    cluster = ManualCluster()
+    cluster.used("ocfs2", "by hand")
+    (code, text) = cluster.call().mount("by another hand")[0]
     assert code == errno.ENOSPC
     assert text == f"Filesystem {F} has 2 services on this node, which is the limit: release one first"
-    assert desk.call().mount("ocfs2") == [(114, "Already mounted, go ahead")]
+    assert cluster.call().mount("ocfs2") == [(114, "Already mounted, go ahead")]
 
 
 def test_counters_have_fixed_names() -> None:
@@ -135,45 +135,45 @@ def test_counters_have_fixed_names() -> None:
 
 
 def test_first_seen_times_are_dropped_with_their_cause() -> None:
-    desk, sightings = ManualCluster(3, up=(1, 2)), FirstSeen()
-    sightings.update(desk.state, 1.0)
+    cluster, sightings = ManualCluster(3, up=(1, 2)), FirstSeen()
+    sightings.update(cluster.state, 1.0)
     assert set(sightings.daemons) == {1, 2}
-    desk.held.add("n2 ocfs2_controld")
-    desk.call().mount()
-    while desk.state.group(F).idle:
-        desk.do(desk.choices()[0])
-    sightings.update(desk.state, 2.0)
+    cluster.held.add("n2 ocfs2_controld")
+    cluster.call().mount()
+    while cluster.state.group(F).idle:
+        cluster.do(cluster.choices()[0])
+    sightings.update(cluster.state, 2.0)
     assert {(fs, life.node) for fs, life in sightings.joiners} == {(F, 1)}
-    desk.held.clear()
-    desk.settle()
-    desk.power_off(2)
-    desk.settle()
-    sightings.update(desk.state, 3.0)
+    cluster.held.clear()
+    cluster.settle()
+    cluster.power_off(2)
+    cluster.settle()
+    sightings.update(cluster.state, 3.0)
     assert sightings.joiners == {}
 
 
 def test_controller_state_does_not_grow_over_time() -> None:
     """After mounts, unmounts, failures and returns, all states have their earlier size, apart from longer numbers."""
-    desk = ManualCluster(3)
+    cluster = ManualCluster(3)
 
     def live(rounds: int) -> None:
         for _ in range(rounds):
             for number in (1, 2, 3):
-                desk.client(number, "F")
-                desk.settle()
-            desk.power_off(3)
-            desk.wait(5)
-            desk.power_on(3)
-            desk.wait(40)
+                cluster.client(number, "F")
+                cluster.settle()
+            cluster.power_off(3)
+            cluster.wait(5)
+            cluster.power_on(3)
+            cluster.wait(40)
             for number in (1, 2):
-                desk.umount(number, "F")
-                desk.wait(5)
-                for connection in list(desk.nodes[number].clients):
-                    desk.client_dies(number, connection)
-            desk.settle()
+                cluster.umount(number, "F")
+                cluster.wait(5)
+                for connection in list(cluster.nodes[number].clients):
+                    cluster.client_dies(number, connection)
+            cluster.settle()
 
     def sizes() -> list[int]:
-        return [len(repr(mind)) for node in desk.nodes.values() for mind in (node.ocfs2, node.o2cb)]
+        return [len(repr(controller)) for node in cluster.nodes.values() for controller in (node.ocfs2, node.o2cb)]
 
     live(3)
     before = sizes()
@@ -186,29 +186,29 @@ def test_controller_state_does_not_grow_over_time() -> None:
 
 @pytest.mark.parametrize("number", [0, 255, 2**31 - 1])
 def test_a_hint_about_a_number_that_no_node_has_is_a_violation(number: int) -> None:
-    desk = ManualCluster()
-    desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(number, "why"), descriptor=False))
-    assert desk.state.counts["violations"] == 1
-    desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(254, "why"), descriptor=False))
-    assert desk.state.counts["violations"] == 1
+    cluster = ManualCluster()
+    cluster.ocfs2(1, ev.OrderingReceived(ordering.Waiting(number, "why"), descriptor=False))
+    assert cluster.state.counts["violations"] == 1
+    cluster.ocfs2(1, ev.OrderingReceived(ordering.Waiting(254, "why"), descriptor=False))
+    assert cluster.state.counts["violations"] == 1
 
 
 def test_grants_beyond_the_queue_limit_are_released(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.runtime.ordering_client.MAX_QUEUED_GRANTS", 2)
 
     async def scenario() -> None:
-        heard: asyncio.Queue[told.Event] = asyncio.Queue()
+        received: asyncio.Queue[ev.Event] = asyncio.Queue()
         notes: list[Log] = []
         granter = Granter(tmp_path)
         granter.server.listen()
-        neighbour = OrderingClient(granter.server.name, US, heard.put_nowait, notes.append)
+        neighbour = OrderingClient(granter.server.name, US, received.put_nowait, notes.append)
         neighbour.start()
         to = await asyncio.wait_for(granter.connected.get(), DEADLINE)
-        assert await asyncio.wait_for(heard.get(), DEADLINE) == told.OrderingUp()
+        assert await asyncio.wait_for(received.get(), DEADLINE) == ev.OrderingUp()
         for request in (1, 2, 3):
             granter.send(to, ordering.Locked(request), request)
-        came = [await asyncio.wait_for(heard.get(), DEADLINE) for _ in range(3)]
-        assert [e.descriptor for e in came if isinstance(e, told.OrderingReceived)] == [True, True, False]
+        came = [await asyncio.wait_for(received.get(), DEADLINE) for _ in range(3)]
+        assert [e.descriptor for e in came if isinstance(e, ev.OrderingReceived)] == [True, True, False]
         assert [granter.is_free(n) for n in (1, 2, 3)] == [False, False, True]
         assert [n.event for n in notes] == [Event.VIOLATION]
         neighbour.close()
@@ -223,7 +223,7 @@ def test_more_processes_than_descriptors_are_watched_all_the_same(monkeypatch: p
     monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.POLL_SECONDS", 0.01)
 
     async def scenario() -> None:
-        ended: asyncio.Queue[told.ProcessEnded] = asyncio.Queue()
+        ended: asyncio.Queue[ev.ProcessEnded] = asyncio.Queue()
         watch = ProcessWatch(ended.put_nowait)
         before = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 (counted, not walked)
         children = _sleepers(3)
@@ -314,8 +314,8 @@ class Fed:
 
 def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
     async def scenario() -> None:
-        port, heard = Fed(), list[TransportEvent]()
-        voice = Transport(port, heard.append, lambda: len(heard), lambda: None)
+        port, received = Fed(), list[TransportEvent]()
+        voice = Transport(port, received.append, lambda: len(received), lambda: None)
         await voice.start()
         a, b = ChannelMember(1, 11), ChannelMember(2, 22)
         port.sink(ChannelMembers((a, b), ((a, Reason.JOIN), (b, Reason.JOIN)), ()))
@@ -324,11 +324,11 @@ def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
         port.sink(Delivered(a, first))
         port.sink(ChannelMembers((a,), (), ((b, Reason.PROCDOWN),)))
         port.sink(ChannelMembers((a, b), ((b, Reason.JOIN),), ()))
-        heard.clear()
+        received.clear()
         port.sink(Delivered(b, second))
-        assert heard == [], "the rest of a dropped envelope should be skipped"
+        assert received == [], "the rest of a dropped envelope should be skipped"
         port.sink(Delivered(a, second))
-        assert [type(e) for e in heard] == [told.MessageDelivered], "another sender's envelope should be unaffected"
+        assert [type(e) for e in received] == [ev.MessageDelivered], "another sender's envelope should be unaffected"
 
     asyncio.run(scenario())
 
@@ -360,16 +360,16 @@ def _big() -> words.Expel:
 
 
 def test_state_messages_of_nonmembers_are_not_kept() -> None:
-    desk = ManualCluster(2)
-    before = desk.state.channel
+    cluster = ManualCluster(2)
+    before = cluster.state.channel
     stranger = ViewMember(9, 999)
-    desk.ocfs2(1, told.MessageDelivered(stranger, Envelope(None, (_statement(0),))))
-    desk.ocfs2(1, told.MessageDelivered(stranger, Envelope("no change", (Goodbye(),))))
-    assert desk.state.channel.statements == before.statements
-    assert desk.state.channel.early == before.early
-    desk.ocfs2(1, ChannelRing(Ring(99, 1), (1, 2)))
-    desk.ocfs2(1, told.MessageDelivered(stranger, Envelope(None, (_statement(0),))))
-    assert stranger not in {**desk.state.channel.statements, **desk.state.channel.early}
+    cluster.ocfs2(1, ev.MessageDelivered(stranger, Envelope(None, (_statement(0),))))
+    cluster.ocfs2(1, ev.MessageDelivered(stranger, Envelope("no change", (Goodbye(),))))
+    assert cluster.state.channel.statements == before.statements
+    assert cluster.state.channel.early == before.early
+    cluster.ocfs2(1, ChannelRing(Ring(99, 1), (1, 2)))
+    cluster.ocfs2(1, ev.MessageDelivered(stranger, Envelope(None, (_statement(0),))))
+    assert stranger not in {**cluster.state.channel.statements, **cluster.state.channel.early}
 
 
 # o2cb_controld.
@@ -378,12 +378,12 @@ def test_state_messages_of_nonmembers_are_not_kept() -> None:
 def test_repeated_signals_count_as_one_exit_request() -> None:
     """While the daemon empties the tree, repeated signals must not accumulate."""
     state = settled()
-    for event in (o2told.Signal("SIGTERM"), o2told.ServiceLockResult(ok=True), o2told.UsersFound(())):
+    for event in (o2ev.Signal("SIGTERM"), o2ev.ServiceLockResult(ok=True), o2ev.UsersFound(())):
         state, _ = o2step(state, 0.0, event)
     assert state.shutdown is ShutdownPhase.EMPTYING
     for _ in range(50):
-        state, _ = o2step(state, 0.0, o2told.Signal("SIGINT"))
-        state, _ = o2step(state, 0.0, o2told.Signal("SIGTERM"))
+        state, _ = o2step(state, 0.0, o2ev.Signal("SIGINT"))
+        state, _ = o2step(state, 0.0, o2ev.Signal("SIGTERM"))
     assert len(state.exit_requests) <= 2
 
 
@@ -429,16 +429,16 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
         for node in ("n1", "n2"):
             await say(op="engine", node=node, do="start")
         a, b = SandboxChannel(str(path), "n1", B), SandboxChannel(str(path), "n2", B)
-        ear, other = EventRecorder[ChannelEvent](), EventRecorder[ChannelEvent]()
-        await a.start(ear)
+        recorder, other = EventRecorder[ChannelEvent](), EventRecorder[ChannelEvent]()
+        await a.start(recorder)
         await b.start(other)
-        await ear.until(lambda heard: any(isinstance(e, ChannelMembers) and len(e.members) == 2 for e in heard))
+        await recorder.until(lambda heard: any(isinstance(e, ChannelMembers) and len(e.members) == 2 for e in heard))
         await say(op="hold", node="n2", what=f"{B}.channel")
         left = False
         for i in range(30):
             a.send(b"%d" % i)  # one at a time, or the sender's own queue would overflow too
-            heard = await ear.until(_has_heard(b"%d" % i))
-            left = left or any(isinstance(e, ChannelMembers) and e.left for e in heard)
+            received = await recorder.until(_has_heard(b"%d" % i))
+            left = left or any(isinstance(e, ChannelMembers) and e.left for e in received)
         assert left, "the others should see a failed process"
         await a.close()
         await b.close()
@@ -461,9 +461,9 @@ def test_client_flooding_the_hub_is_refused_and_closed() -> None:
     async def scenario() -> None:
         async with running_hub(1) as hub:
             listener = SandboxChannel(hub.path, "n1", B)
-            ear = EventRecorder[ChannelEvent]()
-            await listener.start(ear)
-            await ear.until(bool)
+            recorder = EventRecorder[ChannelEvent]()
+            await listener.start(recorder)
+            await recorder.until(bool)
             with socket.socket(socket.AF_UNIX) as greedy:
                 greedy.connect(hub.path)
                 greedy.settimeout(PATIENCE)
@@ -514,14 +514,14 @@ def test_a_hub_that_does_not_read_is_given_up(tmp_path: Path, monkeypatch: pytes
         with socket.socket(socket.AF_UNIX) as deaf:
             deaf.bind(str(tmp_path / "hub"))
             deaf.listen()
-            channel, ear = SandboxChannel(str(tmp_path / "hub"), "n1", B), EventRecorder[ChannelEvent]()
-            await channel.start(ear)
+            channel, recorder = SandboxChannel(str(tmp_path / "hub"), "n1", B), EventRecorder[ChannelEvent]()
+            await channel.start(recorder)
             accepted, _ = await asyncio.to_thread(deaf.accept)
             with accepted:
                 for _ in range(64):
                     await asyncio.sleep(0)
                     channel.send(b"x" * MAX_PAYLOAD)
-                await ear.until(lambda heard: any(isinstance(e, ChannelDown) for e in heard))
+                await recorder.until(lambda heard: any(isinstance(e, ChannelDown) for e in heard))
             await channel.close()
 
     asyncio.run(scenario())

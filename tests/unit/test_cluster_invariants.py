@@ -11,159 +11,159 @@ from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call
 from protocol.frozen import FrozenMap
 from protocol.identity import Life
-from tests.cluster.invariants import Broken, InvariantWorld
-from tests.cluster.judged import Judged
-from tests.cluster.world import O2CB, OCFS2, Client, uuid
-from tests.search.judge import JudgedWorld
+from tests.cluster.checked import CheckedCluster
+from tests.cluster.invariants import InvariantCluster, InvariantViolation
+from tests.cluster.simulated import O2CB, OCFS2, Client, uuid
+from tests.search.checks import CheckedModel
 
 F = uuid("F")
 LIVES = ["1/boot1", "2/boot1", "3/boot1"]
 
 
-def says(world: InvariantWorld, number: int, event: Event, **fields: object) -> None:
+def says(cluster: InvariantCluster, number: int, event: Event, **fields: object) -> None:
     """Add a log line of ocfs2_controld."""
-    world._note(world.nodes[number], OCFS2, log(event, fs=F, **fields))
+    cluster._note(cluster.nodes[number], OCFS2, log(event, fs=F, **fields))
 
 
-def does(world: InvariantWorld, number: int, action: object) -> None:
+def does(cluster: InvariantCluster, number: int, action: object) -> None:
     """Perform an action of ocfs2_controld or o2cb_controld."""
-    node = world.nodes[number]
+    node = cluster.nodes[number]
     if isinstance(action, o2do.Action):
         node.o2cb_todo.append(action)
-        world._o2cb_act(node)
+        cluster._o2cb_act(node)
     else:
         node.ocfs2_todo.append(action)
-        world._ocfs2_act(node)
+        cluster._ocfs2_act(node)
 
 
-def starts(world: InvariantWorld, number: int, members: list[str], lost: list[str], count: int = 9) -> None:
-    ring = world.engine.engines[number].ring
-    says(world, number, Event.GROUP_STARTED, start=f"{ring}#{count}", members=members, lost=lost)
+def starts(cluster: InvariantCluster, number: int, members: list[str], lost: list[str], count: int = 9) -> None:
+    ring = cluster.engine.engines[number].ring
+    says(cluster, number, Event.GROUP_STARTED, start=f"{ring}#{count}", members=members, lost=lost)
 
 
-def stop(world: InvariantWorld, *numbers: int) -> None:
+def stop(cluster: InvariantCluster, *numbers: int) -> None:
     """Mark the group as stopped in these nodes' states."""
     for number in numbers:
-        node = world.nodes[number]
+        node = cluster.nodes[number]
         assert node.ocfs2 is not None
         local = replace(node.ocfs2.local(F), running=False)
         node.ocfs2 = replace(node.ocfs2, locals=FrozenMap({**node.ocfs2.locals, F: local}))
 
 
-def cut_off(world: InvariantWorld) -> None:
+def cut_off(cluster: InvariantCluster) -> None:
     """Partition n1 from the others, and deliver the events."""
-    world.engine.cut([[1], [2, 3]])
-    world.settle()
+    cluster.engine.cut([[1], [2, 3]])
+    cluster.settle()
 
 
-def removes_a_linked_node(world: InvariantWorld) -> None:
-    does(world, 1, o2do.RemoveNode(2, "n2"))
+def removes_a_linked_node(cluster: InvariantCluster) -> None:
+    does(cluster, 1, o2do.RemoveNode(2, "n2"))
 
 
-def closes_the_lock_of_a_linked_node(world: InvariantWorld) -> None:
-    does(world, 1, ocdo.CloseLock((2, "10.0.0.12", 7777)))
+def closes_the_lock_of_a_linked_node(cluster: InvariantCluster) -> None:
+    does(cluster, 1, ocdo.CloseLock((2, "10.0.0.12", 7777)))
 
 
-def links_a_node_without_an_entry(world: InvariantWorld) -> None:
-    does(world, 1, ocdo.CallKernel(Call.LINK, F, 9))
+def links_a_node_without_an_entry(cluster: InvariantCluster) -> None:
+    does(cluster, 1, ocdo.CallKernel(Call.LINK, F, 9))
 
 
-def links_without_a_lock(world: InvariantWorld) -> None:
-    world.nodes[1].kernel = world.nodes[1].kernel.close_all("ocfs2")
-    does(world, 1, ocdo.CallKernel(Call.LINK, F, 2))
+def links_without_a_lock(cluster: InvariantCluster) -> None:
+    cluster.nodes[1].kernel = cluster.nodes[1].kernel.close_all("ocfs2")
+    does(cluster, 1, ocdo.CallKernel(Call.LINK, F, 2))
 
 
-def links_an_old_address(world: InvariantWorld) -> None:
-    kernel = world.nodes[1].kernel
+def links_an_old_address(cluster: InvariantCluster) -> None:
+    kernel = cluster.nodes[1].kernel
     nodes = tuple(replace(n, address="10.0.0.99") if n.number == 2 else n for n in kernel.nodes)
-    world.nodes[1].kernel = replace(kernel, nodes=nodes)
-    world.judge()
+    cluster.nodes[1].kernel = replace(kernel, nodes=nodes)
+    cluster.judge()
 
 
-def writes_unlinked(world: InvariantWorld) -> None:
-    world.nodes[1].kernel = world.nodes[1].kernel.unlink(F, "n2")
-    world.judge()
+def writes_unlinked(cluster: InvariantCluster) -> None:
+    cluster.nodes[1].kernel = cluster.nodes[1].kernel.unlink(F, "n2")
+    cluster.judge()
 
 
-def starts_without_quorum(world: InvariantWorld) -> None:
-    cut_off(world)
-    starts(world, 1, LIVES[:1], [])
+def starts_without_quorum(cluster: InvariantCluster) -> None:
+    cut_off(cluster)
+    starts(cluster, 1, LIVES[:1], [])
 
 
-def fences_without_quorum(world: InvariantWorld) -> None:
-    cut_off(world)
-    does(world, 1, ocdo.RunFence(Life(2, "boot1"), "n2", "10.0.0.12"))
+def fences_without_quorum(cluster: InvariantCluster) -> None:
+    cut_off(cluster)
+    does(cluster, 1, ocdo.RunFence(Life(2, "boot1"), "n2", "10.0.0.12"))
 
 
-def evicts_without_quorum(world: InvariantWorld) -> None:
-    cut_off(world)
-    does(world, 1, ocdo.Evict(2, ""))
+def evicts_without_quorum(cluster: InvariantCluster) -> None:
+    cut_off(cluster)
+    does(cluster, 1, ocdo.Evict(2, ""))
 
 
-def starts_before_all_have_stopped(world: InvariantWorld) -> None:
-    starts(world, 1, LIVES, [])
+def starts_before_all_have_stopped(cluster: InvariantCluster) -> None:
+    starts(cluster, 1, LIVES, [])
 
 
-def finishes_a_start_that_a_member_lacks(world: InvariantWorld) -> None:
-    ring = world.engine.engines[1].ring
-    says(world, 1, Event.GROUP_FINISHED, start=f"{ring}#9", members=LIVES)
+def finishes_a_start_that_a_member_lacks(cluster: InvariantCluster) -> None:
+    ring = cluster.engine.engines[1].ring
+    says(cluster, 1, Event.GROUP_FINISHED, start=f"{ring}#9", members=LIVES)
 
 
-def starts_with_the_recovered(world: InvariantWorld) -> None:
-    stop(world, 1, 2, 3)
-    world.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
-    starts(world, 1, LIVES, [])
+def starts_with_the_recovered(cluster: InvariantCluster) -> None:
+    stop(cluster, 1, 2, 3)
+    cluster.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
+    starts(cluster, 1, LIVES, [])
 
 
-def starts_with_a_boot_that_a_peer_recovered(world: InvariantWorld) -> None:
-    stop(world, 1, 2, 3)
-    world.lied.add(Life(3, "boot1"))
-    starts(world, 1, LIVES[:2], LIVES[2:])
-    starts(world, 2, LIVES, [], 10)
+def starts_with_a_boot_that_a_peer_recovered(cluster: InvariantCluster) -> None:
+    stop(cluster, 1, 2, 3)
+    cluster.falsely_fenced.add(Life(3, "boot1"))
+    starts(cluster, 1, LIVES[:2], LIVES[2:])
+    starts(cluster, 2, LIVES, [], 10)
 
 
-def answers_before_it_is_linked(world: InvariantWorld) -> None:
-    does(world, 2, ocdo.CallKernel(Call.UNLINK, F, 1))
-    world.nodes[1].clients[99] = Client(1, "F", "ocfs2")
-    does(world, 1, ocdo.Answer(99, 0, "mount it"))
+def answers_before_it_is_linked(cluster: InvariantCluster) -> None:
+    does(cluster, 2, ocdo.CallKernel(Call.UNLINK, F, 1))
+    cluster.nodes[1].clients[99] = Client(1, "F", "ocfs2")
+    does(cluster, 1, ocdo.Answer(99, 0, "mount it"))
 
 
-def answers_for_an_older_start(world: InvariantWorld) -> None:
-    world.nodes[1].mounts.clear()
-    world.made.clear()
-    world.nodes[1].clients[99] = Client(1, "F", "ocfs2")
-    does(world, 1, ocdo.Answer(99, 0, "mount it"))
+def answers_for_an_older_start(cluster: InvariantCluster) -> None:
+    cluster.nodes[1].mounts.clear()
+    cluster.made.clear()
+    cluster.nodes[1].clients[99] = Client(1, "F", "ocfs2")
+    does(cluster, 1, ocdo.Answer(99, 0, "mount it"))
 
 
-def starts_without_a_writer(world: InvariantWorld) -> None:
-    starts(world, 1, LIVES[:2], LIVES[2:])
+def starts_without_a_writer(cluster: InvariantCluster) -> None:
+    starts(cluster, 1, LIVES[:2], LIVES[2:])
 
 
-def fences_a_new_boot(world: InvariantWorld) -> None:
-    does(world, 1, ocdo.RunFence(Life(2, "boot0"), "n2", "10.0.0.12"))
+def fences_a_new_boot(cluster: InvariantCluster) -> None:
+    does(cluster, 1, ocdo.RunFence(Life(2, "boot0"), "n2", "10.0.0.12"))
 
 
-def o2cb_ends(world: InvariantWorld) -> None:
-    does(world, 1, o2do.Exit(0))
+def o2cb_ends(cluster: InvariantCluster) -> None:
+    does(cluster, 1, o2do.Exit(0))
 
 
-def o2cb_allows_a_shutdown(world: InvariantWorld) -> None:
-    does(world, 1, o2do.AnswerShutdown(1, True, ""))
+def o2cb_allows_a_shutdown(cluster: InvariantCluster) -> None:
+    does(cluster, 1, o2do.AnswerShutdown(1, True, ""))
 
 
-def ocfs2_ends(world: InvariantWorld) -> None:
-    does(world, 1, ocdo.Exit(0, "asked"))
+def ocfs2_ends(cluster: InvariantCluster) -> None:
+    does(cluster, 1, ocdo.Exit(0, "asked"))
 
 
-def ocfs2_allows_a_shutdown(world: InvariantWorld) -> None:
-    does(world, 1, ocdo.AnswerShutdown(1, True, ""))
+def ocfs2_allows_a_shutdown(cluster: InvariantCluster) -> None:
+    does(cluster, 1, ocdo.AnswerShutdown(1, True, ""))
 
 
-def unexpected_log_entry(world: InvariantWorld) -> None:
-    world._note(world.nodes[1], O2CB, log(Event.SURPRISE, state="idle", cause="x"))
+def unexpected_log_entry(cluster: InvariantCluster) -> None:
+    cluster._note(cluster.nodes[1], O2CB, log(Event.SURPRISE, state="idle", cause="x"))
 
 
-BREAKS: dict[Callable[[InvariantWorld], None], str] = {
+BREAKS: dict[Callable[[InvariantCluster], None], str] = {
     removes_a_linked_node: "invariant 1: n1 asks to remove n2",
     closes_the_lock_of_a_linked_node: "invariant 1: n1 closes the lock of n2",
     links_a_node_without_an_entry: "invariant 2: n1 would link n9, which has no entry",
@@ -189,19 +189,19 @@ BREAKS: dict[Callable[[InvariantWorld], None], str] = {
 }
 
 
-@pytest.mark.parametrize("kind", [Judged, JudgedWorld])
+@pytest.mark.parametrize("kind", [CheckedCluster, CheckedModel])
 @pytest.mark.parametrize("breaks", BREAKS, ids=lambda it: it.__name__)
 def test_action_that_violates_an_invariant_is_detected(
-    kind: type[InvariantWorld], breaks: Callable[[InvariantWorld], None]
+    kind: type[InvariantCluster], breaks: Callable[[InvariantCluster], None]
 ) -> None:
-    world = kind(3)
-    world.manual_fences = True
-    for number in world.nodes:
-        world.power_on(number)
-    world.settle()
-    for number in world.nodes:
-        world.client(number, "F")
-        world.settle()
-    world.judge()
-    with pytest.raises(Broken, match=BREAKS[breaks]):
-        breaks(world)
+    cluster = kind(3)
+    cluster.manual_fences = True
+    for number in cluster.nodes:
+        cluster.power_on(number)
+    cluster.settle()
+    for number in cluster.nodes:
+        cluster.client(number, "F")
+        cluster.settle()
+    cluster.judge()
+    with pytest.raises(InvariantViolation, match=BREAKS[breaks]):
+        breaks(cluster)

@@ -130,8 +130,8 @@ def test_documented_events_are_in_the_order_of_the_code():
 
 def test_the_fields_of_an_event_are_those_that_the_code_logs():
     fields = logged()
-    for word, said, meaning, do in listed():
-        assert fields.get(Event(word.strip("`")).name, set()) <= set(re.split(r",\s*", said)), word
+    for word, output, meaning, do in listed():
+        assert fields.get(Event(word.strip("`")).name, set()) <= set(re.split(r",\s*", output)), word
         assert meaning.endswith("."), word
         assert do, word
 

@@ -251,8 +251,10 @@ def run_time_imports(module: str) -> set[str]:
 
 
 def pure() -> list[str]:
-    minds = {name for name in modules() if RANK[top(name)] == RANK["o2cb_controld"]} - SHELLS
-    return sorted(minds | PURE_LIBRARY & modules().keys() | {name for name in modules() if top(name) == "protocol"})
+    controllers = {name for name in modules() if RANK[top(name)] == RANK["o2cb_controld"]} - SHELLS
+    return sorted(
+        controllers | PURE_LIBRARY & modules().keys() | {name for name in modules() if top(name) == "protocol"}
+    )
 
 
 @pytest.mark.parametrize("module", sorted(modules()))

@@ -16,23 +16,24 @@ from tests.invariants import (
     O2CB,
     OCFS2,
     RULES,
-    Breach,
+    Checker,
     Client,
     Engine,
     Fact,
-    Judge,
     Kernel,
     Process,
     Rule,
     Source,
-    judge,
-    judged,
+    Violation,
+    check_invariants,
     report,
+    violations_of,
 )
 from tests.invariants.__main__ import main
 from tests.invariants.checkers.recovery import start_key
+from tests.invariants.cluster_state import ClusterState
 from tests.invariants.loading import kernel_fact, load
-from tests.invariants.scenarios import BREAKS, KEEPS, Story, Telling
+from tests.invariants.scenarios import BREAKS, KEEPS, Scenario, ScenarioFactory
 from tests.invariants.scenarios.clients import unprivileged_mount
 from tests.invariants.scenarios.cluster import F, G, mounted_pair, mounted_three
 from tests.invariants.scenarios.lifecycle import ready_with_queue
@@ -40,43 +41,42 @@ from tests.invariants.scenarios.ordering import forgotten_removal, rmdir_under_l
 from tests.invariants.scenarios.passing import return_and_leave
 from tests.invariants.scenarios.recovery import start_before_all_stopped
 from tests.invariants.verdict import Hearing, Key
-from tests.invariants.world import World
 
 NOT_AT_REST = frozenset({ready_with_queue})
 """Passing scenarios that end with something queued, which a settled cluster must not have."""
 
-BROKEN = [(invariant, story) for invariant, stories in BREAKS.items() for story in stories]
+VIOLATIONS = [(invariant, scenario) for invariant, scenarios in BREAKS.items() for scenario in scenarios]
 
 
-def told(breaches: list[Breach]) -> str:
-    return "\n".join(f"invariant {b.invariant}: {b.sentence} {b.story}" for b in breaches)
+def describe(violations: list[Violation]) -> str:
+    return "\n".join(f"invariant {b.invariant}: {b.sentence} {b.trace}" for b in violations)
 
 
-@pytest.mark.parametrize("story", KEEPS, ids=lambda story: story.__name__)
-def test_passing_scenario_violates_no_invariant(story: Telling) -> None:
-    history = story().history(at_rest=story not in NOT_AT_REST)
-    assert told([b for verdict in judge(history) for b in verdict.breaches]) == ""
+@pytest.mark.parametrize("scenario", KEEPS, ids=lambda scenario: scenario.__name__)
+def test_passing_scenario_violates_no_invariant(scenario: ScenarioFactory) -> None:
+    history = scenario().history(at_rest=scenario not in NOT_AT_REST)
+    assert describe([b for verdict in check_invariants(history) for b in verdict.violations]) == ""
 
 
-@pytest.mark.parametrize(("invariant", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
-def test_failing_scenario_violates_its_invariant(invariant: int, story: Telling) -> None:
-    s = story()
+@pytest.mark.parametrize(("invariant", "scenario"), VIOLATIONS, ids=lambda it: getattr(it, "__name__", str(it)))
+def test_failing_scenario_violates_its_invariant(invariant: int, scenario: ScenarioFactory) -> None:
+    s = scenario()
     history = s.history(at_rest=True)
-    breaches = list(INVARIANTS[invariant](history))
-    assert breaches
-    for breach in breaches:
-        assert breach.invariant == invariant
-        assert breach.sentence
-        assert all(0 <= order < len(history) for order in breach.story)
-        assert list(breach.story) == sorted(breach.story)
-    assert [v.breaches for v in judge(history) if v.invariant == invariant] == [tuple(breaches)]
+    violations = list(INVARIANTS[invariant](history))
+    assert violations
+    for violation in violations:
+        assert violation.invariant == invariant
+        assert violation.sentence
+        assert all(0 <= order < len(history) for order in violation.trace)
+        assert list(violation.trace) == sorted(violation.trace)
+    assert [v.violations for v in check_invariants(history) if v.invariant == invariant] == [tuple(violations)]
 
 
-@pytest.mark.parametrize(("invariant", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
-def test_violation_is_found_only_at_the_end_of_its_scenario(invariant: int, story: Telling) -> None:
+@pytest.mark.parametrize(("invariant", "scenario"), VIOLATIONS, ids=lambda it: getattr(it, "__name__", str(it)))
+def test_violation_is_found_only_at_the_end_of_its_scenario(invariant: int, scenario: ScenarioFactory) -> None:
     """Otherwise a checker that fails for another reason would go unnoticed."""
-    facts = story().facts
-    bench = Judge([rule for rule in RULES if rule.invariant == invariant])
+    facts = scenario().facts
+    bench = Checker([rule for rule in RULES if rule.invariant == invariant])
     at = [fact.order for fact in facts if bench.feed(fact)]
     assert not at or at[0] >= len(facts) - 10
 
@@ -91,10 +91,10 @@ def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> 
 
     Otherwise that handler is untested.
     """
-    stories = [story().history(at_rest=True) for story in BREAKS[rule.invariant]]
-    stories += [story().history(at_rest=story not in NOT_AT_REST) for story in KEEPS]
-    verdicts = [tuple(judged(rule, history)) for history in stories]
-    for key in rule(World()).hears():
+    scenarios = [scenario().history(at_rest=True) for scenario in BREAKS[rule.invariant]]
+    scenarios += [scenario().history(at_rest=scenario not in NOT_AT_REST) for scenario in KEEPS]
+    verdicts = [tuple(violations_of(rule, history)) for history in scenarios]
+    for key in rule(ClusterState()).hears():
         if key[1] in FORGETTING:
             continue
 
@@ -102,7 +102,7 @@ def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> 
             def hears(self, deaf: Key = key) -> Mapping[Key, Hearing]:
                 return {k: hearing for k, hearing in super().hears().items() if k != deaf}
 
-        assert [tuple(judged(Deaf, history)) for history in stories] != verdicts, f"nothing needs {key}"
+        assert [tuple(violations_of(Deaf, history)) for history in scenarios] != verdicts, f"nothing needs {key}"
 
 
 def test_every_invariant_has_a_checker() -> None:
@@ -114,23 +114,25 @@ def test_every_invariant_has_a_checker() -> None:
 
 def test_incremental_and_batch_checks_agree() -> None:
     s = start_before_all_stopped()
-    bench = Judge(RULES)
-    found = [breach for fact in s.facts for breach in bench.feed(fact)]
+    bench = Checker(RULES)
+    found = [violation for fact in s.facts for violation in bench.feed(fact)]
     found += bench.finish(at_rest=True)
-    assert sorted(found, key=str) == sorted([b for v in judge(s.history(at_rest=True)) for b in v.breaches], key=str)
+    assert sorted(found, key=str) == sorted(
+        [b for v in check_invariants(s.history(at_rest=True)) for b in v.violations], key=str
+    )
 
 
 def test_doubt_becomes_a_violation_if_the_daemon_logs_again() -> None:
     s = mounted_three()
     s.lose(3, 1)
     s.fenced(3, 1)
-    bench = Judge([rule for rule in RULES if rule.invariant == 6])
+    bench = Checker([rule for rule in RULES if rule.invariant == 6])
     for fact in s.facts:
         assert not bench.feed(fact)
     s.start(1, s.lives(1, 2), s.lives(3))
     assert not bench.feed(s.facts[-1]), "n2's line may be missing"
-    (breach,) = bench.feed(s.say("n2", OCFS2, Event.STATED, ring="1.8", life=s.life(2)))
-    assert "n2 still runs" in breach.sentence
+    (violation,) = bench.feed(s.say("n2", OCFS2, Event.STATED, ring="1.8", life=s.life(2)))
+    assert "n2 still runs" in violation.sentence
 
 
 def test_eventual_conditions_are_checked_only_when_settled() -> None:
@@ -143,13 +145,13 @@ def test_the_owner_of_a_sandbox_counts_as_root() -> None:
 
 
 def test_controller_log_entries_can_be_added() -> None:
-    s = Story()
+    s = Scenario()
     fact = s.log("n1", OCFS2, log(Event.GROUP_STOPPED, fs="ab", cause="x"), incarnation="i1")
     assert (fact.kind, fact.fs, fact.daemon, fact.source) == ("group_stopped", "AB", OCFS2, Source.DAEMON)
 
 
 def test_invalid_boot_field_is_an_error() -> None:
-    bench = Judge(RULES)
+    bench = Checker(RULES)
     s = mounted_pair()
     for fact in s.facts:
         bench.feed(fact)
@@ -179,7 +181,7 @@ def test_a_long_history_takes_seconds() -> None:
             s.ask(n, Event.MOUNT_ASKED, G, uid=1000)
             s.ask(n, Event.MOUNT_ANSWERED, G, code=13)
     began = time.process_time()
-    assert all(verdict.kept for verdict in judge(s.history(at_rest=True)))
+    assert all(verdict.kept for verdict in check_invariants(s.history(at_rest=True)))
     assert time.process_time() - began < 60, "linear passes take a few seconds"
 
 
@@ -194,14 +196,14 @@ def hub_line(fact: Fact) -> dict[str, object] | None:
         case Engine.DIED:
             return {"op": "dead", "node": node, "boot": ""}
         case Engine.MEMBERS:
-            told = {"op": "deliver", "node": node, "listener": O2CB, "stream": "membership", "kind": "Members"}
-            return {**told, **fact.fields}
+            describe = {"op": "deliver", "node": node, "listener": O2CB, "stream": "membership", "kind": "Members"}
+            return {**describe, **fact.fields}
         case Process.KILLED:
             return {"op": "detach", "node": node, "listener": fact.daemon, "stream": "membership", "cause": "died"}
     return None
 
 
-def write_home(home: Path, s: Story) -> None:
+def write_home(home: Path, s: Scenario) -> None:
     """Write a sandbox directory with what this scenario would have recorded."""
     nodes = [[n, f"n{n}", f"10.0.0.{n}"] for n in (1, 2, 3)]
     journal = {"hub.jsonl": [json.dumps({"time": 1, "op": "hub_up", "nodes": nodes})]}
@@ -272,7 +274,7 @@ def test_gaps_in_a_recorded_sandbox_are_reported(tmp_path: Path) -> None:
     assert "kernel.jsonl, line" in bad_json
     assert "an object with mono is expected" in bad_object
     assert no_hub.startswith("hub.jsonl of ")
-    assert "not read" in report(history, judge(history))
+    assert "not read" in report(history, check_invariants(history))
 
 
 def test_empty_directory_exits_with_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -323,10 +325,10 @@ def test_the_real_journal_and_the_real_log_are_read(tmp_path: Path) -> None:
     ]
     assert not list(INVARIANTS[2](history))
     assert len(list(INVARIANTS[22](history))) == 1
-    bench = Judge(RULES)
+    bench = Checker(RULES)
     for fact in history:
         bench.feed(fact)
-    assert str(bench.world.node("n1").life) == f"1/{boot_id[:8]}"
+    assert str(bench.cluster.node("n1").life) == f"1/{boot_id[:8]}"
 
 
 def test_kernel_journal_lines_become_facts() -> None:

@@ -3,18 +3,18 @@
 import pytest
 
 from tests.expected import check
-from tests.ordering_race import EXPECTED, MEANING, RETURNED, OldStory, Played, play, text
-from tests.transcripts.cluster_story import Story
+from tests.ordering_race import EXPECTED, MEANING, RETURNED, OldInterpreter, Played, play, text
+from tests.transcripts.cluster_commands import Interpreter
 
 
 @pytest.fixture(scope="module")
 def naive() -> Played:
-    return play(OldStory())
+    return play(OldInterpreter())
 
 
 @pytest.fixture(scope="module")
 def real() -> Played:
-    return play(Story())
+    return play(Interpreter())
 
 
 def test_output_matches_the_expected_text() -> None:
@@ -29,7 +29,7 @@ def test_without_the_queue_the_dead_node_stays_and_its_return_is_linked_at_the_o
     assert "n1 o2cb: rmdir n2: EBUSY" in lines
     assert "n1 o2cb: mkdir n2: EEXIST" in lines
     assert (naive.standing, naive.linked) == ("10.0.0.12", True)
-    assert [b.partition(" (")[0] for b in naive.breaches] == list(MEANING)
+    assert [b.partition(" (")[0] for b in naive.violations] == list(MEANING)
 
 
 def test_with_the_queue_the_node_goes_after_its_link_and_comes_back_new(real: Played) -> None:
@@ -38,9 +38,9 @@ def test_with_the_queue_the_node_goes_after_its_link_and_comes_back_new(real: Pl
     assert waits < lines.index("n1 ocfs2: unlink F/n2") < lines.index("n1 o2cb: rmdir n2")
     assert not any("EBUSY" in line for line in lines)
     assert (real.standing, real.linked) == (RETURNED, True)
-    assert real.breaches == ()
+    assert real.violations == ()
 
 
 def test_both_runs_get_the_same_events(naive: Played, real: Played) -> None:
-    told = [[line for line in p.lines if line.startswith(("> ", "# "))] for p in (naive, real)]
-    assert told[0] == told[1]
+    reported = [[line for line in p.lines if line.startswith(("> ", "# "))] for p in (naive, real)]
+    assert reported[0] == reported[1]

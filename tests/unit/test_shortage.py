@@ -68,18 +68,18 @@ def test_lock_without_a_free_descriptor_is_requested_again_later(
         handler.answer = grant
         server = RecordServer(handler, str(tmp_path / "s"), descriptors=True)
         server.listen()
-        told: list[OrderingUp | OrderingDown | OrderingReceived] = []
+        reported: list[OrderingUp | OrderingDown | OrderingReceived] = []
         notes: list[object] = []
         taken: list[int] = []
-        neighbour = OrderingClient(server.name, frozenset({os.geteuid()}), told.append, notes.append)
+        neighbour = OrderingClient(server.name, frozenset({os.geteuid()}), reported.append, notes.append)
         neighbour.start()
-        await eventually(lambda: told == [OrderingUp()] and server.connections)
+        await eventually(lambda: reported == [OrderingUp()] and server.connections)
         with no_descriptors():
             neighbour.send(ordering.Lock(7, NodeIdentity(1, "10.0.0.1", 7777, "n1")))
             await eventually(lambda: notes)
             assert DO in str(notes)
-            assert told == [OrderingUp()]
-        await eventually(lambda: told[1:] == [OrderingReceived(ordering.Locked(7), False)])
+            assert reported == [OrderingUp()]
+        await eventually(lambda: reported[1:] == [OrderingReceived(ordering.Locked(7), False)])
         neighbour.close()
         server.close()
         os.close(taken.pop())
@@ -90,13 +90,13 @@ def test_lock_without_a_free_descriptor_is_requested_again_later(
 def test_a_port_of_the_sandbox_connects_when_there_are_descriptors_again() -> None:
     async def run() -> None:
         async with running_hub(1) as hub:
-            port, ear = SandboxMembership(hub.path, "n1", "o2cb"), EventRecorder[MembershipEvent]()
+            port, recorder = SandboxMembership(hub.path, "n1", "o2cb"), EventRecorder[MembershipEvent]()
             with no_descriptors():
-                await port.start(ear)
-                (down,) = await ear.until(bool)
+                await port.start(recorder)
+                (down,) = await recorder.until(bool)
             assert isinstance(down, EngineDown)
             assert f"{WHY}; {DO}" in down.reason
-            await ear.until(lambda heard: any(isinstance(e, Members) for e in heard))
+            await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
             await port.close()
 
     asyncio.run(run())

@@ -21,7 +21,7 @@ from libo2cb.kernel.port import NodeEntry
 from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import state as o2
 from o2cb_controld.topology import Nothing
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core import filesystem
 from ocfs2_controld.core import table as phases
 from ocfs2_controld.core.cluster import Channel, Engine, Fence, FencePhase
@@ -72,11 +72,11 @@ from protocol.identity import Life, NodeIdentity, Ring
 from tests import tables
 from tests.cluster.kernel import Refusal
 from tests.cluster.manual import ManualCluster
-from tests.cluster.world import CLUSTER, uuid
-from tests.simulation.nemesis import Broken, Run
+from tests.cluster.simulated import CLUSTER, uuid
+from tests.simulation.scheduler import InvariantViolation, Run
 from tests.support.ordering_walks import LINES, possible
-from tests.transcripts.ordering_world import ScriptedOcfs2, World
-from tests.transcripts.retelling import StoryError
+from tests.transcripts.ordering_node import OrderingNode, ScriptedOcfs2
+from tests.transcripts.regeneration import TranscriptError
 
 F = uuid("F")
 ROUNDS = 150
@@ -351,7 +351,7 @@ def a_role(local: Local) -> Role:
 
 
 def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingKind.MANUAL) -> State:
-    peers = {n: told.Peer(n, 0, float(n), "x", trusted=True) for n in (1, 2)}
+    peers = {n: ev.Peer(n, 0, float(n), "x", trusted=True) for n in (1, 2)}
     sent = Session(peers[1], a_role(local), F, mount_state(local).service)
     member = ViewMember(1, 1)
     up = r.random() < 0.8
@@ -411,11 +411,11 @@ def test_every_request_moves_a_connection_as_the_table_says(spies: dict[str, Spy
         connection = r.choice((1, 2))
         match r.randrange(10):
             case 0:
-                clients.handle_event(s, told.ClientClosed(connection))
+                clients.handle_event(s, ev.ClientClosed(connection))
             case 1:
-                clients.handle_event(s, told.BadClientRequest(connection, 22, "no word"))
+                clients.handle_event(s, ev.BadClientRequest(connection, 22, "no word"))
             case _:
-                clients.handle_event(s, told.ClientRequest(connection, message, r.choice(("dev", "other"))))
+                clients.handle_event(s, ev.ClientRequest(connection, message, r.choice(("dev", "other"))))
     assert not spies["SESSIONS"].unseen
     assert {(s, e) for s, e, _ in spies["SESSIONS"].seen} == {(s, e) for s, e, _ in spies["SESSIONS"].table}
 
@@ -507,25 +507,25 @@ def test_every_input_moves_o2cb_controlds_shutdown_as_the_table_says(spies: dict
 
 def live(spies: dict[str, Spy]) -> None:
     """A plain run, runs with all kinds of faults, and walks of o2cb_controld."""
-    desk = ManualCluster(3)
-    desk.used("ocfs2")
-    desk.client(2, "F")
-    desk.settle()
-    desk.umount(2, "F")
-    desk.settle()
+    cluster = ManualCluster(3)
+    cluster.used("ocfs2")
+    cluster.client(2, "F")
+    cluster.settle()
+    cluster.umount(2, "F")
+    cluster.settle()
     for seed in SEEDS:
         # Other tests check the invariants. A wrong cell raises another kind of AssertionError.
-        with suppress(Broken):
+        with suppress(InvariantViolation):
             Run(seed, steps=250).go()
     r = random.Random(7)  # noqa: S311 (reproducible from the seed)
     for _ in range(40):
-        world = World(ScriptedOcfs2)
-        world.command("running n1 n2")
+        sim = OrderingNode(ScriptedOcfs2)
+        sim.command("running n1 n2")
         for _ in range(40):
             line = r.choice(LINES)
-            if possible(world, line):
-                with suppress(Refusal, StoryError):
-                    world.command(line)
+            if possible(sim, line):
+                with suppress(Refusal, TranscriptError):
+                    sim.command(line)
     assert all(spy.seen for spy in spies.values())
 
 

@@ -208,5 +208,5 @@ def image(node: Node) -> str:
 
 def ended(process: "subprocess.Popen[str]") -> tuple[int, str]:
     with process:
-        _, said = process.communicate(timeout=DEADLINE)
-    return process.returncode, said
+        _, output = process.communicate(timeout=DEADLINE)
+    return process.returncode, output

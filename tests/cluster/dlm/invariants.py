@@ -19,10 +19,10 @@ from ocfs2_controld.drivers.dlm.state import dlm_state
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort
-from tests.cluster.dlm.world import DlmWorld
-from tests.cluster.invariants import Broken, InvariantWorld
+from tests.cluster.dlm.simulated import DlmSimulatedCluster
+from tests.cluster.invariants import InvariantCluster, InvariantViolation
 from tests.cluster.machines import short
-from tests.cluster.world import SimNode, uuid
+from tests.cluster.simulated import SimNode, uuid
 from tests.invariants import predicates
 
 _NOBODY = Barrier()
@@ -45,7 +45,7 @@ class Truth:
     dirty: frozenset[tuple[int, str, int]] = frozenset()
 
 
-class DlmInvariantWorld(InvariantWorld, DlmWorld):
+class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
     """The simulated cluster with invariant checks, on stock kernels."""
 
     def __init__(self, size: int, **options: Any) -> None:
@@ -83,52 +83,56 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         try:
             node.kernel.remove_node(str(number))
         except model.UnsafeCall as rule:
-            raise Broken(f"invariant {21 if number == node.number else 1}: on n{node.number} {rule}") from None
+            raise InvariantViolation(
+                f"invariant {21 if number == node.number else 1}: on n{node.number} {rule}"
+            ) from None
         if str(number) == node.kernel.dlm.ours and node.kernel.dlm.monitor is Monitor.HELD:
-            raise Broken(
+            raise InvariantViolation(
                 f"invariant 21: on n{number} the local comms entry is removed while a lockspace can be created"
             )
 
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[KernelDone]:
         if call.call is Call.UNLINK:
-            self._judge_unlink(node, call.fs, self.nodes[call.number])
-            self._judge_replay(node, call)
+            self._check_unlink(node, call.fs, self.nodes[call.number])
+            self._check_replay(node, call)
         elif call.call is Call.LINK:
-            self._judge_entry(node, call.fs, self.nodes[call.number])
+            self._check_entry(node, call.fs, self.nodes[call.number])
         elif call.call is Call.START and ("START", "", "") not in node.refusals:
             self._starting(node, call.fs)
         try:
             return super()._carry_out(node, call)
         except model.UnsafeCall as rule:
             invariant = {Call.ANSWER: 20, Call.STOP: 21}.get(call.call, 19)
-            raise Broken(f"invariant {invariant}: in {short(call.fs)} on n{node.number} {rule}") from None
+            raise InvariantViolation(f"invariant {invariant}: in {short(call.fs)} on n{node.number} {rule}") from None
 
     def _starting(self, node: SimNode, fs: str) -> None:
         """The kernel drops the locks of all departing nodes. A node that is only declared off counts as failed too."""
         stay = {link.number for link in node.kernel.dlm.links.get(fs, EMPTY).values() if not link.new}
         stale = frozenset(x for x in self.truth.stale if x[:2] != (node.number, fs) or x[2] in stay)
         self.truth = replace(self.truth, stale=stale)
-        for n in node.kernel.members(fs) - stay if node.life not in self.lied else ():
-            if self.nodes[n].life in self.lied and self.nodes[n].writes(fs):
+        for n in node.kernel.members(fs) - stay if node.life not in self.falsely_fenced else ():
+            if self.nodes[n].life in self.falsely_fenced and self.nodes[n].writes(fs):
                 node.kernel = node.kernel.having(node.kernel.dlm.lose(n, frozenset((fs,))).fence(n))
 
-    def _judge_unlink(self, node: SimNode, fs: str, other: SimNode) -> None:
+    def _check_unlink(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other is node and node.writes(fs):
-            raise Broken(f"invariant 5: n{node.number} removes {short(fs)}, which is mounted")
-        if node.writes(fs) and other.writes(fs) and not {node.life, other.life} & self.lied:
+            raise InvariantViolation(f"invariant 5: n{node.number} removes {short(fs)}, which is mounted")
+        if node.writes(fs) and other.writes(fs) and not {node.life, other.life} & self.falsely_fenced:
             node.kernel = node.kernel.having(node.kernel.dlm.lose(other.number, frozenset((fs,))))
 
-    def _judge_replay(self, node: SimNode, call: ocdo.CallKernel) -> None:
+    def _check_replay(self, node: SimNode, call: ocdo.CallKernel) -> None:
         if (key := (node.number, call.fs, call.number)) in self.truth.dirty:
             if node.writes(call.fs) and not call.recover:
-                raise Broken(
+                raise InvariantViolation(
                     f"invariant 19: n{node.number} does not replay the journal of n{call.number}, which withdrew"
                 )
             self.truth = replace(self.truth, dirty=self.truth.dirty - {key})
 
-    def _judge_entry(self, node: SimNode, fs: str, other: SimNode) -> None:
+    def _check_entry(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other.life in node.ocfs2.group(fs).members and (node.number, other.number) in self.truth.outlived:
-            raise Broken(f"invariant 4: n{node.number} links n{other.number} on the entry of a previous boot")
+            raise InvariantViolation(
+                f"invariant 4: n{node.number} links n{other.number} on the entry of a previous boot"
+            )
 
     # Lockspace life cycle.
 
@@ -145,16 +149,16 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         members = node.kernel.members(fs)
         self._keep(fs, self._barrier(fs).start(node.number, members))
         lives = [self.life(n) for n in members]
-        if node.writes(fs) and node.life not in self.lied:
-            for other in predicates.left_out(self.nodes.values(), node, fs, lives, self.lied):
-                raise Broken(
+        if node.writes(fs) and node.life not in self.falsely_fenced:
+            for other in predicates.left_out(self.nodes.values(), node, fs, lives, self.falsely_fenced):
+                raise InvariantViolation(
                     f"invariant 11: n{node.number} starts {short(fs)} without n{other.number}, which can write"
                 )
         super()._started(node, fs)
 
     def _recovered(self, fs: str, members: frozenset[int]) -> None:
         for a, _, b in sorted(x for x in self.truth.stale if x[1] == fs and x[0] in members):
-            raise Broken(f"invariant 19: n{b} has rejoined {short(fs)}, and n{a} keeps its old locks")
+            raise InvariantViolation(f"invariant 19: n{b} has rejoined {short(fs)}, and n{a} keeps its old locks")
         super()._recovered(fs, members)
 
     def _ended(self, node: SimNode, fs: str) -> None:
@@ -169,14 +173,14 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
 
     # Checks that differ with this driver.
 
-    def _judge_mount(self, node: SimNode, name: str) -> None:
+    def _check_mount(self, node: SimNode, name: str) -> None:
         """A reply to MOUNT is only admission. Invariant 10 is checked in `judge`, after mount(2) has returned."""
 
-    def _judge_close(self, node: SimNode, number: int) -> None:
+    def _check_close(self, node: SimNode, number: int) -> None:
         """A lock is for one boot, and may be released once the next has joined. Member entries pin the node entry."""
         here = node.ocfs2.present.get(number)
         if here is not None and any(x.links.get(number) == here.life for x in node.ocfs2.locals.values()):
-            super()._judge_close(node, number)
+            super()._check_close(node, number)
 
     def _is_recovered(self, life: Life, fs: str) -> bool:
         return self.nodes[life.node].life == life and (life.node, fs) in self.through
@@ -187,20 +191,24 @@ class DlmInvariantWorld(InvariantWorld, DlmWorld):
         super().judge()
         for node in self.nodes.values():
             if node.ocfs2 is not None and not node.ocfs2_todo and not node.ocfs2_inbox:
-                self._judge_record(node)
-                self._judge_event(node)
+                self._check_record(node)
+                self._check_event(node)
 
-    def _judge_record(self, node: SimNode) -> None:
+    def _check_record(self, node: SimNode) -> None:
         """Invariant 5: between steps the daemon knows which lockspaces exist and run, whichever run created them."""
         for fs in node.kernel.regions.union(node.ocfs2.locals):
             local = node.ocfs2.local(fs)
             known = sorted(local.links), local.running or local.found_running
             real = sorted(map(int, node.kernel.dlm.links.get(fs, ()))), node.kernel.runs(fs)
             if known != real:
-                raise Broken(f"invariant 5: n{node.number} records the state of {short(fs)} as {known}, not {real}")
+                raise InvariantViolation(
+                    f"invariant 5: n{node.number} records the state of {short(fs)} as {known}, not {real}"
+                )
 
-    def _judge_event(self, node: SimNode) -> None:
+    def _check_event(self, node: SimNode) -> None:
         """Invariant 20: a leave that was read has been answered; a join has been answered or has a deadline."""
         event, join = ModelPort(node).waiting(), dlm_state(node.ocfs2).join
         if event is not None and not node.kernel.uevent and (join is None or event != (join.fs, Waits.JOIN)):
-            raise Broken(f"invariant 20: n{node.number} leaves the {event[1].value} of {short(event[0])} waiting")
+            raise InvariantViolation(
+                f"invariant 20: n{node.number} leaves the {event[1].value} of {short(event[0])} waiting"
+            )

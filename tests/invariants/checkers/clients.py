@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from libo2cb.events import Event
 from tests.invariants.history import O2CB, OCFS2, Client, Fact, Process, Source
-from tests.invariants.verdict import Breach, Hearing, Key, Rule
+from tests.invariants.verdict import Hearing, Key, Rule, Violation
 
 _D = Source.DAEMON
 At = tuple[str, str]
@@ -41,7 +41,7 @@ class KernelDecides(Rule):
             (Source.CLIENT, Client.UNMOUNTED): self.unmounted,
         }
 
-    def waiting(self, fact: Fact) -> Iterator[Breach]:
+    def waiting(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
             self._waiting[fact.node or ""] = fact.order
         return iter(())
@@ -50,20 +50,20 @@ class KernelDecides(Rule):
         """The services that hold the group, and whether their outcome is known."""
         return self._holders.setdefault((fact.node or "", fact.fs), {})
 
-    def answered(self, fact: Fact) -> Iterator[Breach]:
+    def answered(self, fact: Fact) -> Iterator[Violation]:
         if not fact.number("code"):
             self._of(fact).setdefault(fact.text("service"), False)
         return iter(())
 
-    def result(self, fact: Fact) -> Iterator[Breach]:
+    def result(self, fact: Fact) -> Iterator[Violation]:
         if fact.number("code"):
             self._of(fact).pop(fact.text("service"), None)
         else:
             self._of(fact)[fact.text("service")] = True
         return iter(())
 
-    def client_lost(self, fact: Fact) -> Iterator[Breach]:
-        mounted = fact.fs in self.world.node(fact.node or "").mounts
+    def client_lost(self, fact: Fact) -> Iterator[Violation]:
+        mounted = fact.fs in self.cluster.node(fact.node or "").mounts
         holders = self._of(fact)
         for service in [s for s, known in holders.items() if not known]:
             if mounted:
@@ -72,26 +72,26 @@ class KernelDecides(Rule):
                 del holders[service]
         return iter(())
 
-    def starting(self, fact: Fact) -> Iterator[Breach]:
+    def starting(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
             for (node, fs), holders in self._holders.items():
-                if node == fact.node and fs not in self.world.node(node).mounts:
+                if node == fact.node and fs not in self.cluster.node(node).mounts:
                     for service in [s for s, known in holders.items() if not known]:
                         del holders[service]
         return iter(())
 
-    def unmounted(self, fact: Fact) -> Iterator[Breach]:
-        if set(self.world.node(fact.node or "").mounts.get(fact.fs, ())) <= {fact.text("mount_point")}:
+    def unmounted(self, fact: Fact) -> Iterator[Violation]:
+        if set(self.cluster.node(fact.node or "").mounts.get(fact.fs, ())) <= {fact.text("mount_point")}:
             self._gone[fact.node or "", fact.fs] = fact.order
             for service in _MOUNT_SERVICES:
                 self._of(fact).pop(service, None)
         return iter(())
 
-    def unmount(self, fact: Fact) -> Iterator[Breach]:
-        points = self.world.node(fact.node or "").mounts.get(fact.fs)
+    def unmount(self, fact: Fact) -> Iterator[Violation]:
+        points = self.cluster.node(fact.node or "").mounts.get(fact.fs)
         code, service = fact.number("code"), fact.text("service")
         if points and code and self._of(fact).get(service):
-            yield self.breach(
+            yield self.violation(
                 f"UNMOUNT of {fact.fs} on {fact.node} is answered {code} while it is still mounted; 0 is due",
                 min(points.values()),
                 fact.order,
@@ -99,18 +99,18 @@ class KernelDecides(Rule):
         if not code and not points:
             self._of(fact).pop(service, None)
 
-    def left(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def left(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         points = node.mounts.get(fact.fs)
-        if points and (node.life is None or self.world.life(fact.text("life")) == node.life):
-            yield self.breach(
+        if points and (node.life is None or self.cluster.life(fact.text("life")) == node.life):
+            yield self.violation(
                 f"{node.name} leaves {fact.fs}, which is mounted on {', '.join(sorted(points))}",
                 min(points.values()),
                 fact.order,
             )
 
-    def at_rest(self) -> Iterator[Breach]:
-        for node in self.world.nodes.values():
+    def at_rest(self) -> Iterator[Violation]:
+        for node in self.cluster.nodes.values():
             daemon = node.daemon_up(OCFS2)
             if node.dead or node.paused or daemon is None or daemon.told is None or not daemon.told.quorate:
                 continue
@@ -119,7 +119,7 @@ class KernelDecides(Rule):
                     self._waiting.get(node.name, -1) > self._gone.get((node.name, fs), daemon.order)
                 )
                 if fs not in node.mounts and not (fs in node.lockspaces if node.dlm else held):
-                    yield self.breach(
+                    yield self.violation(
                         f"at rest {node.name} keeps region {fs}, which is not mounted and nobody holds",
                         daemon.told.order,
                     )
@@ -145,7 +145,7 @@ class NoInputHurts(Rule):
         self._locks: dict[tuple[str, int, int], int] = {}
         answers = (Event.LOCK_GRANTED, Event.LOCK_QUEUED, Event.LOCK_REFUSED, Event.LOCK_CANCELLED)
         return {
-            (_D, Event.VIOLATION): self.violation,
+            (_D, Event.VIOLATION): self.protocol_violation,
             (_D, Event.READY): self.ready,
             (_D, Event.EXITING): self.exiting,
             (_D, Process.ENDED): self.ended,
@@ -158,15 +158,15 @@ class NoInputHurts(Rule):
             **{(_D, event): self.lock_answered for event in answers},
         }
 
-    def violation(self, fact: Fact) -> Iterator[Breach]:
+    def protocol_violation(self, fact: Fact) -> Iterator[Violation]:
         self._violations.setdefault((fact.node or "", fact.daemon), []).append(fact)
         return iter(())
 
-    def ready(self, fact: Fact) -> Iterator[Breach]:
+    def ready(self, fact: Fact) -> Iterator[Violation]:
         self._ready.add((fact.node or "", fact.daemon))
         return iter(())
 
-    def exiting(self, fact: Fact) -> Iterator[Breach]:
+    def exiting(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.daemon)
         self._exiting.add(at)
         if at not in self._ready:
@@ -174,17 +174,17 @@ class NoInputHurts(Rule):
         cause = fact.text("cause")
         for violation in self._violations.get(at, ()):
             if any(word and word in cause for word in (violation.text("cause"), violation.text("peer"))):
-                yield self.breach(
+                yield self.violation(
                     f"{fact.daemon} on {fact.node} exits over a violation: {cause}", violation.order, fact.order
                 )
                 return
 
-    def ended(self, fact: Fact) -> Iterator[Breach]:
+    def ended(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.daemon)
         violations = self._violations.get(at)
         if violations and at not in self._exiting:
             last = violations[-1]
-            yield self.breach(
+            yield self.violation(
                 f"{fact.daemon} on {fact.node} ended with code {fact.number('code')} after a violation by "
                 f"{last.text('peer')}",
                 last.order,
@@ -192,7 +192,7 @@ class NoInputHurts(Rule):
             )
         yield from self.over(fact)
 
-    def over(self, fact: Fact) -> Iterator[Breach]:
+    def over(self, fact: Fact) -> Iterator[Violation]:
         node, daemon = fact.node or "", fact.daemon
         self._violations.pop((node, daemon), None)
         self._exiting.discard((node, daemon))
@@ -203,40 +203,40 @@ class NoInputHurts(Rule):
                 del self._mounts[key]
         return iter(())
 
-    def mount(self, fact: Fact) -> Iterator[Breach]:
+    def mount(self, fact: Fact) -> Iterator[Violation]:
         self._mounts[fact.node or "", fact.fs, fact.text("service")] += 1
         return iter(())
 
-    def mount_answered(self, fact: Fact) -> Iterator[Breach]:
+    def mount_answered(self, fact: Fact) -> Iterator[Violation]:
         key = (fact.node or "", fact.fs, fact.text("service"))
         self._mounts[key] = max(0, self._mounts[key] - 1)
         return iter(())
 
-    def client_lost(self, fact: Fact) -> Iterator[Breach]:
+    def client_lost(self, fact: Fact) -> Iterator[Violation]:
         for key, count in self._mounts.items():
             if count > 0 and key[:2] == (fact.node, fact.fs):
                 self._mounts[key] -= 1
                 break
         return iter(())
 
-    def lock(self, fact: Fact) -> Iterator[Breach]:
+    def lock(self, fact: Fact) -> Iterator[Violation]:
         self._locks[fact.node or "", fact.number("number"), fact.number("request")] = fact.order
         return iter(())
 
-    def lock_answered(self, fact: Fact) -> Iterator[Breach]:
+    def lock_answered(self, fact: Fact) -> Iterator[Violation]:
         self._locks.pop((fact.node or "", fact.number("number"), fact.number("request")), None)
         return iter(())
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         for (name, fs, _), count in self._mounts.items():
             if count > 0 and self._answers(name, OCFS2):
-                yield self.breach(f"at rest {count} MOUNT of {fs} on {name} have no answer")
+                yield self.violation(f"at rest {count} MOUNT of {fs} on {name} have no answer")
         for (name, number, request), order in self._locks.items():
             if self._answers(name, O2CB):
-                yield self.breach(f"at rest LOCK {request} of node number {number} on {name} has no answer", order)
+                yield self.violation(f"at rest LOCK {request} of node number {number} on {name} has no answer", order)
 
     def _answers(self, name: str, daemon: str) -> bool:
-        node = self.world.node(name)
+        node = self.cluster.node(name)
         return not node.dead and not node.paused and node.daemon_up(daemon) is not None
 
 
@@ -266,16 +266,16 @@ class OnlyRoot(Rule):
         }
 
     def _root(self, uid: int) -> bool:
-        return uid in (0, self.world.owner)
+        return uid in (0, self.cluster.owner)
 
     def _key(self, fact: Fact) -> tuple[str, str, str, str]:
         return (fact.node or "", fact.fs, fact.text("service"), fact.kind.split("_", maxsplit=1)[0])
 
-    def asked(self, fact: Fact) -> Iterator[Breach]:
+    def asked(self, fact: Fact) -> Iterator[Violation]:
         self._asking.setdefault(self._key(fact), []).append((fact.number("uid"), fact.order))
         return iter(())
 
-    def answered(self, fact: Fact) -> Iterator[Breach]:
+    def answered(self, fact: Fact) -> Iterator[Violation]:
         asking = self._asking.get(self._key(fact))
         if not asking:
             return
@@ -283,32 +283,32 @@ class OnlyRoot(Rule):
         it = next((a for a in asking if self._root(a[0]) is granted), asking[0])
         asking.remove(it)
         if granted and not self._root(it[0]):
-            yield self.breach(
+            yield self.violation(
                 f"{fact.node} grants uid {it[0]} a request that needs root: {fact.kind} 0 for {fact.fs}",
                 it[1],
                 fact.order,
             )
 
-    def acknowledged(self, fact: Fact) -> Iterator[Breach]:
+    def acknowledged(self, fact: Fact) -> Iterator[Violation]:
         if not self._root(fact.number("uid")):
-            yield self.breach(
+            yield self.violation(
                 f"{fact.node} accepts from uid {fact.number('uid')} that {fact.text('life')} is off", fact.order
             )
 
-    def taken(self, fact: Fact) -> Iterator[Breach]:
+    def taken(self, fact: Fact) -> Iterator[Violation]:
         self._taken[fact.node or "", fact.daemon] = fact.order
         if not fact.text("pid") and not fact.text("program"):
-            yield self.breach(
+            yield self.violation(
                 f"{fact.daemon} on {fact.node} finds {fact.text('socket')} taken, and does not report by whom",
                 fact.order,
             )
 
-    def ready(self, fact: Fact) -> Iterator[Breach]:
+    def ready(self, fact: Fact) -> Iterator[Violation]:
         order = self._taken.get((fact.node or "", fact.daemon))
         if order is not None:
-            yield self.breach(f"{fact.daemon} on {fact.node} is ready although its name is taken", order, fact.order)
+            yield self.violation(f"{fact.daemon} on {fact.node} is ready although its name is taken", order, fact.order)
 
-    def starting(self, fact: Fact) -> Iterator[Breach]:
+    def starting(self, fact: Fact) -> Iterator[Violation]:
         self._taken.pop((fact.node or "", fact.daemon), None)
         self._asking = {
             key: asking for key, asking in self._asking.items() if key[0] != fact.node or fact.daemon != OCFS2

@@ -8,7 +8,7 @@ from libo2cb.events import Event
 from protocol.identity import Life
 from tests.invariants.history import O2CB, OCFS2, Client, Engine, Fact, Kernel, Process, Source
 from tests.invariants.state import Daemon, Node
-from tests.invariants.verdict import Breach, Hearing, Key, Rule
+from tests.invariants.verdict import Hearing, Key, Rule, Violation
 
 _D = Source.DAEMON
 At = tuple[str, str]
@@ -52,7 +52,7 @@ class NoQuietExit(Rule):
             (_D, Event.SHUTDOWN_ANSWERED): self.answered,
         }
 
-    def starting(self, fact: Fact) -> Iterator[Breach]:
+    def starting(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.daemon)
         self._excused.discard(at)
         self._signals.pop(at, None)
@@ -60,72 +60,74 @@ class NoQuietExit(Rule):
         self._questions = {key: order for key, order in self._questions.items() if key[:2] != at}
         return iter(())
 
-    def excuse(self, fact: Fact) -> Iterator[Breach]:
+    def excuse(self, fact: Fact) -> Iterator[Violation]:
         self._excused.add((fact.node or "", fact.daemon))
         return iter(())
 
-    def signalled(self, fact: Fact) -> Iterator[Breach]:
+    def signalled(self, fact: Fact) -> Iterator[Violation]:
         self._signals[fact.node or "", fact.daemon] = (fact.order, fact.text("signal"))
         return iter(())
 
-    def refused(self, fact: Fact) -> Iterator[Breach]:
+    def refused(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.daemon)
         self._signals.pop(at, None)
         self._refused[at] = (fact.order, fact.text("signal"))
         if not fact.text("cause"):
-            yield self.breach(
+            yield self.violation(
                 f"{fact.daemon} on {fact.node} refuses {fact.text('signal')} and does not say why", fact.order
             )
 
-    def exiting(self, fact: Fact) -> Iterator[Breach]:
+    def exiting(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.daemon)
         signal = self._signals.pop(at, None)
         refused = self._refused.get(at)
         if at in self._excused:
             return
-        node = self.world.node(at[0])
+        node = self.cluster.node(at[0])
         if node.in_use:
-            yield self.breach(f"{at[1]} exits on {at[0]} ({fact.text('cause')}) while {_uses(node)}", fact.order)
+            yield self.violation(f"{at[1]} exits on {at[0]} ({fact.text('cause')}) while {_uses(node)}", fact.order)
         elif (
             refused
-            and self.world.signals_recorded
+            and self.cluster.signals_recorded
             and signal is None
             and refused[1]
             and refused[1] in fact.text("cause")
         ):
-            yield self.breach(f"{at[1]} on {at[0]} exits by {refused[1]}, which it had refused", refused[0], fact.order)
+            yield self.violation(
+                f"{at[1]} on {at[0]} exits by {refused[1]}, which it had refused", refused[0], fact.order
+            )
 
-    def ended(self, fact: Fact) -> Iterator[Breach]:
+    def ended(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.daemon)
-        node = self.world.node(at[0])
+        node = self.cluster.node(at[0])
         if node.in_use and at not in self._excused:
-            yield self.breach(
+            yield self.violation(
                 f"{at[1]} ends on {at[0]} with code {fact.number('code')} while {_uses(node)}", fact.order
             )
         yield from self.starting(fact)
 
-    def asked(self, fact: Fact) -> Iterator[Breach]:
+    def asked(self, fact: Fact) -> Iterator[Violation]:
         self._questions[fact.node or "", fact.daemon, fact.number("question")] = fact.order
         return iter(())
 
-    def answered(self, fact: Fact) -> Iterator[Breach]:
+    def answered(self, fact: Fact) -> Iterator[Violation]:
         asked = self._questions.pop((fact.node or "", fact.daemon, fact.number("question")), -1)
-        node = self.world.node(fact.node or "")
+        node = self.cluster.node(fact.node or "")
         if fact.flag("allow"):
             if node.in_use:
-                yield self.breach(f"{fact.daemon} lets {node.name} shut down while {_uses(node)}", asked, fact.order)
+                yield self.violation(f"{fact.daemon} lets {node.name} shut down while {_uses(node)}", asked, fact.order)
         elif not fact.text("cause"):
-            yield self.breach(
+            yield self.violation(
                 f"{fact.daemon} on {node.name} forbids the shutdown and does not say why", asked, fact.order
             )
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         for (name, daemon), (order, signal) in self._signals.items():
-            if _serves(self.world.node(name), daemon):
-                yield self.breach(f"at rest {signal} to {daemon} on {name} has no answer", order)
+            if _serves(self.cluster.node(name), daemon):
+                yield self.violation(f"at rest {signal} to {daemon} on {name} has no answer", order)
         for (name, daemon, question), order in self._questions.items():
-            if _serves(self.world.node(name), daemon):
-                yield self.breach(f"at rest shutdown question {question} to {daemon} on {name} has no answer", order)
+            if _serves(self.cluster.node(name), daemon):
+                yield self.violation(f"at rest shutdown question {question} to {daemon} on {name} has no answer", order)
 
 
 class ReadinessIsTruth(Rule):
@@ -144,35 +146,35 @@ class ReadinessIsTruth(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(_D, Event.READY): self.ready}
 
-    def ready(self, fact: Fact) -> Iterator[Breach]:
+    def ready(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon != O2CB:
             return
-        node = self.world.node(fact.node or "")
+        node = self.cluster.node(fact.node or "")
         daemon = node.daemons.get(O2CB, Daemon(fact.order))
-        told = daemon.told
-        if told is None:
-            yield self.breach(f"{O2CB} on {node.name} is ready before it knows any membership", fact.order)
+        reported = daemon.told
+        if reported is None:
+            yield self.violation(f"{O2CB} on {node.name} is ready before it knows any membership", fact.order)
             return
         named = daemon.queued | daemon.unfit
         standing = {d.number: d for d in node.tree.values() if d.complete}
-        known = node.configured if daemon.classic else told.members
+        known = node.configured if daemon.classic else reported.members
         wanted = {n for n in known if 1 <= n <= _LARGEST or n in daemon.wanted}  # the DLM takes larger ones
         ready = f"{O2CB} on {node.name} is ready"
         own = standing.get(node.number)
         if node.number and (own is None or not own.local) and node.number not in daemon.queued:
-            yield self.breach(f"{ready}, and its own node entry is not complete", told.order, fact.order)
+            yield self.violation(f"{ready}, and its own node entry is not complete", reported.order, fact.order)
         for number in sorted(wanted ^ set(standing)):
             if number not in named and number != node.number:
                 what = "has no entry" if number in wanted else "has an entry but is not a member"
-                yield self.breach(
-                    f"{ready}: node number {number} {what}, and no queue names it", told.order, fact.order
+                yield self.violation(
+                    f"{ready}: node number {number} {what}, and no queue names it", reported.order, fact.order
                 )
         for number in sorted(wanted & set(standing) - named):
             address = daemon.wanted.get(number, "")
             if address not in ("", standing[number].address):
-                yield self.breach(
+                yield self.violation(
                     f"{ready}: node number {number} has an entry at {standing[number].address}, wanted at {address}",
-                    told.order,
+                    reported.order,
                     fact.order,
                 )
 
@@ -231,50 +233,50 @@ class StuckSaysWhy(Rule):
         self._now = max(self._now, fact.mono or 0)
         return self._waits.setdefault((fact.node or "", fact.daemon), {})
 
-    def begin(self, fact: Fact) -> Iterator[Breach]:
+    def begin(self, fact: Fact) -> Iterator[Violation]:
         what = self._begins[fact.kind]
         waits, key = self._of(fact), (what, fact.fs or fact.text("number"))
         if fact.mono is not None and key not in waits:
             waits[key] = _Wait(fact.order, fact.mono)
         return iter(())
 
-    def end(self, fact: Fact) -> Iterator[Breach]:
+    def end(self, fact: Fact) -> Iterator[Violation]:
         waits, key = self._of(fact), (self._ends[fact.kind], fact.fs or fact.text("number"))
         if fact.kind in (Event.LEFT, Event.JOIN_UNDONE):
-            node = self.world.node(fact.node or "")
-            if node.life is not None and self.world.life(fact.text("life")) != node.life:
+            node = self.cluster.node(fact.node or "")
+            if node.life is not None and self.cluster.life(fact.text("life")) != node.life:
                 return
         wait = waits.pop(key, None)
         if wait and fact.mono is not None:
             yield from self._judged((fact.node or "", fact.daemon), key, wait, fact.mono, fact.order)
 
-    def _judged(self, who: At, key: tuple[str, str], wait: _Wait, now: int, order: int) -> Iterator[Breach]:
+    def _judged(self, who: At, key: tuple[str, str], wait: _Wait, now: int, order: int) -> Iterator[Violation]:
         if not wait.named and now - wait.mono > PATIENCE + SLACK:
             seconds = (now - wait.mono) / 1e9
-            yield self.breach(
+            yield self.violation(
                 f"{who[1]} on {who[0]}: {key[0]} {key[1]} waited {seconds:.1f} s, and no reason was reported",
                 wait.order,
                 order,
             )
 
-    def waiting(self, fact: Fact) -> Iterator[Breach]:
+    def waiting(self, fact: Fact) -> Iterator[Violation]:
         for wait in self._of(fact).values():
             wait.named = True
         if not fact.text("what") or not fact.text("cause"):
-            yield self.breach(f"{fact.daemon} on {fact.node} waits and does not say for what, or why", fact.order)
+            yield self.violation(f"{fact.daemon} on {fact.node} waits and does not say for what, or why", fact.order)
 
-    def over(self, fact: Fact) -> Iterator[Breach]:
+    def over(self, fact: Fact) -> Iterator[Violation]:
         self._of(fact).clear()
         return iter(())
 
-    def paused(self, fact: Fact) -> Iterator[Breach]:
+    def paused(self, fact: Fact) -> Iterator[Violation]:
         for daemon in (O2CB, OCFS2):
             self._waits.pop((fact.node or "", daemon), None)
         return iter(())
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         for who, waits in self._waits.items():
-            if _serves(self.world.node(who[0]), who[1]):
+            if _serves(self.cluster.node(who[0]), who[1]):
                 for key, wait in waits.items():
                     yield from self._judged(who, key, wait, self._now, -1)
 
@@ -303,40 +305,40 @@ class LeavingIsPossible(Rule):
             (Source.CLIENT, Client.MOUNTED): self.stays,
         }
 
-    def asked(self, fact: Fact) -> Iterator[Breach]:
+    def asked(self, fact: Fact) -> Iterator[Violation]:
         self._asked[fact.node or "", fact.fs] = fact.order
         return iter(())
 
-    def answered(self, fact: Fact) -> Iterator[Breach]:
+    def answered(self, fact: Fact) -> Iterator[Violation]:
         at = (fact.node or "", fact.fs)
         self._asked.pop(at, None)
         if not fact.number("code"):
             self._leaving[at] = fact.order
         return iter(())
 
-    def stays(self, fact: Fact) -> Iterator[Breach]:
+    def stays(self, fact: Fact) -> Iterator[Violation]:
         self._leaving.pop((fact.node or "", fact.fs), None)
         return iter(())
 
-    def said(self, fact: Fact) -> Iterator[Breach]:
+    def said(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
             self._leaving = {at: order for at, order in self._leaving.items() if at[0] != fact.node}
         return iter(())
 
-    def starting(self, fact: Fact) -> Iterator[Breach]:
+    def starting(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
             self._asked = {at: order for at, order in self._asked.items() if at[0] != fact.node}
         return self.said(fact)
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         for (name, fs), order in self._asked.items():
-            if _serves(self.world.node(name), OCFS2):
-                yield self.breach(f"at rest UNMOUNT of {fs} on {name} has no answer", order)
+            if _serves(self.cluster.node(name), OCFS2):
+                yield self.violation(f"at rest UNMOUNT of {fs} on {name} has no answer", order)
         for (name, fs), order in self._leaving.items():
-            node = self.world.node(name)
+            node = self.cluster.node(name)
             daemon = node.daemon_up(OCFS2)
             if daemon and not daemon.engine_down and not node.paused and fs in node.regions and fs not in node.mounts:
-                yield self.breach(f"at rest {name} has not left {fs} after its UNMOUNT, and nothing says why", order)
+                yield self.violation(f"at rest {name} has not left {fs} after its UNMOUNT, and nothing says why", order)
 
 
 class OwnResetOnly(Rule):
@@ -353,21 +355,23 @@ class OwnResetOnly(Rule):
         self._reset: Resets = {}
         return {(Source.KERNEL, Kernel.POWER_OFF): self.power_off, (Source.KERNEL, Kernel.HARM): self.harm}
 
-    def harm(self, fact: Fact) -> Iterator[Breach]:
-        yield self.breach(f"on {fact.node} {fact.text('why')}", fact.order - 1, fact.order)
+    def harm(self, fact: Fact) -> Iterator[Violation]:
+        yield self.violation(f"on {fact.node} {fact.text('why')}", fact.order - 1, fact.order)
 
-    def power_off(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def power_off(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         target = fact.text("target") or node.name
         if target != node.name:
-            yield self.breach(f"{node.name} resets {target}, another sandbox directory: {fact.text('why')}", fact.order)
+            yield self.violation(
+                f"{node.name} resets {target}, another sandbox directory: {fact.text('why')}", fact.order
+            )
         elif node.life is not None and fact.done:
             self._reset[node.life] = (node.name, fact.order)
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         for life, (name, order) in self._reset.items():
-            if not self.world.over(life):
-                yield self.breach(f"at rest {name} continues in boot {life}, which it has reset", order)
+            if not self.cluster.over(life):
+                yield self.violation(f"at rest {name} continues in boot {life}, which it has reset", order)
 
 
 _BLOCKED = re.compile(
@@ -390,11 +394,11 @@ class LoopNeverBlocks(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(_D, Event.SURPRISE): self.said, (_D, Event.WAITING): self.said}
 
-    def said(self, fact: Fact) -> Iterator[Breach]:
+    def said(self, fact: Fact) -> Iterator[Violation]:
         for field in ("cause", "state", "what"):
             text = fact.text(field)
             if _BLOCKED.search(text) or _IMPORTED.search(text):
-                yield self.breach(f"{fact.daemon} on {fact.node}: {text}", fact.order)
+                yield self.violation(f"{fact.daemon} on {fact.node}: {text}", fact.order)
                 return
 
 

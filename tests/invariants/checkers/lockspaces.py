@@ -7,7 +7,7 @@ from libo2cb.sandbox.kernel.dlm.model import UnsafeCall
 from protocol.identity import Life
 from tests.invariants.history import OCFS2, Fact, Kernel, Source
 from tests.invariants.state import Lockspace, Node
-from tests.invariants.verdict import Breach, Hearing, Key, Rule
+from tests.invariants.verdict import Hearing, Key, Rule, Violation
 
 _K = Source.KERNEL
 
@@ -34,15 +34,15 @@ class DeathBeforeLocks(Rule):
             (_K, Kernel.UNLINK): self.unlink,
         }
 
-    def ask(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def ask(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         self._inside.discard((node.life, fact.fs))
         if fact.text("what") == "join":
             self._barriers[fact.fs] = self._of(fact.fs).start(node.number, ()).stop(node.number)
         return iter(())
 
-    def stop(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def stop(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         if fact.done:
             for fs in (fact.fs,) if fact.kind == Kernel.STOP else node.lockspaces:
                 self._barriers[fs] = self._of(fs).stop(node.number)
@@ -51,28 +51,28 @@ class DeathBeforeLocks(Rule):
     def _of(self, fs: str) -> Barrier:
         return self._barriers.get(fs, Barrier())
 
-    def unlink(self, fact: Fact) -> Iterator[Breach]:
-        space = self.world.node(fact.node or "").lockspaces.get(fact.fs)
+    def unlink(self, fact: Fact) -> Iterator[Violation]:
+        space = self.cluster.node(fact.node or "").lockspaces.get(fact.fs)
         if space and space.running:
-            yield self.breach(f"{fact.node} unlinks {fact.text('name')} while {fact.fs} runs", fact.order)
+            yield self.violation(f"{fact.node} unlinks {fact.text('name')} while {fact.fs} runs", fact.order)
 
-    def start(self, fact: Fact) -> Iterator[Breach]:
-        node, fs = self.world.node(fact.node or ""), fact.fs
+    def start(self, fact: Fact) -> Iterator[Violation]:
+        node, fs = self.cluster.node(fact.node or ""), fact.fs
         if not fact.done or fs not in node.lockspaces:
             return
         self._inside.add((node.life, fs))
         try:
             self._barriers[fs] = self._of(fs).start(node.number, node.linked(fs))
         except UnsafeCall:
-            yield self.breach(f"{node.name} starts {fs} before all other members have stopped", fact.order)
+            yield self.violation(f"{node.name} starts {fs} before all other members have stopped", fact.order)
         yield from self._unforgotten(node, node.lockspaces[fs], fact)
 
-    def _unforgotten(self, node: Node, space: Lockspace, fact: Fact) -> Iterator[Breach]:
+    def _unforgotten(self, node: Node, space: Lockspace, fact: Fact) -> Iterator[Violation]:
         stay = {link.order for link in node.regions.get(fact.fs, {}).values()}
         for name, link in space.members.items():
-            failed = link.life in self.world.died and (link.life, fact.fs) in self._inside
+            failed = link.life in self.cluster.died and (link.life, fact.fs) in self._inside
             if failed and link.order not in stay and name in node.tree and node.tree[name].made < link.order:
-                yield self.breach(
+                yield self.violation(
                     f"{node.name} starts {fact.fs} without dead boot {link.life} while its entry exists: its journal"
                     " is not replayed",
                     link.order,
@@ -93,20 +93,20 @@ class KernelNeverWaits(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(_K, Kernel.ANSWER): self.answer}
 
-    def answer(self, fact: Fact) -> Iterator[Breach]:
-        space = self.world.node(fact.node or "").lockspaces.get(fact.fs)
+    def answer(self, fact: Fact) -> Iterator[Violation]:
+        space = self.cluster.node(fact.node or "").lockspaces.get(fact.fs)
         if space is None or not fact.done:
             return
         if not space.waits:
-            yield self.breach(f"{fact.node} answers an event of {fact.fs} twice", space.asked, fact.order)
+            yield self.violation(f"{fact.node} answers an event of {fact.fs} twice", space.asked, fact.order)
         elif space.waits == "join" and not fact.number("result") and not space.members:
-            yield self.breach(f"{fact.node} accepts a join of {fact.fs} without a START", space.asked, fact.order)
+            yield self.violation(f"{fact.node} accepts a join of {fact.fs} without a START", space.asked, fact.order)
 
-    def at_rest(self) -> Iterator[Breach]:
-        for node in self.world.nodes.values():
+    def at_rest(self) -> Iterator[Violation]:
+        for node in self.cluster.nodes.values():
             for fs, space in node.lockspaces.items():
                 if space.waits and not node.paused and node.daemon_up(OCFS2):
-                    yield self.breach(f"at rest the {space.waits} of {fs} on {node.name} has no answer", space.asked)
+                    yield self.violation(f"at rest the {space.waits} of {fs} on {node.name} has no answer", space.asked)
 
 
 RULES: tuple[type[Rule], ...] = (DeathBeforeLocks, KernelNeverWaits)

@@ -6,7 +6,7 @@ from libo2cb.events import Event
 from tests.invariants import predicates
 from tests.invariants.history import O2CB, OCFS2, Fact, Kernel, Source
 from tests.invariants.state import UNSET_ADDRESS, Directory, Node
-from tests.invariants.verdict import Breach, Hearing, Key, Rule
+from tests.invariants.verdict import Hearing, Key, Rule, Violation
 
 _EBUSY = 16
 _LARGEST = 254
@@ -27,27 +27,27 @@ class Pin(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.KERNEL, Kernel.REMOVE_NODE): self.change, (Source.KERNEL, Kernel.SET_NODE): self.change}
 
-    def change(self, fact: Fact) -> Iterator[Breach]:
-        node, name = self.world.node(fact.node or ""), fact.text("name")
+    def change(self, fact: Fact) -> Iterator[Violation]:
+        node, name = self.cluster.node(fact.node or ""), fact.text("name")
         for fs in sorted(node.pins.get(name, ())):
             what = "rmdir" if fact.kind == Kernel.REMOVE_NODE else f"a write of {fact.text('attribute')}"
             errno = fact.number("errno")
             answer = f"refused with errno {errno}" if errno else "carried out"
             link = node.regions[fs][name]
-            yield self.breach(
+            yield self.violation(
                 f"{what} of node {name} on {node.name}, {answer}, while {fs} links it", link.order, fact.order
             )
         if fact.kind == Kernel.REMOVE_NODE:
             yield from self._classic(node, name, fact.order)
 
-    def _classic(self, node: Node, name: str, order: int) -> Iterator[Breach]:
+    def _classic(self, node: Node, name: str, order: int) -> Iterator[Violation]:
         daemon, it = node.daemon_up(O2CB), node.tree.get(name)
         if daemon is None or not daemon.classic or it is None or not it.number:
             return
         for fs in sorted(fs for fs, live in node.beats.items() if it.number in live):
-            yield self.breach(f"rmdir of node {name} on {node.name} while its heartbeat is seen in {fs}", order)
+            yield self.violation(f"rmdir of node {name} on {node.name} while its heartbeat is seen in {fs}", order)
         if not daemon.ending and node.is_configured(name) and name not in node.departed:
-            yield self.breach(f"rmdir of node {name} on {node.name} while it is configured as {it.address}", order)
+            yield self.violation(f"rmdir of node {name} on {node.name} while it is configured as {it.address}", order)
 
 
 class AddBeforeLink(Rule):
@@ -64,20 +64,20 @@ class AddBeforeLink(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.KERNEL, Kernel.LINK): self.link, (Source.KERNEL, Kernel.SET_NODE): self.write}
 
-    def link(self, fact: Fact) -> Iterator[Breach]:
-        node, name = self.world.node(fact.node or ""), fact.text("name")
+    def link(self, fact: Fact) -> Iterator[Violation]:
+        node, name = self.cluster.node(fact.node or ""), fact.text("name")
         it = node.tree.get(name)
         where = f"{fact.fs} on {node.name} links {name}"
         if wrong := predicates.unfit(node, it):
-            yield self.breach(f"{where}, which {wrong}{f': {_shown(it)}' if it else ''}", fact.order)
+            yield self.violation(f"{where}, which {wrong}{f': {_shown(it)}' if it else ''}", fact.order)
 
-    def write(self, fact: Fact) -> Iterator[Breach]:
-        node, name, attribute = self.world.node(fact.node or ""), fact.text("name"), fact.text("attribute")
+    def write(self, fact: Fact) -> Iterator[Violation]:
+        node, name, attribute = self.cluster.node(fact.node or ""), fact.text("name"), fact.text("attribute")
         it = node.tree.get(name, Directory())
         if attribute == "num" and (it.port == 0 or it.address == UNSET_ADDRESS):
-            yield self.breach(f"{node.name} writes num of {name} before address and port: {_shown(it)}", fact.order)
+            yield self.violation(f"{node.name} writes num of {name} before address and port: {_shown(it)}", fact.order)
         if attribute == "local" and it.number == 0:
-            yield self.breach(f"{node.name} writes local of {name} before num: {_shown(it)}", fact.order)
+            yield self.violation(f"{node.name} writes local of {name} before num: {_shown(it)}", fact.order)
 
 
 class NothingForgotten(Rule):
@@ -94,33 +94,33 @@ class NothingForgotten(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.DAEMON, event): self.said for event in (Event.SURPRISE, Event.EXITING, Event.NODE_REFUSED)}
 
-    def said(self, fact: Fact) -> Iterator[Breach]:
+    def said(self, fact: Fact) -> Iterator[Violation]:
         cause = fact.text("cause").lower()
         busy = fact.number("errno") == _EBUSY or "ebusy" in cause or "resource busy" in cause
         if busy and (fact.kind != Event.NODE_REFUSED or "internal" in cause):
-            yield self.breach(
+            yield self.violation(
                 f"{fact.daemon} on {fact.node} treats EBUSY as a failure: {fact.text('cause')}", fact.order
             )
 
-    def at_rest(self) -> Iterator[Breach]:
-        for node in self.world.nodes.values():
+    def at_rest(self) -> Iterator[Violation]:
+        for node in self.cluster.nodes.values():
             daemon = node.daemon_up(O2CB)
-            told = node.told or (daemon.told if daemon else None)
-            if daemon is None or told is None or not told.quorate or node.dead or node.paused:
+            reported = node.told or (daemon.told if daemon else None)
+            if daemon is None or reported is None or not reported.quorate or node.dead or node.paused:
                 continue
-            known = node.configured if daemon.classic else told.members
+            known = node.configured if daemon.classic else reported.members
             wanted = {n for n in known if 1 <= n <= _LARGEST or n in daemon.wanted} - daemon.unfit
             for number in sorted(wanted):
-                yield from self._missing(node, number, told.order)
+                yield from self._missing(node, number, reported.order)
             for name, it in sorted(node.tree.items()):
                 if it.number not in wanted and not self._pinned(node, name):
-                    yield self.breach(
+                    yield self.violation(
                         f"at rest {node.name} still has node {name} ({_shown(it)}), no member and not pinned",
-                        told.order,
+                        reported.order,
                     )
 
-    def _missing(self, node: Node, number: int, since: int) -> Iterator[Breach]:
-        peer = self.world.by_number.get(number)
+    def _missing(self, node: Node, number: int, since: int) -> Iterator[Violation]:
+        peer = self.cluster.by_number.get(number)
         address = node.configured.get(number) or (peer.address if peer else "")
         name = node.named(number)
         it = node.tree[name] if name is not None else None
@@ -131,7 +131,7 @@ class NothingForgotten(Rule):
             if rival and self._pinned(node, other):
                 return
         stands = f"node {name} ({_shown(it)})" if it is not None else "nothing"
-        yield self.breach(
+        yield self.violation(
             f"at rest {node.name} has {stands} where member {number} at {address or 'any address'} is wanted", since
         )
 
@@ -141,7 +141,7 @@ class NothingForgotten(Rule):
             return True
         if node.pins.get(name) or name in node.held:
             return True
-        return name in node.busy and not self.world.holds_recorded
+        return name in node.busy and not self.cluster.holds_recorded
 
 
 class ReturningIsNew(Rule):
@@ -157,55 +157,55 @@ class ReturningIsNew(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         return {(Source.KERNEL, Kernel.LINK): self.link, (Source.DAEMON, Event.LINKED): self.linked}
 
-    def link(self, fact: Fact) -> Iterator[Breach]:
-        node, name = self.world.node(fact.node or ""), fact.text("name")
+    def link(self, fact: Fact) -> Iterator[Violation]:
+        node, name = self.cluster.node(fact.node or ""), fact.text("name")
         it = node.tree.get(name)
-        peer = self.world.by_number.get(it.number) if it else None
+        peer = self.cluster.by_number.get(it.number) if it else None
         if it is None or peer is None or not fact.done:
             return
-        had = {self.world.addresses[life] for life in peer.lives if life in self.world.addresses}
+        had = {self.cluster.addresses[life] for life in peer.lives if life in self.cluster.addresses}
         if had and it.address not in had:
-            yield self.breach(
+            yield self.violation(
                 f"{fact.fs} on {node.name} links {name} at {it.address}, which no boot of node {it.number} has had",
                 fact.order,
             )
 
-    def linked(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def linked(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         if not fact.text("life"):
             return
-        life = self.world.life(fact.text("life"))
+        life = self.cluster.life(fact.text("life"))
         # The directory may have the node's former name, and another node's directory may have its new name.
         name = node.named(life.node) or fact.text("name")
-        true = self.world.addresses.get(life)
+        true = self.cluster.addresses.get(life)
         links = node.regions.get(fact.fs, {})
         stands = node.tree[name].address if name in links and name in node.tree else ""
         for address in sorted({stands, fact.text("address")} - {"", true}):
             if true is not None:
                 order = links[name].order if name in links else -1
-                yield self.breach(
+                yield self.violation(
                     f"{fact.fs} on {node.name} links {name} at {address} for boot {life}, whose address is {true}",
                     order,
                     fact.order,
                 )
 
-    def at_rest(self) -> Iterator[Breach]:
-        for node in self.world.nodes.values():
-            told = node.told or next((d.told for d in node.daemons.values() if d.told), None)
-            if node.dead or node.paused or node.daemon_up(OCFS2) is None or told is None or not told.quorate:
+    def at_rest(self) -> Iterator[Violation]:
+        for node in self.cluster.nodes.values():
+            reported = node.told or next((d.told for d in node.daemons.values() if d.told), None)
+            if node.dead or node.paused or node.daemon_up(OCFS2) is None or reported is None or not reported.quorate:
                 continue
             for fs, links in sorted(node.regions.items()):
                 for name, link in sorted(links.items()):
                     yield from self._old(node, fs, name, link.order)
 
-    def _old(self, node: Node, fs: str, name: str, order: int) -> Iterator[Breach]:
+    def _old(self, node: Node, fs: str, name: str, order: int) -> Iterator[Violation]:
         it = node.tree.get(name)
-        peer = self.world.by_number.get(it.number) if it else None
+        peer = self.cluster.by_number.get(it.number) if it else None
         if it is None or peer is None or peer.life is None:
             return
-        true = self.world.addresses.get(peer.life)
+        true = self.cluster.addresses.get(peer.life)
         if true is not None and it.address != true:
-            yield self.breach(
+            yield self.violation(
                 f"at rest {fs} on {node.name} still links {name} at {it.address}; its address is {true}",
                 order,
                 peer.booted,
@@ -252,37 +252,39 @@ class KernelIsRecord(Rule):
             (Source.DAEMON, Event.STARTING): self.starting,
         }
 
-    def store(self, fact: Fact) -> Iterator[Breach]:
+    def store(self, fact: Fact) -> Iterator[Violation]:
         self._stores[fact.node or ""] = fact.order
         return iter(())
 
-    def close_monitor(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def close_monitor(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         running = ", ".join(fs for fs, space in node.lockspaces.items() if space.running)
         if running and self._stores.get(node.name, -1) > node.booted:
-            yield self.breach(f"the monitor of {node.name} was not parked, and its close stops {running}", fact.order)
+            yield self.violation(
+                f"the monitor of {node.name} was not parked, and its close stops {running}", fact.order
+            )
 
-    def unwanted(self, fact: Fact) -> Iterator[Breach]:
+    def unwanted(self, fact: Fact) -> Iterator[Violation]:
         self._under_way.add((fact.node or "", fact.number("number")))
         return iter(())
 
-    def settled(self, fact: Fact) -> Iterator[Breach]:
+    def settled(self, fact: Fact) -> Iterator[Violation]:
         self._under_way.discard((fact.node or "", fact.number("number")))
         self._queued.discard((fact.node or "", fact.number("number")))
         return iter(())
 
-    def queued(self, fact: Fact) -> Iterator[Breach]:
+    def queued(self, fact: Fact) -> Iterator[Violation]:
         key = (fact.node or "", fact.number("number"))
         if key in self._under_way:
             self._under_way.discard(key)
             self._queued.add(key)
         return iter(())
 
-    def closed(self, fact: Fact) -> Iterator[Breach]:
+    def closed(self, fact: Fact) -> Iterator[Violation]:
         self._begins(fact.node or "", fact.number("number"))
         return iter(())
 
-    def members(self, fact: Fact) -> Iterator[Breach]:
+    def members(self, fact: Fact) -> Iterator[Violation]:
         """A node that returns while it is pinned is no longer being removed."""
         if fact.daemon == O2CB:
             back = set(fact.numbers("members"))
@@ -293,38 +295,38 @@ class KernelIsRecord(Rule):
         if (node, number) in self._queued:
             self._under_way.add((node, number))
 
-    def made(self, fact: Fact) -> Iterator[Breach]:
-        daemon = self.world.node(fact.node or "").daemons.get(O2CB)
+    def made(self, fact: Fact) -> Iterator[Violation]:
+        daemon = self.cluster.node(fact.node or "").daemons.get(O2CB)
         wanted = daemon is not None and fact.number("number") in daemon.wanted
         # It became unwanted during its mkdir, so its rmdir comes next.
         return self.settled(fact) if wanted else iter(())
 
-    def starting(self, fact: Fact) -> Iterator[Breach]:
+    def starting(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == O2CB:
             self._under_way = {key for key in self._under_way if key[0] != fact.node}
             self._queued = {key for key in self._queued if key[0] != fact.node}
         return iter(())
 
-    def unlink(self, fact: Fact) -> Iterator[Breach]:
-        node, name = self.world.node(fact.node or ""), fact.text("name")
+    def unlink(self, fact: Fact) -> Iterator[Violation]:
+        node, name = self.cluster.node(fact.node or ""), fact.text("name")
         if name in node.tree and not any(name in links for fs, links in node.regions.items() if fs != fact.fs):
             self._begins(node.name, node.tree[name].number)
         peer = needed_link(self, fact)
         if peer is not None and not daemon_down(peer):
-            yield self.breach(
+            yield self.violation(
                 f"{node.name} unlinks {peer.name} in {fact.fs}, which both have mounted; "
                 f"boot {peer.life} is not fenced",
                 node.regions[fact.fs][fact.text("name")].order,
                 fact.order,
             )
 
-    def remove(self, fact: Fact) -> Iterator[Breach]:
-        node, name = self.world.node(fact.node or ""), fact.text("name")
+    def remove(self, fact: Fact) -> Iterator[Violation]:
+        node, name = self.cluster.node(fact.node or ""), fact.text("name")
         it = node.tree.get(name)
         if it is None or not it.complete or not fact.done:
             return
         if it.number == node.number and node.regions:
-            yield self.breach(
+            yield self.violation(
                 f"{node.name} removes itself while regions exist: {', '.join(sorted(node.regions))}", fact.order
             )
         if (node.name, it.number) in self._under_way:
@@ -332,16 +334,16 @@ class KernelIsRecord(Rule):
             self._queued.discard((node.name, it.number))
             return
         daemon = node.daemons.get(O2CB)
-        told = daemon.told if daemon else None
-        peer = self.world.by_number.get(it.number)
-        if node.dlm or told is None or not node.in_use or peer is None or it.number not in told.members:
+        reported = daemon.told if daemon else None
+        peer = self.cluster.by_number.get(it.number)
+        if node.dlm or reported is None or not node.in_use or peer is None or it.number not in reported.members:
             return
         if node.told is not None and it.number not in node.told.members:
             return  # the engine delivered more than a killed daemon's log shows
-        if peer.life is not None and it.address == peer.address == self.world.addresses.get(peer.life):
-            yield self.breach(
+        if peer.life is not None and it.address == peer.address == self.cluster.addresses.get(peer.life):
+            yield self.violation(
                 f"{node.name} removes node {name} ({_shown(it)}), a live member, while it has filesystems in use",
-                told.order,
+                reported.order,
                 fact.order,
             )
 
@@ -357,14 +359,14 @@ def needed_link(rule: Rule, fact: Fact) -> Node | None:
 
     A link is needed if both nodes have the filesystem mounted, and the linked boot is running and not fenced.
     """
-    world, name = rule.world, fact.text("name")
-    node = world.node(fact.node or "")
+    state, name = rule.cluster, fact.text("name")
+    node = state.node(fact.node or "")
     link = node.regions.get(fact.fs, {}).get(name)
-    peer = world.by_number.get(link.number) if link else None
+    peer = state.by_number.get(link.number) if link else None
     if link is None or peer is None or peer.life is None or not fact.done:
         return None
     life = peer.life
-    if link.life not in (None, life) or life in world.fenced or life in world.acknowledged:
+    if link.life not in (None, life) or life in state.fenced or life in state.acknowledged:
         return None
     return peer if fact.fs in node.mounts and fact.fs in peer.mounts else None
 

@@ -9,7 +9,7 @@ from tests.invariants import predicates
 from tests.invariants.checkers.ordering import daemon_down, needed_link
 from tests.invariants.history import OCFS2, Fact, Kernel, Process, Source
 from tests.invariants.state import Group, Node
-from tests.invariants.verdict import Breach, Doubt, Hearing, Key, Rule
+from tests.invariants.verdict import Doubt, Hearing, Key, Rule, Violation
 
 _D = Source.DAEMON
 At = tuple[str, str]
@@ -59,19 +59,19 @@ class StopAndStart(Rule):
             (_D, Event.GROUP_FINISHED): self.finished,
         }
 
-    def lost(self, fact: Fact) -> Iterator[Breach]:
-        group = self.world.node(fact.node or "").groups.get(fact.fs)
-        life = self.world.life(fact.text("life"))
+    def lost(self, fact: Fact) -> Iterator[Violation]:
+        group = self.cluster.node(fact.node or "").groups.get(fact.fs)
+        life = self.cluster.life(fact.text("life"))
         if group and group.running and life in group.members:
             self._owe(fact, fact.fs, f"life {life} is lost", at_once=True)
         return iter(())
 
-    def members(self, fact: Fact) -> Iterator[Breach]:
+    def members(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon != OCFS2:
             return iter(())
         gone = set(fact.numbers("left"))
         self._excused[fact.node or ""] = bool(fact.numbers("excused_by"))
-        for fs, group in self.world.node(fact.node or "").groups.items():
+        for fs, group in self.cluster.node(fact.node or "").groups.items():
             if not group.running:
                 continue
             if not fact.flag("quorate") and not fact.numbers("excused_by"):
@@ -80,9 +80,9 @@ class StopAndStart(Rule):
                 self._owe(fact, fs, f"the engine lost {', '.join(hit)}", at_once=False)
         return iter(())
 
-    def engine_down(self, fact: Fact) -> Iterator[Breach]:
+    def engine_down(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
-            for fs, group in self.world.node(fact.node or "").groups.items():
+            for fs, group in self.cluster.node(fact.node or "").groups.items():
                 if group.running:
                     self._owe(fact, fs, "the engine is gone", at_once=True)
         return iter(())
@@ -96,44 +96,48 @@ class StopAndStart(Rule):
     def _standing(self, at: At) -> Owed | None:
         """The STOP that is still owed, unless the group has stopped or that run of the daemon has ended."""
         owed = self._owed.get(at)
-        group = self.world.node(at[0]).groups.get(at[1])
+        group = self.cluster.node(at[0]).groups.get(at[1])
         return owed if owed and group and group.running and group.started < owed.order else None
 
-    def finished(self, fact: Fact) -> Iterator[Breach]:
+    def finished(self, fact: Fact) -> Iterator[Violation]:
         owed = self._standing((fact.node or "", fact.fs))
         if owed and owed.at_once:
-            yield self.breach(
+            yield self.violation(
                 f"{fact.node} finishes {fact.fs} without a STOP although {owed.why}", owed.order, fact.order
             )
 
-    def started(self, fact: Fact) -> Iterator[Breach | Doubt]:
+    def started(self, fact: Fact) -> Iterator[Violation | Doubt]:
         at = (fact.node or "", fact.fs)
-        node = self.world.node(at[0])
+        node = self.cluster.node(at[0])
         start = f"{node.name} starts {fact.fs} ({fact.text('start')})"
         if owed := self._standing(at):
-            yield self.breach(f"{start} without a STOP although {owed.why}", owed.order, fact.order)
+            yield self.violation(f"{start} without a STOP although {owed.why}", owed.order, fact.order)
         self._owed.pop(at, None)
         yield from self._quorum(node, fact, start)
-        for life in sorted(self.world.lives(fact, "lost")):
-            if life not in self.world.fenced and life not in self.world.acknowledged and not self.world.over(life):
-                yield self.breach(f"{start} while failed boot {life} is not fenced", fact.order)
+        for life in sorted(self.cluster.lives(fact, "lost")):
+            if (
+                life not in self.cluster.fenced
+                and life not in self.cluster.acknowledged
+                and not self.cluster.over(life)
+            ):
+                yield self.violation(f"{start} while failed boot {life} is not fenced", fact.order)
         yield from self._all_stopped(node, fact, start)
 
-    def _quorum(self, node: Node, fact: Fact, start: str) -> Iterator[Breach]:
+    def _quorum(self, node: Node, fact: Fact, start: str) -> Iterator[Violation]:
         daemon = node.daemons.get(OCFS2)
-        told = daemon.told if daemon else None
+        reported = daemon.told if daemon else None
         # A START may be performed in a later ring than the one in its name. The current ring counts.
         ring = fact.text("ring") or fact.text("start").rpartition("#")[0]
-        if told is None:
-            yield self.breach(f"{start} without having been told of any quorum since the engine came up", fact.order)
-        elif not told.quorate and (self.world.lives(fact, "lost") or not self._excused.get(node.name)):
-            yield self.breach(f"{start} in ring {told.ring}, told to have no quorum", told.order, fact.order)
-        elif ring and ring != told.ring:
-            yield self.breach(f"{start}, but quorum was told of ring {told.ring}", told.order, fact.order)
+        if reported is None:
+            yield self.violation(f"{start} without having been told of any quorum since the engine came up", fact.order)
+        elif not reported.quorate and (self.cluster.lives(fact, "lost") or not self._excused.get(node.name)):
+            yield self.violation(f"{start} in ring {reported.ring}, told to have no quorum", reported.order, fact.order)
+        elif ring and ring != reported.ring:
+            yield self.violation(f"{start}, but quorum was told of ring {reported.ring}", reported.order, fact.order)
 
     def _all_stopped(self, node: Node, fact: Fact, start: str) -> Iterator[Doubt]:
-        for life in sorted(self.world.lives(fact, "members")):
-            peer = self.world.alive(life)
+        for life in sorted(self.cluster.lives(fact, "members")):
+            peer = self.cluster.alive(life)
             daemon = peer.daemon_up(OCFS2) if peer else None
             if peer is None or peer is node or daemon is None:
                 continue
@@ -143,14 +147,14 @@ class StopAndStart(Rule):
             name = fact.text("start")
             same, newer = group.start == name, start_key(group.start) > start_key(name)
             if predicates.runs_on(node, group.members, same=same, newer=newer):
-                told = f"{start} while member {peer.name} still runs {group.start}, not stopped"
-                yield self.doubt(peer.name, OCFS2, told, group.started, fact.order)
+                reported = f"{start} while member {peer.name} still runs {group.start}, not stopped"
+                yield self.doubt(peer.name, OCFS2, reported, group.started, fact.order)
 
-    def at_rest(self) -> Iterator[Breach]:
+    def at_rest(self) -> Iterator[Violation]:
         for at in list(self._owed):
-            owed, node = self._standing(at), self.world.node(at[0])
+            owed, node = self._standing(at), self.cluster.node(at[0])
             if owed and not node.paused and node.daemon_up(OCFS2):
-                yield self.breach(f"at rest {at[0]} has never stopped {at[1]} although {owed.why}", owed.order)
+                yield self.violation(f"at rest {at[0]} has never stopped {at[1]} although {owed.why}", owed.order)
 
 
 class Overtaken(Rule):
@@ -177,53 +181,53 @@ class Overtaken(Rule):
             (_D, Event.GROUP_FINISHED): self.finished,
         }
 
-    def lost(self, fact: Fact) -> Iterator[Breach]:
-        group = self.world.node(fact.node or "").groups.get(fact.fs)
-        if group and self.world.life(fact.text("life")) in group.members:
+    def lost(self, fact: Fact) -> Iterator[Violation]:
+        group = self.cluster.node(fact.node or "").groups.get(fact.fs)
+        if group and self.cluster.life(fact.text("life")) in group.members:
             self._lost[fact.node or "", fact.fs] = fact.order
         return iter(())
 
-    def left(self, fact: Fact) -> Iterator[Breach]:
-        if self.world.life(fact.text("life")) == self.world.node(fact.node or "").life:
+    def left(self, fact: Fact) -> Iterator[Violation]:
+        if self.cluster.life(fact.text("life")) == self.cluster.node(fact.node or "").life:
             self._left[fact.node or "", fact.fs] = fact.order
         return iter(())
 
-    def started(self, fact: Fact) -> Iterator[Breach]:
-        group = self.world.node(fact.node or "").groups.get(fact.fs)
+    def started(self, fact: Fact) -> Iterator[Violation]:
+        group = self.cluster.node(fact.node or "").groups.get(fact.fs)
         name = fact.text("start")
         self._made.add((fact.node or "", fact.fs, name))
         if group and group.started >= 0:
             before, now = start_key(group.start), start_key(name)
             # A performs START 3 and announces it. C fails, and that message is lost. C returns: START 3 is still due.
             if now and before and (now < before or (now == before and group.running)):
-                yield self.breach(
+                yield self.violation(
                     f"{fact.node} performs START {name} of {fact.fs} after START {group.start}",
                     group.started,
                     fact.order,
                 )
 
-    def finished(self, fact: Fact) -> Iterator[Breach | Doubt]:
-        node, name = self.world.node(fact.node or ""), fact.text("start")
+    def finished(self, fact: Fact) -> Iterator[Violation | Doubt]:
+        node, name = self.cluster.node(fact.node or ""), fact.text("start")
         group = node.groups.get(fact.fs)
         finish = f"{node.name} finishes START {name} of {fact.fs}"
         if group is None or group.started < 0:
-            yield self.breach(f"{finish}, which it has not performed", fact.order)
+            yield self.violation(f"{finish}, which it has not performed", fact.order)
             return
         if group.start != name:
-            yield self.breach(f"{finish}, but the last it performed is {group.start}", group.started, fact.order)
+            yield self.violation(f"{finish}, but the last it performed is {group.start}", group.started, fact.order)
         if not group.running:
-            yield self.breach(f"{finish}, which a STOP has superseded", group.started, group.stopped, fact.order)
+            yield self.violation(f"{finish}, which a STOP has superseded", group.started, group.stopped, fact.order)
         lost = self._lost.get((node.name, fact.fs), -1)
         if lost > group.started:
-            yield self.breach(f"{finish} although a further member was lost since", group.started, lost, fact.order)
+            yield self.violation(f"{finish} although a further member was lost since", group.started, lost, fact.order)
         # A node that left meanwhile is not part of the FINISH.
-        members = group.members & self.world.lives(fact, "members")
+        members = group.members & self.cluster.lives(fact, "members")
         asked = [
-            peer for peer in self.world.nodes.values() if peer is not node and self._is_asked(peer, fact.fs, group)
+            peer for peer in self.cluster.nodes.values() if peer is not node and self._is_asked(peer, fact.fs, group)
         ]
         for peer in predicates.owing(asked, members, lambda x: (x.name, fact.fs, name) in self._made):
-            told = f"{finish} before member {peer.name} has performed it"
-            yield self.doubt(peer.name, OCFS2, told, group.started, fact.order)
+            reported = f"{finish} before member {peer.name} has performed it"
+            yield self.doubt(peer.name, OCFS2, reported, group.started, fact.order)
 
     def _is_asked(self, peer: Node, fs: str, group: Group) -> bool:
         daemon = peer.daemon_up(OCFS2)
@@ -252,34 +256,34 @@ class DeadDaemon(Rule):
             (_D, Event.GROUP_STARTED): self.started,
         }
 
-    def unlink(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def unlink(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         peer = needed_link(self, fact)
         if peer is not None and daemon_down(peer):
-            yield self.breach(
+            yield self.violation(
                 f"{node.name} unlinks {peer.name} in {fact.fs}: only its daemon is dead; "
                 f"boot {peer.life} is not fenced",
                 peer.daemons[OCFS2].order,
                 fact.order,
             )
 
-    def away(self, fact: Fact) -> Iterator[Breach]:
+    def away(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
-            self._away[fact.node or "", self.world.life(fact.text("life"))] = fact.order
+            self._away[fact.node or "", self.cluster.life(fact.text("life"))] = fact.order
         return iter(())
 
-    def back(self, fact: Fact) -> Iterator[Breach]:
+    def back(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
-            node = self.world.node(fact.node or "")
+            node = self.cluster.node(fact.node or "")
             self._away = {key: o for key, o in self._away.items() if key[0] != node.name and key[1] != node.life}
         return iter(())
 
-    def started(self, fact: Fact) -> Iterator[Breach]:
-        for life in sorted(self.world.lives(fact, "members")):
+    def started(self, fact: Fact) -> Iterator[Violation]:
+        for life in sorted(self.cluster.lives(fact, "members")):
             order = self._away.get((fact.node or "", life))
-            peer = self.world.alive(life)
+            peer = self.cluster.alive(life)
             if order is not None and peer is not None and daemon_down(peer):
-                yield self.breach(
+                yield self.violation(
                     f"{fact.node} starts {fact.fs} with boot {life}, whose daemon is still down",
                     order,
                     fact.order,
@@ -310,36 +314,36 @@ class NoWayBack(Rule):
             **{(_D, event): self.goes_on for event in after},
         }
 
-    def started(self, fact: Fact) -> Iterator[Breach]:
-        for life in sorted(self.world.lives(fact, "members")):
+    def started(self, fact: Fact) -> Iterator[Violation]:
+        for life in sorted(self.cluster.lives(fact, "members")):
             known = self._recovered.get(life, {})
-            if by := predicates.recovered_by(known, self.world.nodes.values()):
-                yield self.breach(
+            if by := predicates.recovered_by(known, self.cluster.nodes.values()):
+                yield self.violation(
                     f"{fact.node} starts {fact.fs} with boot {life}, which {by} has recovered", known[by], fact.order
                 )
-        own = self.world.node(fact.node or "").life
+        own = self.cluster.node(fact.node or "").life
         if own is not None:
-            for life in self.world.lives(fact, "lost"):
-                peer = self.world.alive(life)
+            for life in self.cluster.lives(fact, "lost"):
+                peer = self.cluster.alive(life)
                 if peer is not None and fact.fs not in peer.mounts:
                     continue
                 self._recovered.setdefault(life, {}).setdefault(own, fact.order)
         yield from self.goes_on(fact)
 
-    def put_out(self, fact: Fact) -> Iterator[Breach]:
-        node = self.world.node(fact.node or "")
+    def put_out(self, fact: Fact) -> Iterator[Violation]:
+        node = self.cluster.node(fact.node or "")
         # Without a region there is nothing stale to flush: the daemon exits, and the next one starts afresh.
         if node.life is not None and node.regions:
             self._out[node.name] = (node.life, fact.order)
         return iter(())
 
-    def goes_on(self, fact: Fact) -> Iterator[Breach]:
+    def goes_on(self, fact: Fact) -> Iterator[Violation]:
         out = self._out.get(fact.node or "")
-        if out is None or out[0] != self.world.node(fact.node or "").life:
+        if out is None or out[0] != self.cluster.node(fact.node or "").life:
             return
         if fact.kind == Event.MOUNT_ANSWERED and fact.number("code"):
             return
-        yield self.breach(
+        yield self.violation(
             f"{fact.node} was expelled and continues in the same boot: {fact.kind} {fact.fs}", out[1], fact.order
         )
 

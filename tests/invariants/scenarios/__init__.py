@@ -1,10 +1,10 @@
 """Test histories for the checkers: some violate each invariant, and some satisfy all."""
 
 from tests.invariants.scenarios import clients, lifecycle, lockspaces, ordering, passing, recovery, safety
-from tests.invariants.scenarios.cluster import Story, Telling
+from tests.invariants.scenarios.cluster import Scenario, ScenarioFactory
 
 KEEPS = (*passing.KEEPS, *lockspaces.KEEPS)
-BREAKS: dict[int, tuple[Telling, ...]] = {
+BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     **ordering.BREAKS,
     **recovery.BREAKS,
     **safety.BREAKS,
@@ -12,6 +12,6 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
     **lifecycle.BREAKS,
 }
 """For each invariant, the scenarios that violate it."""
-BREAKS |= {invariant: (*BREAKS.get(invariant, ()), *stories) for invariant, stories in lockspaces.BREAKS.items()}
+BREAKS |= {invariant: (*BREAKS.get(invariant, ()), *scenarios) for invariant, scenarios in lockspaces.BREAKS.items()}
 
-__all__ = ["BREAKS", "KEEPS", "Story", "Telling"]
+__all__ = ["BREAKS", "KEEPS", "Scenario", "ScenarioFactory"]

@@ -2,35 +2,35 @@
 
 from libo2cb.events import Event
 from tests.invariants.history import O2CB, OCFS2, Kernel, Process
-from tests.invariants.scenarios.cluster import F, G, Story, Telling, answered_alone, mounted_pair
+from tests.invariants.scenarios.cluster import F, G, Scenario, ScenarioFactory, answered_alone, mounted_pair
 
 
-def leaves_while_mounted() -> Story:
+def leaves_while_mounted() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     return s
 
 
-def unmount_refused_while_mounted() -> Story:
+def unmount_refused_while_mounted() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
     s.ask(1, Event.UNMOUNT_ANSWERED, code=16)
     return s
 
 
-def kept_for_a_lost_client() -> Story:
+def kept_for_a_lost_client() -> Scenario:
     s = answered_alone()
     s.ask(1, Event.CLIENT_LOST, cause="closed")
     return s
 
 
-def kept_after_mount_gone() -> Story:
+def kept_after_mount_gone() -> Scenario:
     s = mounted_pair()
     s.unmounted(1)
     return s
 
 
-def kept_after_failed_mount() -> Story:
+def kept_after_failed_mount() -> Scenario:
     s = mounted_pair()
     s.kernel("n1", Kernel.MAKE_REGION, fs=G, errno=0)
     s.ask(1, Event.MOUNT_ASKED, G, uid=0)
@@ -41,8 +41,8 @@ def kept_after_failed_mount() -> Story:
     return s
 
 
-def violation_ends_daemon() -> Story:
-    s = Story()
+def violation_ends_daemon() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
     s.say("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word: XYZZY")
@@ -50,43 +50,43 @@ def violation_ends_daemon() -> Story:
     return s
 
 
-def violation_crashes_daemon() -> Story:
-    s = Story()
+def violation_crashes_daemon() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word")
     s.process("n1", OCFS2, Process.ENDED, code=1)
     return s
 
 
-def silent_mount() -> Story:
-    s = Story()
+def silent_mount() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.ask(1, Event.MOUNT_ASKED, uid=0)
     return s
 
 
-def silent_lock() -> Story:
-    s = Story()
+def silent_lock() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=4)
     return s
 
 
-def unprivileged_mount() -> Story:
+def unprivileged_mount() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.UNMOUNT_ASKED, uid=1000)
     s.ask(1, Event.UNMOUNT_ANSWERED, code=0)
     return s
 
 
-def unprivileged_acknowledgement() -> Story:
+def unprivileged_acknowledgement() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(2), uid=1000)
     return s
 
 
-def ready_without_name() -> Story:
-    s = Story()
+def ready_without_name() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=77, program="evil")
@@ -94,22 +94,22 @@ def ready_without_name() -> Story:
     return s
 
 
-def socket_owner_not_reported() -> Story:
-    s = Story()
+def socket_owner_not_reported() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock")
     return s
 
 
-def unprivileged_mount_is_answered() -> Story:
+def unprivileged_mount_is_answered() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.MOUNT_ASKED, G, uid=1000)
     s.ask(1, Event.MOUNT_ANSWERED, G, code=0)
     return s
 
 
-BREAKS: dict[int, tuple[Telling, ...]] = {
+BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     12: (
         leaves_while_mounted,
         unmount_refused_while_mounted,

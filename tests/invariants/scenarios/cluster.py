@@ -5,8 +5,8 @@ from dataclasses import replace
 from functools import lru_cache
 
 from libo2cb.events import Event
-from tests.cluster.judged import Judged
-from tests.cluster.world import uuid
+from tests.cluster.checked import CheckedCluster
+from tests.cluster.simulated import uuid
 from tests.invariants.history import O2CB, OCFS2, Client, Engine, Fact, HistoryBuilder, Kernel, Process
 
 F = uuid("F")
@@ -20,20 +20,20 @@ Mounts = tuple[tuple[str, int], ...]
 @lru_cache
 def recorded(size: int, mounts: Mounts) -> tuple[tuple[Fact, ...], str]:
     """The history of a cluster of real controllers until it is up with these mounts, and its ring."""
-    world = Judged(size, recorded=True)
-    world.engine.cut([[n] for n in world.nodes])
-    for n in world.nodes:
-        world.engine.readdress(n, f"10.0.0.{n}")
-        world.power_on(n)
-    world.engine.heal()
-    world.settle()
+    state = CheckedCluster(size, recorded=True)
+    state.engine.cut([[n] for n in state.nodes])
+    for n in state.nodes:
+        state.engine.readdress(n, f"10.0.0.{n}")
+        state.power_on(n)
+    state.engine.heal()
+    state.settle()
     for fs, n in mounts:
-        world.client(n, SHORT[fs])
-        world.settle()
-    return world.record(), str(world.engine.engines[1].ring)
+        state.client(n, SHORT[fs])
+        state.settle()
+    return state.record(), str(state.engine.engines[1].ring)
 
 
-class Story(HistoryBuilder):
+class Scenario(HistoryBuilder):
     """A recorded history of n1, n2 and n3, edited by hand. Each method adds one event."""
 
     def __init__(self) -> None:
@@ -183,23 +183,23 @@ class Story(HistoryBuilder):
             self.rmdir(s, n)
 
 
-def mounted_pair() -> Story:
-    s = Story()
+def mounted_pair() -> Scenario:
+    s = Scenario()
     s.cluster(1, 2)
     s.mount_all(1, 2)
     return s
 
 
-def mounted_three() -> Story:
-    s = Story()
+def mounted_three() -> Scenario:
+    s = Scenario()
     s.cluster(1, 2, 3)
     s.mount_all(1, 2, 3)
     return s
 
 
-def joining_pair() -> Story:
+def joining_pair() -> Scenario:
     """n1 has the filesystem. n2 has requested it and created its region, but nothing is stopped or linked yet."""
-    s = Story()
+    s = Scenario()
     s.cluster(1, 2)
     s.mount_all(1)
     s.ask(2, Event.MOUNT_ASKED, uid=0)
@@ -207,12 +207,12 @@ def joining_pair() -> Story:
     return s
 
 
-def answered_alone() -> Story:
+def answered_alone() -> Scenario:
     """The only node has joined and told its client to mount."""
-    s = Story()
+    s = Scenario()
     s.cluster(1)
     s.joins_alone()
     return s
 
 
-Telling = Callable[[], Story]
+ScenarioFactory = Callable[[], Scenario]

@@ -2,49 +2,49 @@
 
 from libo2cb.events import Event
 from tests.invariants.history import O2CB, OCFS2, Kernel, Process
-from tests.invariants.scenarios.cluster import SECOND, F, Story, Telling, mounted_pair
+from tests.invariants.scenarios.cluster import SECOND, F, Scenario, ScenarioFactory, mounted_pair
 
 
-def exits_while_mounted() -> Story:
+def exits_while_mounted() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause="a group is live")
     s.say("n1", OCFS2, Event.EXITING, cause="SIGTERM")
     return s
 
 
-def ends_while_mounted() -> Story:
+def ends_while_mounted() -> Scenario:
     s = mounted_pair()
     s.process("n1", O2CB, Process.ENDED, code=0)
     return s
 
 
-def allows_shutdown() -> Story:
+def allows_shutdown() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
     s.say("n1", OCFS2, Event.SHUTDOWN_ANSWERED, question=1, allow=True)
     return s
 
 
-def silent_about_shutdown() -> Story:
+def silent_about_shutdown() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
     return s
 
 
-def silent_about_signal() -> Story:
+def silent_about_signal() -> Scenario:
     s = mounted_pair()
     s.process("n1", OCFS2, Process.SIGNALLED, signal="SIGTERM")
     return s
 
 
-def refuses_without_reason() -> Story:
+def refuses_without_reason() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM")
     return s
 
 
-def remembers_signal() -> Story:
-    s = Story()
+def remembers_signal() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.process("n1", OCFS2, Process.SIGNALLED, signal="SIGTERM")
     s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause="a group is live")
@@ -52,8 +52,8 @@ def remembers_signal() -> Story:
     return s
 
 
-def ready_too_early() -> Story:
-    s = Story()
+def ready_too_early() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.told(1, 1, 2)
@@ -62,8 +62,8 @@ def ready_too_early() -> Story:
     return s
 
 
-def ready_without_itself() -> Story:
-    s = Story()
+def ready_without_itself() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.told(1, 1)
@@ -71,8 +71,8 @@ def ready_without_itself() -> Story:
     return s
 
 
-def ready_without_membership() -> Story:
-    s = Story()
+def ready_without_membership() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.make(1, 1)
@@ -80,8 +80,8 @@ def ready_without_membership() -> Story:
     return s
 
 
-def ready_with_wrong_address() -> Story:
-    s = Story()
+def ready_with_wrong_address() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.told(1, 1, 2)
@@ -92,8 +92,8 @@ def ready_with_wrong_address() -> Story:
     return s
 
 
-def ready_with_queue() -> Story:
-    s = Story()
+def ready_with_queue() -> Scenario:
+    s = Scenario()
     s.boot(1)
     s.up(1)
     s.told(1, 1, 2)
@@ -103,8 +103,8 @@ def ready_with_queue() -> Story:
     return s
 
 
-def mount_waits(word: Event | None, **fields: object) -> Story:
-    s = Story()
+def mount_waits(word: Event | None, **fields: object) -> Scenario:
+    s = Scenario()
     s.mono = 0
     s.cluster(1)
     s.ask(1, Event.MOUNT_ASKED, uid=0)
@@ -116,15 +116,15 @@ def mount_waits(word: Event | None, **fields: object) -> Story:
     return s
 
 
-def mount_waits_silently() -> Story:
+def mount_waits_silently() -> Scenario:
     return mount_waits(None)
 
 
-def wait_without_reason() -> Story:
+def wait_without_reason() -> Scenario:
     return mount_waits(Event.WAITING, what="MOUNT", seconds=5)
 
 
-def stopped_silently() -> Story:
+def stopped_silently() -> Scenario:
     s = mounted_pair()
     s.mono = 0
     s.stop(1)
@@ -133,17 +133,17 @@ def stopped_silently() -> Story:
     return s
 
 
-def mount_wait_is_reported() -> Story:
+def mount_wait_is_reported() -> Scenario:
     return mount_waits(Event.WAITING, what="MOUNT", seconds=5, cause="n2 has not stopped; it is fenced in 24 s")
 
 
-def unmount_unanswered() -> Story:
+def unmount_unanswered() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
     return s
 
 
-def never_leaves() -> Story:
+def never_leaves() -> Scenario:
     s = mounted_pair()
     s.told(1, 1, quorate=False, left=(2,))
     s.stop(1)
@@ -153,19 +153,19 @@ def never_leaves() -> Story:
     return s
 
 
-def resets_another() -> Story:
+def resets_another() -> Scenario:
     s = mounted_pair()
     s.kernel("n1", Kernel.POWER_OFF, target="n2", why="put out")
     return s
 
 
-def reset_that_does_nothing() -> Story:
+def reset_that_does_nothing() -> Scenario:
     s = mounted_pair()
     s.kernel("n1", Kernel.POWER_OFF, why="put out", errno=0)
     return s
 
 
-def resets_itself() -> Story:
+def resets_itself() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.kernel("n1", Kernel.POWER_OFF, why="put out", errno=0)
@@ -173,29 +173,29 @@ def resets_itself() -> Story:
     return s
 
 
-def loop_blocked() -> Story:
-    s = Story()
+def loop_blocked() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.SURPRISE, state="running", cause="the event loop was blocked for 2.1 s in open(2)")
     return s
 
 
-def slow_callback() -> Story:
-    s = Story()
+def slow_callback() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.SURPRISE, state="asyncio", cause="Executing <Handle f()> took 0.310 seconds")
     return s
 
 
-def imports_late() -> Story:
-    s = Story()
+def imports_late() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.SURPRISE, state="running", cause="module decimal was imported after ready")
     return s
 
 
-def change_queued_silently() -> Story:
-    s = Story()
+def change_queued_silently() -> Scenario:
+    s = Scenario()
     s.mono = 0
     s.cluster(1)
     s.say("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="linked")
@@ -204,14 +204,14 @@ def change_queued_silently() -> Story:
     return s
 
 
-def blocked_by_a_wait() -> Story:
-    s = Story()
+def blocked_by_a_wait() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.WAITING, what="MOUNT", seconds=5, cause="the loop was blocked")
     return s
 
 
-BREAKS: dict[int, tuple[Telling, ...]] = {
+BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     15: (
         exits_while_mounted,
         ends_while_mounted,

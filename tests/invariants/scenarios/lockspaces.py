@@ -1,16 +1,16 @@
 """Scenarios with the dlm driver: what the kernels of n1 and n2 have recorded."""
 
 from tests.invariants.history import OCFS2, Kernel
-from tests.invariants.scenarios.cluster import F, Story, Telling
+from tests.invariants.scenarios.cluster import F, Scenario, ScenarioFactory
 
 
-def call(s: Story, n: int, kind: Kernel, **fields: object) -> None:
+def call(s: Scenario, n: int, kind: Kernel, **fields: object) -> None:
     s.kernel(f"n{n}", kind, fs=F, errno=0, **fields)
 
 
-def joining() -> Story:
+def joining() -> Scenario:
     """n1 runs F, and n2 has asked to join it, and has linked both."""
-    s = Story()
+    s = Scenario()
     for n in (1, 2):
         s.boot(n)
         s.up(n, OCFS2)
@@ -26,7 +26,7 @@ def joining() -> Story:
     return s
 
 
-def running() -> Story:
+def running() -> Scenario:
     s = joining()
     call(s, 1, Kernel.STOP)
     s.link(1, 2)
@@ -36,14 +36,14 @@ def running() -> Story:
     return s
 
 
-def without_n2(s: Story) -> Story:
+def without_n2(s: Scenario) -> Scenario:
     s.off(2)
     call(s, 1, Kernel.STOP)
     s.unlink(1, 2)
     return s
 
 
-def forgotten_and_back() -> Story:
+def forgotten_and_back() -> Scenario:
     s = without_n2(running())
     s.back(2)
     s.rmdir(1, 2)
@@ -52,14 +52,14 @@ def forgotten_and_back() -> Story:
     return s
 
 
-def leaver_keeps_its_entry() -> Story:
+def leaver_keeps_its_entry() -> Scenario:
     s = running()
     call(s, 2, Kernel.ASK, what="leave")
     call(without_n2(s), 1, Kernel.START)
     return s
 
 
-def a_closed_monitor_is_a_stop() -> Story:
+def a_closed_monitor_is_a_stop() -> Scenario:
     s = running()
     s.kernel("n2", Kernel.CLOSE_MONITOR)
     call(s, 1, Kernel.STOP)
@@ -68,59 +68,59 @@ def a_closed_monitor_is_a_stop() -> Story:
     return s
 
 
-def start_on_the_old_entry() -> Story:
+def start_on_the_old_entry() -> Scenario:
     s = without_n2(running())
     call(s, 1, Kernel.START)
     return s
 
 
-def one_sided_start() -> Story:
+def one_sided_start() -> Scenario:
     s = running()
     call(s, 1, Kernel.STOP)
     call(s, 1, Kernel.START)
     return s
 
 
-def joiner_starts_alone() -> Story:
+def joiner_starts_alone() -> Scenario:
     s = joining()
     call(s, 2, Kernel.START)
     return s
 
 
-def unlink_before_the_stop() -> Story:
+def unlink_before_the_stop() -> Scenario:
     s = running()
     s.off(2)
     s.unlink(1, 2)
     return s
 
 
-def answered_twice() -> Story:
+def answered_twice() -> Scenario:
     s = running()
     call(s, 2, Kernel.ANSWER, result=0)
     return s
 
 
-def join_accepted_without_a_start() -> Story:
+def join_accepted_without_a_start() -> Scenario:
     s = joining()
     call(s, 2, Kernel.ANSWER, result=0)
     return s
 
 
-def monitor_was_not_parked() -> Story:
+def monitor_was_not_parked() -> Scenario:
     s = running()
     s.kernel("n1", Kernel.STORE)
     s.kernel("n1", Kernel.CLOSE_MONITOR)
     return s
 
 
-def stop_after_the_leave() -> Story:
+def stop_after_the_leave() -> Scenario:
     s = running()
     s.kernel("n1", Kernel.HARM, why="control=0 comes after an answered leave")
     return s
 
 
-KEEPS: tuple[Telling, ...] = (forgotten_and_back, leaver_keeps_its_entry, a_closed_monitor_is_a_stop)
-BREAKS: dict[int, tuple[Telling, ...]] = {
+KEEPS: tuple[ScenarioFactory, ...] = (forgotten_and_back, leaver_keeps_its_entry, a_closed_monitor_is_a_stop)
+BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     5: (monitor_was_not_parked,),
     19: (start_on_the_old_entry, one_sided_start, joiner_starts_alone, unlink_before_the_stop),
     20: (joining, answered_twice, join_accepted_without_a_start),

@@ -6,8 +6,8 @@ from tests.invariants.scenarios.cluster import (
     SECOND,
     F,
     G,
-    Story,
-    Telling,
+    Scenario,
+    ScenarioFactory,
     answered_alone,
     joining_pair,
     mounted_pair,
@@ -24,7 +24,7 @@ from tests.invariants.scenarios.ordering import (
 )
 
 
-def death_and_recovery() -> Story:
+def death_and_recovery() -> Scenario:
     """The basic case: n3 dies, and is fenced, recovered and removed."""
     s = mounted_three()
     s.lose(3, 1, 2)
@@ -34,7 +34,7 @@ def death_and_recovery() -> Story:
     return s
 
 
-def return_and_leave() -> Story:
+def return_and_leave() -> Scenario:
     """n3 comes back at another address and mounts; n2 unmounts; n1 is killed in between and comes back."""
     s = death_and_recovery()
     s.engine("n3", Engine.READDRESSED, number=3, address="10.0.0.23")
@@ -83,7 +83,7 @@ def return_and_leave() -> Story:
     return s
 
 
-def killed_before_the_stop_line() -> Story:
+def killed_before_the_stop_line() -> Scenario:
     """n2 stops, answers, and is killed before its line is written; n1, who has its answer, starts."""
     s = mounted_three()
     s.lose(3, 1)
@@ -105,7 +105,7 @@ def killed_before_the_stop_line() -> Story:
     return s
 
 
-def killed_before_the_start_line() -> Story:
+def killed_before_the_start_line() -> Scenario:
     """n2 performs the START, announces it, and is killed before its line is written; n1 finishes."""
     s = mounted_pair()
     for n in (1, 2):
@@ -116,7 +116,7 @@ def killed_before_the_start_line() -> Story:
     return s
 
 
-def late_log_lines_of_a_dead_daemon() -> Story:
+def late_log_lines_of_a_dead_daemon() -> Scenario:
     """A last call and a last line of n2 are recorded after its power-off, and are ignored."""
     s = mounted_pair()
     s.off(2)
@@ -126,7 +126,7 @@ def late_log_lines_of_a_dead_daemon() -> Story:
     return s
 
 
-def pinned_at_rest() -> Story:
+def pinned_at_rest() -> Scenario:
     """n2 is off and waits for a manual fence. Its link and entry remain, and the cluster counts as settled."""
     s = mounted_pair()
     s.off(2)
@@ -135,13 +135,13 @@ def pinned_at_rest() -> Story:
     return s
 
 
-def refused_while_held() -> Story:
+def refused_while_held() -> Scenario:
     s = held_by_something_else()
     s.say("n1", O2CB, Event.NODE_REFUSED, number=2, name="n2", errno=16, cause="EBUSY: something else pins it")
     return s
 
 
-def assumed_and_true() -> Story:
+def assumed_and_true() -> Scenario:
     """Fencing "assumed" of a node whose power has really gone."""
     s = mounted_three()
     s.lose(3, 1, 2)
@@ -150,7 +150,7 @@ def assumed_and_true() -> Story:
     return s
 
 
-def acknowledged() -> Story:
+def acknowledged() -> Scenario:
     s = mounted_three()
     s.lose(3, 1, 2)
     s.say("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(3)[:10], uid=0)
@@ -158,7 +158,7 @@ def acknowledged() -> Story:
     return s
 
 
-def daemon_comes_back() -> Story:
+def daemon_comes_back() -> Scenario:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
     s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
@@ -172,7 +172,7 @@ def daemon_comes_back() -> Story:
     return s
 
 
-def replaced_under_mount() -> Story:
+def replaced_under_mount() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.REPLACED)
     s.say("n1", OCFS2, Event.EXITING, cause="replaced")
@@ -180,7 +180,7 @@ def replaced_under_mount() -> Story:
     return s
 
 
-def signals_answered() -> Story:
+def signals_answered() -> Scenario:
     s = mounted_pair()
     s.process("n1", OCFS2, Process.SIGNALLED, signal="SIGTERM")
     s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause=f"{F} is mounted")
@@ -189,7 +189,7 @@ def signals_answered() -> Story:
     return s
 
 
-def lost_client_that_mounted() -> Story:
+def lost_client_that_mounted() -> Scenario:
     """The client dies after mount(2): the mount table decides, and the group is kept."""
     s = answered_alone()
     s.mounted(1)
@@ -197,7 +197,7 @@ def lost_client_that_mounted() -> Story:
     return s
 
 
-def unprivileged_request_refused() -> Story:
+def unprivileged_request_refused() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.MOUNT_ASKED, G, uid=1000)
     s.ask(1, Event.MOUNT_ANSWERED, G, code=13)
@@ -205,7 +205,7 @@ def unprivileged_request_refused() -> Story:
     return s
 
 
-def leaver_while_answering() -> Story:
+def leaver_while_answering() -> Scenario:
     """n1 links n2, answers, and leaves before n2 replies to its client, so n1 needs no link any more."""
     s = joining_pair()
     s.link(2, 1)
@@ -226,7 +226,7 @@ def leaver_while_answering() -> Story:
     return s
 
 
-def leaver_before_the_finish() -> Story:
+def leaver_before_the_finish() -> Scenario:
     """n1 leaves during n2's join. It is not in the FINISH, and n2 unlinks it before it replies."""
     s = joining_pair()
     s.link(2, 1)
@@ -248,9 +248,9 @@ def leaver_before_the_finish() -> Story:
     return s
 
 
-def all_requests_answered() -> Story:
+def all_requests_answered() -> Scenario:
     """Each kind of answer to a LOCK, and a client that goes away while its MOUNT waits."""
-    s = Story()
+    s = Scenario()
     s.mono = 0
     s.cluster(1)
     answers = (Event.LOCK_GRANTED, Event.LOCK_QUEUED, Event.LOCK_REFUSED, Event.LOCK_CANCELLED)
@@ -265,9 +265,9 @@ def all_requests_answered() -> Story:
     return s
 
 
-def requests_to_a_dead_daemon() -> Story:
+def requests_to_a_dead_daemon() -> Scenario:
     """Both daemons are killed with requests pending, which then need no reply."""
-    s = Story()
+    s = Scenario()
     s.mono = 0
     s.cluster(1)
     s.say("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=1)
@@ -286,7 +286,7 @@ def requests_to_a_dead_daemon() -> Story:
     return s
 
 
-def two_daemons_of_one_kind() -> Story:
+def two_daemons_of_one_kind() -> Scenario:
     """A second daemon is started by mistake. It finds the socket name in use, and exits."""
     s = mounted_pair()
     s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=101, program="ocfs2_controld")
@@ -294,7 +294,7 @@ def two_daemons_of_one_kind() -> Story:
     return s
 
 
-def unknown_boot_ends_by_state_exchange() -> Story:
+def unknown_boot_ends_by_state_exchange() -> Scenario:
     """n2's previous boot is unknown. Its current boot announces itself, and mounts."""
     s = mounted_pair()
     s.say("n2", OCFS2, Event.STATED, ring=s.ring, life=s.life(2))
@@ -302,7 +302,7 @@ def unknown_boot_ends_by_state_exchange() -> Story:
     return s
 
 
-def unmounted_and_still_in_use() -> Story:
+def unmounted_and_still_in_use() -> Scenario:
     """`umount -l` with a file still open: the group stays, and the daemon logs what it waits for."""
     s = mounted_pair()
     s.unmounted(1)
@@ -312,7 +312,7 @@ def unmounted_and_still_in_use() -> Story:
     return s
 
 
-def unmounted_and_mounted_again() -> Story:
+def unmounted_and_mounted_again() -> Scenario:
     s = mounted_pair()
     s.unmounted(1)
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
@@ -322,9 +322,9 @@ def unmounted_and_mounted_again() -> Story:
     return s
 
 
-def waits_that_end_in_time() -> Story:
+def waits_that_end_in_time() -> Scenario:
     """Every wait ends at once, so a minute later no WAITING line is due."""
-    s = Story()
+    s = Scenario()
     s.mono = 0
     s.cluster(1, 2)
     s.mount_all(1, 2)
@@ -350,9 +350,9 @@ def waits_that_end_in_time() -> Story:
     return s
 
 
-def paused_while_it_waits() -> Story:
+def paused_while_it_waits() -> Scenario:
     """A paused node logs nothing, and does not have to."""
-    s = Story()
+    s = Scenario()
     s.mono = 0
     s.cluster(1)
     s.ask(1, Event.MOUNT_ASKED, uid=0)
@@ -363,7 +363,7 @@ def paused_while_it_waits() -> Story:
     return s
 
 
-def leaver_without_the_start() -> Story:
+def leaver_without_the_start() -> Scenario:
     """n2 leaves during a START without performing it, and nobody waits for it."""
     s = mounted_pair()
     for n in (1, 2):
@@ -380,7 +380,7 @@ def leaver_without_the_start() -> Story:
     return s
 
 
-def leave_that_missed_its_deadline() -> Story:
+def leave_that_missed_its_deadline() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
     s.ask(1, Event.UNMOUNT_ANSWERED, code=0)
@@ -391,7 +391,7 @@ def leave_that_missed_its_deadline() -> Story:
     return s
 
 
-def classic_removal() -> Story:
+def classic_removal() -> Scenario:
     """n2 dies and keeps its entry. It leaves the configuration, its heartbeat stops, and it is removed."""
     s = classic_pair()
     s.told(1, 1, left=(2,))
@@ -401,20 +401,20 @@ def classic_removal() -> Story:
     return s
 
 
-def classic_beats_at_rest() -> Story:
+def classic_beats_at_rest() -> Scenario:
     s = classic_pair()
     s.configured(1, 1)
     return s
 
 
-def classic_dead_at_rest() -> Story:
+def classic_dead_at_rest() -> Scenario:
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.told(1, 1, left=(2,))
     return s
 
 
-def classic_back_while_its_second_rmdir_is_under_way() -> Story:
+def classic_back_while_its_second_rmdir_is_under_way() -> Scenario:
     """The rmdir that follows n2's obsolete mkdir cannot be cancelled either; n2 is recreated."""
     s = classic_unwanted_while_made()
     s.rmdir(1, 2)
@@ -424,7 +424,7 @@ def classic_back_while_its_second_rmdir_is_under_way() -> Story:
     return s
 
 
-def classic_back_before_the_daemon_is_notified() -> Story:
+def classic_back_before_the_daemon_is_notified() -> Scenario:
     """n1 logs that n2 is created and begins to remove it, before it learns that n2 is configured again."""
     s = classic_mkdir_overtaken()
     s.configured(1, 1, 2)
@@ -434,7 +434,7 @@ def classic_back_before_the_daemon_is_notified() -> Story:
     return s
 
 
-def classic_gone_before_the_daemon_is_notified() -> Story:
+def classic_gone_before_the_daemon_is_notified() -> Scenario:
     """n1 logs n2 as created and wanted before it learns otherwise. n2's return then overtakes the rmdir."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
@@ -449,7 +449,7 @@ def classic_gone_before_the_daemon_is_notified() -> Story:
     return s
 
 
-def classic_end() -> Story:
+def classic_end() -> Scenario:
     """Nothing needs the daemon any more, and it removes its tree."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
@@ -463,7 +463,7 @@ def classic_end() -> Story:
     return s
 
 
-def start_made_again() -> Story:
+def start_made_again() -> Scenario:
     """n1's answer to a START is lost in a membership change. When n2 is back, the same START is repeated."""
     s = mounted_pair()
     for n in (1, 2):
@@ -477,7 +477,7 @@ def start_made_again() -> Story:
     return s
 
 
-def joiner_behind() -> Story:
+def joiner_behind() -> Scenario:
     """n3 joins and withdraws. When it performs its START, n1 and n2 have already started without it."""
     s = mounted_pair()
     s.mono = 0
@@ -514,9 +514,9 @@ def joiner_behind() -> Story:
     return s
 
 
-def expelled_with_nothing_mounted() -> Story:
+def expelled_with_nothing_mounted() -> Scenario:
     """n1's daemon hangs, is expelled, and exits. Its kernel has nothing, so the next daemon may mount."""
-    s = Story()
+    s = Scenario()
     s.cluster(1)
     s.say("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
     s.say("n1", OCFS2, Event.PUT_OUT, cause="expelled by n2: it owes its statement for 30 s")
@@ -530,7 +530,7 @@ def expelled_with_nothing_mounted() -> Story:
     return s
 
 
-def incompatible_newcomer() -> Story:
+def incompatible_newcomer() -> Scenario:
     """n3's daemon cannot decode the others' messages. It logs that, and exits without ever being ready."""
     s = mounted_pair()
     s.boot(3)
@@ -541,7 +541,7 @@ def incompatible_newcomer() -> Story:
     return s
 
 
-KEEPS: tuple[Telling, ...] = (
+KEEPS: tuple[ScenarioFactory, ...] = (
     classic_removal,
     classic_beats_at_rest,
     classic_dead_at_rest,

@@ -2,10 +2,10 @@
 
 from libo2cb.events import Event
 from tests.invariants.history import OCFS2, Kernel, Process
-from tests.invariants.scenarios.cluster import F, G, Story, Telling, mounted_pair, mounted_three
+from tests.invariants.scenarios.cluster import F, G, Scenario, ScenarioFactory, mounted_pair, mounted_three
 
 
-def start_without_stop() -> Story:
+def start_without_stop() -> Scenario:
     s = mounted_three()
     s.off(3)
     s.next_ring()
@@ -16,7 +16,7 @@ def start_without_stop() -> Story:
     return s
 
 
-def start_without_quorum() -> Story:
+def start_without_quorum() -> Scenario:
     s = mounted_pair()
     s.next_ring()
     for n in (1, 2):
@@ -26,7 +26,7 @@ def start_without_quorum() -> Story:
     return s
 
 
-def start_in_stale_ring() -> Story:
+def start_in_stale_ring() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -35,7 +35,7 @@ def start_in_stale_ring() -> Story:
     return s
 
 
-def start_before_fence() -> Story:
+def start_before_fence() -> Scenario:
     s = mounted_three()
     s.next_ring()
     for n in (1, 2):
@@ -46,7 +46,7 @@ def start_before_fence() -> Story:
     return s
 
 
-def start_before_all_stopped() -> Story:
+def start_before_all_stopped() -> Scenario:
     s = mounted_three()
     s.lose(3, 1)
     s.told(2, 1, 2, left=(3,))
@@ -56,26 +56,26 @@ def start_before_all_stopped() -> Story:
     return s
 
 
-def no_stop_without_quorum() -> Story:
+def no_stop_without_quorum() -> Scenario:
     s = mounted_pair()
     s.told(1, 1, quorate=False, left=(2,))
     s.finish(1, s.lives(1, 2))
     return s
 
 
-def never_stops() -> Story:
+def never_stops() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.ENGINE_DOWN, cause="gone")
     return s
 
 
-def never_stops_after_a_loss() -> Story:
+def never_stops_after_a_loss() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.LIFE_LOST, fs=F, life=s.life(2), cause="NODEDOWN")
     return s
 
 
-def finish_after_stop() -> Story:
+def finish_after_stop() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -86,7 +86,7 @@ def finish_after_stop() -> Story:
     return s
 
 
-def finish_after_loss() -> Story:
+def finish_after_loss() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -97,7 +97,7 @@ def finish_after_loss() -> Story:
     return s
 
 
-def finish_of_older() -> Story:
+def finish_of_older() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -106,7 +106,7 @@ def finish_of_older() -> Story:
     return s
 
 
-def finish_before_all() -> Story:
+def finish_before_all() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -116,7 +116,7 @@ def finish_before_all() -> Story:
     return s
 
 
-def start_of_older() -> Story:
+def start_of_older() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -124,7 +124,7 @@ def start_of_older() -> Story:
     return s
 
 
-def start_twice() -> Story:
+def start_twice() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -133,13 +133,13 @@ def start_twice() -> Story:
     return s
 
 
-def finish_of_none() -> Story:
+def finish_of_none() -> Scenario:
     s = mounted_pair()
     s.finish(1, s.lives(1, 2), fs=G)
     return s
 
 
-def daemon_death_unlinks() -> Story:
+def daemon_death_unlinks() -> Scenario:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
     s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
@@ -148,7 +148,7 @@ def daemon_death_unlinks() -> Story:
     return s
 
 
-def starts_with_a_dead_daemon() -> Story:
+def starts_with_a_dead_daemon() -> Scenario:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
     s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
@@ -157,7 +157,7 @@ def starts_with_a_dead_daemon() -> Story:
     return s
 
 
-def recovered_node_continues() -> Story:
+def recovered_node_continues() -> Scenario:
     s = mounted_three()
     s.next_ring()
     for n in (1, 2):
@@ -173,15 +173,15 @@ def recovered_node_continues() -> Story:
     return s
 
 
-def expelled_node_continues() -> Story:
+def expelled_node_continues() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.unlink(1, 2)
     return s
 
 
-def expelled_node_links() -> Story:
-    s = Story()
+def expelled_node_links() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.kernel("n1", Kernel.MAKE_REGION, fs=F, errno=0)
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
@@ -189,28 +189,28 @@ def expelled_node_links() -> Story:
     return s
 
 
-def expelled_node_finishes() -> Story:
+def expelled_node_finishes() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.finish(1, s.lives(1, 2))
     return s
 
 
-def expelled_node_leaves() -> Story:
+def expelled_node_leaves() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     return s
 
 
-def expelled_node_answers() -> Story:
+def expelled_node_answers() -> Scenario:
     s = mounted_pair()
     s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.ask(1, Event.MOUNT_ANSWERED, code=0)
     return s
 
 
-BREAKS: dict[int, tuple[Telling, ...]] = {
+BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     6: (
         start_without_stop,
         start_without_quorum,

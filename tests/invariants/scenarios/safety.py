@@ -2,10 +2,10 @@
 
 from libo2cb.events import Event
 from tests.invariants.history import OCFS2, Kernel
-from tests.invariants.scenarios.cluster import F, Story, Telling, joining_pair, mounted_pair, mounted_three
+from tests.invariants.scenarios.cluster import F, Scenario, ScenarioFactory, joining_pair, mounted_pair, mounted_three
 
 
-def answered_before_linked() -> Story:
+def answered_before_linked() -> Scenario:
     s = joining_pair()
     s.link(2, 1)
     s.link(2, 2)
@@ -15,7 +15,7 @@ def answered_before_linked() -> Story:
     return s
 
 
-def answered_before_it_links() -> Story:
+def answered_before_it_links() -> Scenario:
     s = joining_pair()
     s.link(2, 2)
     s.link(1, 2)
@@ -26,8 +26,8 @@ def answered_before_it_links() -> Story:
     return s
 
 
-def answered_without_start() -> Story:
-    s = Story()
+def answered_without_start() -> Scenario:
+    s = Scenario()
     s.cluster(1)
     s.ask(1, Event.MOUNT_ASKED, uid=0)
     s.kernel("n1", Kernel.MAKE_REGION, fs=F, errno=0)
@@ -36,15 +36,15 @@ def answered_without_start() -> Story:
     return s
 
 
-def writers_without_links() -> Story:
-    s = Story()
+def writers_without_links() -> Scenario:
+    s = Scenario()
     s.cluster(1, 2)
     s.mount_all(1)
     s.mounted(2)
     return s
 
 
-def unmount_waits() -> Story:
+def unmount_waits() -> Scenario:
     s = mounted_three()
     s.lose(3, 1, 2)
     s.unmounted(1)
@@ -55,13 +55,13 @@ def unmount_waits() -> Story:
     return s
 
 
-def fenced_alive() -> Story:
+def fenced_alive() -> Scenario:
     s = mounted_pair()
     s.fenced(2, 1, "assumed")
     return s
 
 
-def expelled_counts_as_fenced() -> Story:
+def expelled_counts_as_fenced() -> Scenario:
     """n2 never announced its boot, so the unknown boot may be the one that is still running."""
     s = mounted_pair()
     s.leave_out(2, Event.STATED)
@@ -70,7 +70,7 @@ def expelled_counts_as_fenced() -> Story:
     return s
 
 
-def writer_left_out() -> Story:
+def writer_left_out() -> Scenario:
     s = mounted_pair()
     s.next_ring()
     s.told(1, 1, left=(2,))
@@ -79,7 +79,7 @@ def writer_left_out() -> Story:
     return s
 
 
-BREAKS: dict[int, tuple[Telling, ...]] = {
+BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     10: (
         answered_before_linked,
         answered_before_it_links,

@@ -25,7 +25,7 @@ def lab(request: pytest.FixtureRequest, shim: Path) -> Iterator[ClientLab]:
     with ClientLab.up(getattr(request.module, "NODES", 1), NodeSettings(join_delay=1.0)) as up:
         failed_before = request.session.testsfailed
         yield up
-        broken = up.judged() if request.session.testsfailed == failed_before else up.breaches()
+        broken = up.final_violations() if request.session.testsfailed == failed_before else up.violations()
         assert not broken, broken
 
 

@@ -28,7 +28,7 @@ SHIM: Final = Path(__file__).with_name("shim.c")
 
 
 @dataclass(frozen=True, slots=True)
-class Deed:
+class Action:
     """One action of a client.
 
     Attributes:
@@ -80,7 +80,7 @@ class Kernel:
         self.mounts = mounts
         self.outcome = 0
         """The errno of each mount(2) from now on; 0: as the mount table says."""
-        self._deeds: dict[int, list[Deed]] = {}
+        self._actions: dict[int, list[Action]] = {}
         self._stops: list[Stop] = []
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._listener.bind(str(path))
@@ -97,9 +97,9 @@ class Kernel:
             thread.join()
         self._listener.close()
 
-    def deeds(self, pid: int) -> list[Deed]:
+    def actions(self, pid: int) -> list[Action]:
         """The actions of a process, in order."""
-        return list(self._deeds.get(pid, ()))
+        return list(self._actions.get(pid, ()))
 
     @contextmanager
     def stop(self, word: str, needle: str = "", *, mount: bool = False) -> Iterator[Stop]:
@@ -133,16 +133,16 @@ class Kernel:
 
     def _serve(self, client: socket.socket) -> None:
         with client:
-            deeds = self._deeds.setdefault(peer_credentials(client)[0], [])
+            actions = self._actions.setdefault(peer_credentials(client)[0], [])
             while packet := client.recv(_PACKET):
                 word, _, rest = packet.partition(b"\0")
-                answer = self._take(client, deeds, word.decode(), rest)
+                answer = self._take(client, actions, word.decode(), rest)
                 try:
                     client.send(_ANSWER.pack(answer), socket.MSG_NOSIGNAL)
                 except OSError:
                     return
 
-    def _take(self, client: socket.socket, deeds: list[Deed], word: str, rest: bytes) -> int:
+    def _take(self, client: socket.socket, actions: list[Action], word: str, rest: bytes) -> int:
         stop = next((s for s in self._stops if s.word == word and s.needle in rest and not s.reached.is_set()), None)
         if stop is not None and not stop.mount:
             stop.reached.set()
@@ -153,9 +153,9 @@ class Kernel:
         if word == "mount":
             words = tuple(os.fsdecode(w) for w in rest.split(b"\0")[:-1])
             answer = self._mount(*words)
-            deeds.append(Deed(word, words=words, errno=answer))
+            actions.append(Action(word, words=words, errno=answer))
         else:
-            deeds.append(Deed(word, data=rest))
+            actions.append(Action(word, data=rest))
         if stop is not None and stop.mount:
             stop.reached.set()
             stop.go.wait()

@@ -24,7 +24,7 @@ from libo2cb.sandbox.homes import NodeHome, NodeSettings
 from libo2cb.status.schema import Ocfs2Report
 from tests.process.lab import TRUSTED, Daemon, Lab, Node, Volume
 from tests.real.clients import volumes
-from tests.real.clients.kernel import Deed, Kernel
+from tests.real.clients.kernel import Action, Kernel
 from tests.real.clients.namespaces import Namespaces
 
 if TYPE_CHECKING:
@@ -51,13 +51,13 @@ class Ran:
     Attributes:
         code: its exit code; negative for a signal.
         said: its stdout and stderr.
-        deeds: its exchange with the daemon, and its mount(2) calls.
+        actions: its exchange with the daemon, and its mount(2) calls.
         pid: its process.
     """
 
     code: int
     said: str
-    deeds: tuple[Deed, ...]
+    actions: tuple[Action, ...]
     pid: int
 
 
@@ -84,7 +84,7 @@ class Client:
     def wait(self) -> Ran:
         """Wait until it exits."""
         code = self.tool.wait()
-        return Ran(code, self.tool.said(), tuple(self.node.shim.deeds(self.pid)), self.pid)
+        return Ran(code, self.tool.said(), tuple(self.node.shim.actions(self.pid)), self.pid)
 
 
 class ClientNode(Node):

@@ -13,7 +13,7 @@ import pytest
 
 from tests.process.lab import OCFS2
 from tests.real.clients.lab import ClientLab, ClientNode
-from tests.real.clients.scene import Scene
+from tests.real.clients.transcript import Transcript
 
 SHOWN: Final = {
     1: "test_mount.test_three_mounts_need_only_one_unmount_message",
@@ -63,60 +63,60 @@ def test_13_mount_waits_while_its_region_cannot_be_created(lab: ClientLab, node:
     An interrupted mount leaves nothing, and a waiting one succeeds once the kernel allows it.
     """
     vm = lab.volume("noregion")
-    scene, device, a = Scene(node, "ancestor_13", vm), node.device(vm), node.point("a")
+    transcript, device, a = Transcript(node, "ancestor_13", vm), node.device(vm), node.point("a")
     node.refuse("mkdir", f"heartbeat/{vm.uuid}", EIO)
     client = node.begin("mount.ocfs2", device, a)
     node.event(OCFS2, "kernel_refused", fs=vm.uuid)
-    scene.note("the kernel refuses the region; killed while it waits")
-    scene.tell(client.command, client.kill())
-    scene.unused()
+    transcript.note("the kernel refuses the region; killed while it waits")
+    transcript.tell(client.command, client.kill())
+    transcript.unused()
     node.mark()
     client = node.begin("mount.ocfs2", device, a)
     node.event(OCFS2, "kernel_refused", fs=vm.uuid)
     node.allow("mkdir", f"heartbeat/{vm.uuid}")
-    scene.note("the kernel relents")
-    scene.ended(client)
-    scene.in_use(vm, [a], ["ocfs2"])
-    scene.unmount(a)
-    scene.unused()
-    scene.check()
+    transcript.note("the kernel relents")
+    transcript.ended(client)
+    transcript.in_use(vm, [a], ["ocfs2"])
+    transcript.unmount(a)
+    transcript.unused()
+    transcript.check()
 
 
 @pytest.mark.process
 def test_15_failed_leave_after_a_failed_mount_is_retried(lab: ClientLab, node: ClientNode) -> None:
     """Its MRESULT is still answered, and the leave is retried until the kernel accepts it."""
     vm = lab.volume("failedleave")
-    scene, device = Scene(node, "ancestor_15", vm), node.device(vm)
+    transcript, device = Transcript(node, "ancestor_15", vm), node.device(vm)
     node.refuse("rmdir", f"heartbeat/{vm.uuid}", EBUSY)
     with node.shim.refusing(EIO):
-        scene.run("mount.ocfs2", device, node.point("a"))
+        transcript.run("mount.ocfs2", device, node.point("a"))
     node.event(OCFS2, "kernel_refused", fs=vm.uuid)
     node.allow("rmdir", f"heartbeat/{vm.uuid}")
-    scene.unused()
-    scene.check()
+    transcript.unused()
+    transcript.check()
 
 
 @pytest.mark.process
 def test_16_failed_leave_after_an_unmount_is_retried(lab: ClientLab, node: ClientNode) -> None:
     """The UNMOUNT is answered, may be repeated, and completes later. A MOUNT meanwhile waits for it."""
     vm = lab.volume("stuckleave")
-    scene, device, a = Scene(node, "ancestor_16", vm), node.device(vm), node.point("a")
-    scene.run("mount.ocfs2", device, a)
+    transcript, device, a = Transcript(node, "ancestor_16", vm), node.device(vm), node.point("a")
+    transcript.run("mount.ocfs2", device, a)
     node.refuse("rmdir", f"heartbeat/{vm.uuid}", EBUSY)
-    scene.unmount(a)
+    transcript.unmount(a)
     node.event(OCFS2, "kernel_refused", fs=vm.uuid)
-    scene.note("the kernel keeps the region")
-    scene.run("ocfs2_hb_ctl", "-K", "-u", vm.uuid)
+    transcript.note("the kernel keeps the region")
+    transcript.run("ocfs2_hb_ctl", "-K", "-u", vm.uuid)
     node.mark()
     client = node.begin("mount.ocfs2", device, a)
     node.event(OCFS2, "mount_asked", fs=vm.uuid)
-    scene.note("it gives the region back while a mount waits for that")
+    transcript.note("it gives the region back while a mount waits for that")
     node.allow("rmdir", f"heartbeat/{vm.uuid}")
-    scene.ended(client)
-    scene.in_use(vm, [a], ["ocfs2"])
-    scene.unmount(a)
-    scene.unused()
-    scene.check()
+    transcript.ended(client)
+    transcript.in_use(vm, [a], ["ocfs2"])
+    transcript.unmount(a)
+    transcript.unused()
+    transcript.check()
 
 
 @pytest.mark.process

@@ -61,7 +61,7 @@ def lab() -> Iterator[ToolLab]:
         for node in lab.nodes.values():
             node.ready()
         for node in lab.nodes.values():
-            node.begin_lockspace("join", "lvm_global").worked()
+            node.begin_lockspace("join", "lvm_global").check()
         yield lab
 
 

@@ -13,7 +13,7 @@ from libo2cb.kernel.processes import socket_address
 from protocol import client
 from tests.process.lab import OCFS2
 from tests.real.clients.lab import SOCKET, ClientLab, ClientNode
-from tests.real.clients.scene import records_of
+from tests.real.clients.transcript import records_of
 from tests.support.waiting import DEADLINE
 
 pytestmark = pytest.mark.process
@@ -66,7 +66,7 @@ def test_only_root_can_change_anything_but_any_user_can_query(lab: ClientLab, no
 
     dump = node.run(*AS_NOBODY, "debugfs.ocfs2", "-R", "controld dump")
     assert dump.code == 0
-    assert records_of(dump.deeds, "write") in ([], ["DUMP"])
+    assert records_of(dump.actions, "write") in ([], ["DUMP"])
     assert " ocfs2_controld " not in dump.said, "the log may hold a fence command's output"
 
 

@@ -11,10 +11,10 @@ import pytest
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox.homes import read_record
 from tests.process.lab import OCFS2, until
-from tests.real.clients import scene as scenes
-from tests.real.clients.kernel import Deed
+from tests.real.clients import transcript as scenarios
+from tests.real.clients.kernel import Action
 from tests.real.clients.lab import ClientLab, ClientNode
-from tests.real.clients.scene import Scene, _deeds
+from tests.real.clients.transcript import Transcript, _action_lines
 
 ROOT: Final = Path(__file__).parents[3]
 HAS_A_MOUNT: Final = """
@@ -63,23 +63,23 @@ def _is_on(backing: Path, home: Path) -> bool:
 def test_differing_transcript_fails(
     lab: ClientLab, node: ClientNode, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(scenes, "EXPECTED", tmp_path)
+    monkeypatch.setattr(scenarios, "EXPECTED", tmp_path)
     monkeypatch.delenv("UPDATE_EXPECTED", raising=False)
     (tmp_path / "it.txt").write_text("$ o2cluster -o DIR/vm.img\n  | cman,demo,none\n  exit 1\n")
     vm = lab.volume("vm")
-    scene = Scene(node, "it", vm)
-    scene.run("o2cluster", "-o", vm.path)
+    transcript = Transcript(node, "it", vm)
+    transcript.run("o2cluster", "-o", vm.path)
     with pytest.raises(AssertionError, match=r"(?m)^-  exit 1\n\+  exit 0$"):
-        scene.check()
+        transcript.check()
     (tmp_path / "it.txt").write_text("$ o2cluster -o DIR/vm.img\n  | cman,demo,none\n  exit 0\n")
-    scene.check()
+    transcript.check()
 
 
 def test_malformed_record_is_marked_in_the_transcript() -> None:
     whole = b"DUMP".ljust(256, b"\0")
 
     def written(*data: bytes) -> list[str]:
-        return list(_deeds(Deed("write", each) for each in data))
+        return list(_action_lines(Action("write", each) for each in data))
 
     assert written(whole[:100], whole[100:], whole) == ["  > DUMP", "  > DUMP"]
     assert written(whole[:-1]) == ["  > DUMP   [no record: 255 bytes, 250 behind the first NUL]"]

@@ -22,7 +22,7 @@ import pytest
 from tests.process.lab import OCFS2, until
 from tests.real.clients.dlm import DlmDevice
 from tests.real.clients.lab import ClientLab, ClientNode
-from tests.real.clients.scene import Scene
+from tests.real.clients.transcript import Transcript
 from tests.real.clients.volumes import formatting
 
 pytestmark = pytest.mark.process
@@ -35,48 +35,48 @@ def test_all_messages_are_sent(lab: ClientLab, node: ClientNode, text: str | Non
     name = "absent" if text is None else "empty"
     vm = lab.volume(f"vm{name}")
     node.callbacks(text)
-    scene, device, a = Scene(node, f"quirk_cman_{name}", vm), node.device(vm), node.point("a")
-    scene.run("mount.ocfs2", device, a)
-    scene.in_use(vm, [a], ["ocfs2"])
-    scene.unmount(a)
-    scene.unused()
-    scene.check()
+    transcript, device, a = Transcript(node, f"quirk_cman_{name}", vm), node.device(vm), node.point("a")
+    transcript.run("mount.ocfs2", device, a)
+    transcript.in_use(vm, [a], ["ocfs2"])
+    transcript.unmount(a)
+    transcript.unused()
+    transcript.check()
 
 
 def test_mresult_and_unmount_are_omitted(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("silent")
     node.callbacks(ON)
-    scene, device = Scene(node, "quirk_cman", vm), node.device(vm)
+    transcript, device = Transcript(node, "quirk_cman", vm), node.device(vm)
     a, b = node.point("a"), node.point("b")
-    scene.run("mount.ocfs2", device, a)
-    scene.in_use(vm, [a], ["ocfs2"])
-    scene.run("mount.ocfs2", device, b)
-    scene.in_use(vm, [a, b], ["ocfs2"])
-    scene.note("umount(2) of the first, then of the last")
-    scene.unmount(a)
-    scene.in_use(vm, [b], ["ocfs2"])
-    scene.unmount(b)
-    scene.unused()
-    scene.note("regions by hand: started with a MOUNT alone, they are nothing that could be kept")
-    scene.run("ocfs2_hb_ctl", "-S", "-d", device, "backup")
-    scene.unused()
-    scene.check()
+    transcript.run("mount.ocfs2", device, a)
+    transcript.in_use(vm, [a], ["ocfs2"])
+    transcript.run("mount.ocfs2", device, b)
+    transcript.in_use(vm, [a, b], ["ocfs2"])
+    transcript.note("umount(2) of the first, then of the last")
+    transcript.unmount(a)
+    transcript.in_use(vm, [b], ["ocfs2"])
+    transcript.unmount(b)
+    transcript.unused()
+    transcript.note("regions by hand: started with a MOUNT alone, they are nothing that could be kept")
+    transcript.run("ocfs2_hb_ctl", "-S", "-d", device, "backup")
+    transcript.unused()
+    transcript.check()
 
 
 def test_failed_mount_without_a_result_leaves_the_group(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("silentfail")
     node.callbacks(ON)
-    scene, device, a = Scene(node, "quirk_cman_failed", vm), node.device(vm), node.point("a")
+    transcript, device, a = Transcript(node, "quirk_cman_failed", vm), node.device(vm), node.point("a")
     with node.shim.refusing(errno.ENODEV):
-        scene.run("mount.ocfs2", device, a)
-    scene.unused()
-    scene.run("mount.ocfs2", device, a)
+        transcript.run("mount.ocfs2", device, a)
+    transcript.unused()
+    transcript.run("mount.ocfs2", device, a)
     with node.shim.refusing(errno.EACCES):
-        scene.run("mount.ocfs2", device, node.point("b"))
-    scene.in_use(vm, [a], ["ocfs2"])
-    scene.unmount(a)
-    scene.unused()
-    scene.check()
+        transcript.run("mount.ocfs2", device, node.point("b"))
+    transcript.in_use(vm, [a], ["ocfs2"])
+    transcript.unmount(a)
+    transcript.unused()
+    transcript.check()
     until("all three clients are reported as lost", lambda: len(node.lines(OCFS2, "client_lost", fs=vm.uuid)) == 3)
 
 
@@ -84,49 +84,49 @@ def test_tool_without_a_result_holds_the_group_while_connected(lab: ClientLab, n
     """fsck.ocfs2 keeps its connection until it exits. That holds the group, and keeps other clients out."""
     vm = lab.volume("silenttool")
     node.callbacks(ON)
-    scene, device = Scene(node, "quirk_cman_tools", vm), node.device(vm)
+    transcript, device = Transcript(node, "quirk_cman_tools", vm), node.device(vm)
     with node.shim.stop("read", "STATUS") as stop:
         client = node.begin("fsck.ocfs2", "-y", device)
         stop.wait()
-        scene.note("fsck.ocfs2 has its answer, and works")
-        scene.run("mount.ocfs2", device, node.point("a"))
-    scene.ended(client)
-    scene.unused()
-    scene.run("tunefs.ocfs2", "-L", "renamed", device)
-    scene.unused()
-    scene.run("mkfs.ocfs2", *formatting(vm), device)
-    scene.unused()
-    scene.check()
+        transcript.note("fsck.ocfs2 has its answer, and works")
+        transcript.run("mount.ocfs2", device, node.point("a"))
+    transcript.ended(client)
+    transcript.unused()
+    transcript.run("tunefs.ocfs2", "-L", "renamed", device)
+    transcript.unused()
+    transcript.run("mkfs.ocfs2", *formatting(vm), device)
+    transcript.unused()
+    transcript.check()
 
 
 def test_client_killed_before_or_after_mount2_is_resolved_by_the_table(lab: ClientLab, node: ClientNode) -> None:
     """A running client's MRESULT is trusted. For a dead one, the mount table decides."""
     vm = lab.volume("killed")
-    scene, device, a = Scene(node, "mount_killed", vm), node.device(vm), node.point("a")
+    transcript, device, a = Transcript(node, "mount_killed", vm), node.device(vm), node.point("a")
     with node.shim.stop("mount") as stop:
         client = node.begin("mount.ocfs2", device, a)
         stop.wait()
-        scene.note("killed before mount(2)")
-        scene.tell(client.command, client.kill())
-    scene.unused()
+        transcript.note("killed before mount(2)")
+        transcript.tell(client.command, client.kill())
+    transcript.unused()
     with node.shim.stop("mount", mount=True) as stop:
         client = node.begin("mount.ocfs2", device, a)
         stop.wait()
-        scene.note("killed in mount(2), which has worked")
-        scene.tell(client.command, client.kill())
-    scene.in_use(vm, [a], ["ocfs2"])
-    scene.unmount(a)
-    scene.unused()
-    scene.note("killed while its MOUNT waits: SIGKILL is all that it does not block")
+        transcript.note("killed in mount(2), which has worked")
+        transcript.tell(client.command, client.kill())
+    transcript.in_use(vm, [a], ["ocfs2"])
+    transcript.unmount(a)
+    transcript.unused()
+    transcript.note("killed while its MOUNT waits: SIGKILL is all that it does not block")
     lab.hold("n1", "ocfs2_controld.channel")
     node.mark()
     client = node.begin("mount.ocfs2", device, a)
     node.event(OCFS2, "mount_asked", fs=vm.uuid)
-    scene.tell(client.command, client.kill())
+    transcript.tell(client.command, client.kill())
     node.event(OCFS2, "client_lost", fs=vm.uuid)
     lab.release("n1", "ocfs2_controld.channel")
-    scene.unused()
-    scene.check()
+    transcript.unused()
+    transcript.check()
 
 
 @pytest.mark.parametrize("text", [None, "", ON], ids=["absent", "empty", "on"])
@@ -136,11 +136,11 @@ def test_pcmk_without_a_dlm_sends_no_mount(lab: ClientLab, node: ClientNode, tex
     vm = lab.volume(f"pcmk{name}", stack="pcmk")
     node.stack("pcmk")
     node.callbacks(text)
-    scene, device = Scene(node, f"quirk_pcmk_{name}_no_dlm", vm), node.device(vm)
-    scene.run("mount.ocfs2", device, node.point("a"))
-    scene.run("ocfs2_hb_ctl", "-K", "-u", vm.uuid)
-    scene.unused()
-    scene.check()
+    transcript, device = Transcript(node, f"quirk_pcmk_{name}_no_dlm", vm), node.device(vm)
+    transcript.run("mount.ocfs2", device, node.point("a"))
+    transcript.run("ocfs2_hb_ctl", "-K", "-u", vm.uuid)
+    transcript.unused()
+    transcript.check()
 
 
 @pytest.mark.parametrize("major", [5, 6])
@@ -152,19 +152,19 @@ def test_pcmk_messages_depend_on_the_dlm_version(
     vm = lab.volume(f"pcmk{name}{major}", stack="pcmk")
     node.stack("pcmk")
     node.callbacks(text)
-    scene, device, a = Scene(node, f"quirk_pcmk_{name}_dlm{major}", vm), node.device(vm), node.point("a")
+    transcript, device, a = Transcript(node, f"quirk_pcmk_{name}_dlm{major}", vm), node.device(vm), node.point("a")
     with DlmDevice(node, major):
-        ran = scene.run("mount.ocfs2", device, a)
+        ran = transcript.run("mount.ocfs2", device, a)
         mounted = any(e.mount_point == a for e in node.mounts.entries())
         assert mounted == (ran.code == 0)
-        if any(deed.word == "connect" for deed in ran.deeds):
-            scene.in_use(vm, [a], ["ocfs2"])
+        if any(action.word == "connect" for action in ran.actions):
+            transcript.in_use(vm, [a], ["ocfs2"])
         else:
-            scene.note("our daemon has heard nothing")
-            scene.unused()
+            transcript.note("our daemon has heard nothing")
+            transcript.unused()
             if mounted:
-                scene.unheard(a)
+                transcript.unheard(a)
         if mounted:
-            scene.unmount(a)
-        scene.unused()
-    scene.check()
+            transcript.unmount(a)
+        transcript.unused()
+    transcript.check()

@@ -40,10 +40,10 @@ def _words() -> None:
 def _block() -> None:
     ours = handshake.standard
 
-    def with_one_more(*said: Any) -> Handshake:
+    def with_one_more(*output: Any) -> Handshake:
         unknown = blocks.magic_of(Mode.MUST_MATCH, 4711)
         one_more = Subsystem(unknown, "what is not invented yet", Mode.MUST_MATCH, generate=lambda: b"yes")
-        return Handshake([*ours(*said)._subsystems.values(), one_more])
+        return Handshake([*ours(*output)._subsystems.values(), one_more])
 
     _CONSTANTS["standard"] = with_one_more
 

@@ -76,10 +76,10 @@ def shared(shelf: Shelf, request: pytest.FixtureRequest) -> Iterator[Shared]:
     try:
         for lab in labs:
             if request.node.stash.get(FAILED, True):
-                broken = lab.breaches()
+                broken = lab.violations()
             else:
                 lab.restore()
-                broken = lab.breaches(at_rest=True)
+                broken = lab.violations(at_rest=True)
             assert not broken, broken
     except BaseException:
         for lab in labs:
@@ -94,7 +94,7 @@ def everywhere(lab: RealLab, label: str) -> Volume:
     """A volume that all nodes have mounted. Earlier log lines are ignored from now on."""
     volume = lab.volume(label)
     for mount in [node.begin_mount(volume, f"/{label}") for node in lab.nodes.values()]:
-        mount.worked()
+        mount.check()
     runs_everywhere(lab, volume)
     for node in lab.nodes.values():
         node.mark()

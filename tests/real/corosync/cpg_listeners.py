@@ -13,7 +13,7 @@ from typing import Any, Final, Self
 from tests.real.corosync.cluster import DEADLINE, Cluster, NotWithinError
 from tests.real.corosync.namespaces import environment
 
-Said = dict[str, Any]
+Record = dict[str, Any]
 NODEDOWN: Final = 3
 
 
@@ -25,7 +25,7 @@ class CpgListener:
     """
 
     def __init__(self, process: "subprocess.Popen[bytes]") -> None:
-        self.said: list[Said] = []
+        self.said: list[Record] = []
         self._process = process
         self._rest = b""
 
@@ -36,13 +36,13 @@ class CpgListener:
         command = (*cluster.prefix(number), sys.executable, "-m", "tests.real.corosync.cpg_member", group, *options)
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=environment()) as process:
             try:
-                ear = cls(process)
-                ear.until(f"the CPG listener on {number} joins", lambda said: "joined" in said)
-                yield ear
+                recorder = cls(process)
+                recorder.until(f"the CPG listener on {number} joins", lambda output: "joined" in output)
+                yield recorder
             finally:
                 process.kill()
 
-    def until(self, what: str, holds: Callable[[Said], bool], since: int = 0) -> Said:
+    def until(self, what: str, holds: Callable[[Record], bool], since: int = 0) -> Record:
         """Wait for a line that satisfies the condition, from line `since` on.
 
         Raises:
@@ -56,12 +56,12 @@ class CpgListener:
             looked = len(self.said)
             self._read(what, end)
 
-    def members(self, *numbers: int, since: int = 0) -> Said:
+    def members(self, *numbers: int, since: int = 0) -> Record:
         """Wait until the group has exactly these members, and return that line."""
         wanted = sorted(numbers)
         return self.until(f"the members are {wanted}", lambda s: sorted(s.get("members", ())) == wanted, since)
 
-    def lost(self, number: int, since: int) -> Said:
+    def lost(self, number: int, since: int) -> Record:
         """Wait until it reports that a node has left."""
         return self.until(f"{number} has left", lambda s: any(n == number for n, _ in s.get("left", ())), since)
 

@@ -120,17 +120,17 @@ def main() -> int:
     parser.add_argument("--talk", action="store_true", help="say messages without a pause")
     parser.add_argument("--rounds", type=int, nargs=2, metavar=("N", "SIZE"), help="measure so many, and end")
     options = parser.parse_args()
-    ear = CpgMember(options.group)
-    while not ear.members:
-        ear.listen(None)
+    recorder = CpgMember(options.group)
+    while not recorder.members:
+        recorder.listen(None)
     if options.rounds:
-        tell(rounds=ear.rounds(*options.rounds))
+        tell(rounds=recorder.rounds(*options.rounds))
         return 0
     try:
         if options.talk:
-            ear.talk()
+            recorder.talk()
         while True:
-            ear.listen(None)
+            recorder.listen(None)
     except CorosyncError as gone:
         tell(ended=str(gone))
         return 1

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from statistics import median
 
 from tests.real.corosync.cluster import Cluster, Settings
-from tests.real.corosync.cpg_listeners import CpgListener, Said
+from tests.real.corosync.cpg_listeners import CpgListener, Record
 
 CUT = 3
 """The machine that is cut off. Not 1, because the ring's representative keeps the token while the ring is idle."""
@@ -52,26 +52,30 @@ def measure(rounds: int, settings: Settings, seed: int, *, one_way: bool = False
     found = []
     with Cluster.up(3, settings) as cluster, ExitStack() as stack:
         talk = {CUT: ("--talk",)}
-        ears = {n: stack.enter_context(CpgListener.on(cluster, n, "lastword", *talk.get(n, ()))) for n in (1, 2, 3)}
+        recorders = {
+            n: stack.enter_context(CpgListener.on(cluster, n, "lastword", *talk.get(n, ()))) for n in (1, 2, 3)
+        }
         for _ in range(rounds):
-            for ear in ears.values():
-                ear.members(1, 2, 3, since=max(0, len(ear.said) - 1))
-            since = {n: len(ear.said) for n, ear in ears.items()}
+            for recorder in recorders.values():
+                recorder.members(1, 2, 3, since=max(0, len(recorder.said) - 1))
+            since = {n: len(recorder.said) for n, recorder in recorders.items()}
             time.sleep(drawn.uniform(0.05, 0.15))  # any instant will do
             if one_way:
                 cluster.mute(CUT)
                 time.sleep(LAG)
             cluster.cut([CUT])
-            found.append(_compare(ears[CUT].lost(1, since[CUT]), [ears[n].lost(CUT, since[n]) for n in (1, 2)]))
+            found.append(
+                _compare(recorders[CUT].lost(1, since[CUT]), [recorders[n].lost(CUT, since[n]) for n in (1, 2)])
+            )
             if one_way:
                 cluster.unmute(CUT)
             cluster.heal()
-            for n, ear in ears.items():
-                ear.members(1, 2, 3, since=since[n])
+            for n, recorder in recorders.items():
+                recorder.members(1, 2, 3, since=since[n])
     return found
 
 
-def _compare(cut_off: Said, others: Sequence[Said]) -> Cut:
+def _compare(cut_off: Record, others: Sequence[Record]) -> Cut:
     reached = max(other["heard"].get(str(CUT), 0) for other in others)
     alone = [(number, mono) for number, mono in cut_off["own"] if number > reached]
     waited = (cut_off["mono"] - alone[-1][1]) / 1e9 if alone else 0.0

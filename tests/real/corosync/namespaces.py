@@ -132,8 +132,8 @@ class Machines:
         )
         assert holder.stdout is not None
         with holder.stdout as output:
-            said = output.readline()
-        if said != "ready\n":
+            printed = output.readline()
+        if printed != "ready\n":
             raise RuntimeError(f"a machine could not be made: exit code {holder.wait()}; see what it wrote above")
         self._tell(str(holder.pid))
         return holder

@@ -97,7 +97,7 @@ FAULTS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Deed:
+class Action:
     """One action.
 
     Attributes:
@@ -128,12 +128,12 @@ def named(what: str, daemon: int) -> str:
     return what.replace("daemon", DAEMONS[daemon]) if what in ABOUT_A_DAEMON else what
 
 
-def deeds(seed: int, number: int, nodes: Sequence[str]) -> Iterator[Deed]:
+def actions(seed: int, number: int, nodes: Sequence[str]) -> Iterator[Action]:
     """The actions of a round."""
     drawn = random.Random(f"{seed}/{number}")  # noqa: S311 (not for secrets)
 
-    def deed(what: str, pause: float, daemon: int | None = None, volume: int | None = None, *first: str) -> Deed:
-        return Deed(
+    def action(what: str, pause: float, daemon: int | None = None, volume: int | None = None, *first: str) -> Action:
+        return Action(
             what,
             drawn.randrange(len(DAEMONS)) if daemon is None else daemon,
             drawn.randrange(VOLUMES) if volume is None else volume,
@@ -144,12 +144,12 @@ def deeds(seed: int, number: int, nodes: Sequence[str]) -> Iterator[Deed]:
     mounted = begun(seed, number, nodes)
     name, volume = drawn.choice([(name, volume) for name in nodes for volume in range(VOLUMES)])
     client = "unmount" if (name, volume) in mounted else "mount"
-    yield deed(client, drawn.choice((0.0, drawn.uniform(0, 0.5))), None, volume, name)
+    yield action(client, drawn.choice((0.0, drawn.uniform(0, 0.5))), None, volume, name)
     what, daemon = dealt(seed, number)
-    yield deed(what, LONGEST, daemon)
+    yield action(what, LONGEST, daemon)
     for _ in range(drawn.randint(3, 7)):
         (what,) = drawn.choices(tuple(WEIGHTS), tuple(WEIGHTS.values()))
-        yield deed(what, drawn.choice((0.0, drawn.uniform(0, 0.2), drawn.uniform(0, LONGEST))))
+        yield action(what, drawn.choice((0.0, drawn.uniform(0, 0.2), drawn.uniform(0, LONGEST))))
 
 
 def dealt(seed: int, number: int) -> tuple[str, int]:
@@ -194,29 +194,29 @@ class Nemesis:
         for tool in [self._mount(name, volume) for name, volume in begun(seed, number, nodes)]:
             # A busy machine can lose a ring without any fault.
             assert tool.wait() == 0 or lives(self.lab) != before, tool.said()
-        for deed in deeds(seed, number, nodes):
-            if any(self._do(deed, name) for name in (deed.order if deed.what in MENDS else deed.order[:1])):
-                self.done[deed.name] += 1
-            time.sleep(deed.pause * self.lab.cluster.settings.token / UDPU.token)
+        for action in actions(seed, number, nodes):
+            if any(self._do(action, name) for name in (action.order if action.what in MENDS else action.order[:1])):
+                self.done[action.name] += 1
+            time.sleep(action.pause * self.lab.cluster.settings.token / UDPU.token)
         self.lab.mend()
         until("all clients have their answers", lambda: all(tool.ended() for tool in self._tools), PATIENCE)
         self._tools.clear()
         self.lab.restore()
-        broken = self.lab.breaches(at_rest=True)
+        broken = self.lab.violations(at_rest=True)
         assert not broken, broken
 
     def _mount(self, name: str, volume: int) -> Tool:
         it = self.volumes[volume]
         return self.lab[name].begin_mount(it, f"/{it.label}")
 
-    def _do(self, deed: Deed, name: str) -> bool:
+    def _do(self, action: Action, name: str) -> bool:
         """Perform the action on this node, and return whether it applied."""
         lab, node = self.lab, self.lab[name]
         seat = lab.cluster.seats[lab.number(name)]
-        volume, daemon = self.volumes[deed.volume], DAEMONS[deed.daemon]
-        match deed.what:
+        volume, daemon = self.volumes[action.volume], DAEMONS[action.daemon]
+        match action.what:
             case "mount" if lab.is_on(name):
-                self._tools.append(self._mount(name, deed.volume))
+                self._tools.append(self._mount(name, action.volume))
             case "unmount" if any(it.mount_point == f"/{volume.label}" for it in node.mounts.mounts()):
                 self._tools.append(node.tool("umount", f"/{volume.label}"))
             case "kill engine" if seat.lives():
@@ -240,9 +240,9 @@ class Nemesis:
             case "start daemons" if lab.is_on(name):
                 return sum(lab.start_daemon(name, each) for each in DAEMONS) > 0
             case "cut in two":
-                lab.cut(deed.order[: len(deed.order) // 2])
+                lab.cut(action.order[: len(action.order) // 2])
             case "cut in three":
-                lab.cut(deed.order[:1], deed.order[1 : (len(deed.order) + 1) // 2])
+                lab.cut(action.order[:1], action.order[1 : (len(action.order) + 1) // 2])
             case "heal":
                 lab.heal()
             case "power off" if lab.is_on(name):
@@ -297,9 +297,9 @@ def run(seed: int, rounds: int | None, minutes: float | None, nodes: int, settin
                 try:
                     nemesis.round(seed, number)
                 except Exception as wrong:
-                    told = ", ".join(map(str, deeds(seed, number, tuple(sorted(lab.nodes)))))
+                    reported = ", ".join(map(str, actions(seed, number, tuple(sorted(lab.nodes)))))
                     raise AssertionError(
-                        f"seed {seed}, round {number} ({told}) in {lab.sandbox.root}: {wrong}"
+                        f"seed {seed}, round {number} ({reported}) in {lab.sandbox.root}: {wrong}"
                     ) from wrong
                 number += 1
         done += nemesis.done

@@ -34,10 +34,10 @@ class Ring:
 
 def logged(log: str) -> Ring:
     """The last ring in a log."""
-    members, said, formed = _MEMBERS.findall(log), _QUORATE.findall(log), _FORMED.findall(log)
+    members, output, formed = _MEMBERS.findall(log), _QUORATE.findall(log), _FORMED.findall(log)
     return Ring(
         tuple(int(each) for each in members[-1].split()) if members else (),
-        bool(said) and not said[-1],
+        bool(output) and not output[-1],
         _name(*formed[-1]) if formed else "",
     )
 

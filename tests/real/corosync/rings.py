@@ -33,7 +33,7 @@ def hearers(lab: "RealLab", name: str) -> list[int]:
     )
 
 
-def untold(lab: "RealLab") -> Iterator[str]:
+def undelivered(lab: "RealLab") -> Iterator[str]:
     """What a corosync has not yet detected, or not yet delivered to its daemons. A hung one delivers nothing."""
     rings = {number: lab.cluster.ring(number) for number in lab.cluster.seats}
     for name, node in lab.nodes.items():
@@ -50,11 +50,11 @@ def untold(lab: "RealLab") -> Iterator[str]:
         for daemon, report in zip(DAEMONS, reports, strict=True):
             if report is None:
                 yield f"{name}: {daemon} is silent"
-            elif not _was_told(report.engine, ring.name, wanted):
+            elif not _is_up_to_date(report.engine, ring.name, wanted):
                 yield f"{name}: {daemon} was told of ring {report.engine.ring}, not yet of {ring.name}"
 
 
-def _was_told(engine: EngineState, ring: str, members: list[int]) -> bool:
+def _is_up_to_date(engine: EngineState, ring: str, members: list[int]) -> bool:
     """Whether a daemon's view of its engine is current. No members means that the engine is down."""
     if not members:
         return not engine.up

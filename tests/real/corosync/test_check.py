@@ -28,10 +28,10 @@ print("accepted", flush=True)
 
 def check(node, grade="wrong"):
     tool = node.tool("hb_ctl", "--check", "--json")
-    code, said = tool.wait(), json.loads(tool.said())
-    assert code == said["exit"] == (2 if any(line["grade"] == "wrong" for line in said["lines"]) else 0)
-    assert all(line["do"] for line in said["lines"] if line["grade"] == "wrong")
-    return [f"{line['topic']}: {line['what']}" for line in said["lines"] if line["grade"] == grade]
+    code, output = tool.wait(), json.loads(tool.said())
+    assert code == output["exit"] == (2 if any(line["grade"] == "wrong" for line in output["lines"]) else 0)
+    assert all(line["do"] for line in output["lines"] if line["grade"] == "wrong")
+    return [f"{line['topic']}: {line['what']}" for line in output["lines"] if line["grade"] == grade]
 
 
 def names(node, *patterns, alone=True):

@@ -48,4 +48,4 @@ def test_node_with_a_hung_daemon_is_evicted_once_its_vote_is_not_needed() -> Non
         assert not n1.lines(OCFS2, "life_fenced")
         assert not n2.lines(OCFS2, "node_put_out")
         n3.thaw(OCFS2)
-        assert not lab.breaches(), lab.judged()
+        assert not lab.violations(), lab.final_violations()

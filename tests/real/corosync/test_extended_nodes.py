@@ -39,7 +39,7 @@ def lab_of(count, member, *, daemons=True, **corosync):
 def mounted(lab, *names):
     volume = lab.volume("vm")
     for mount in [lab[name].begin_mount(volume, "/vm") for name in names]:
-        mount.worked()
+        mount.check()
     return volume
 
 
@@ -81,7 +81,7 @@ def test_ids_derived_from_addresses_work(network):
         lab.power_off("n3")
         n1.group(volume, members=["n1", "n2"], links=ids[:2], lost=[])
         lab.rest()
-        assert not lab.breaches(at_rest=True)
+        assert not lab.violations(at_rest=True)
 
 
 @pytest.mark.apart
@@ -132,7 +132,7 @@ class OlderRelease:
             node.lab.keep(power.start_daemon(node.home, daemon, command))
 
     def mount(self, node, volume):
-        node.lab.run(node, [*self._python, "libo2cb.tools.mount", str(volume.path), "/vm"], {}).worked()
+        node.lab.run(node, [*self._python, "libo2cb.tools.mount", str(volume.path), "/vm"], {}).check()
 
 
 @pytest.fixture(scope="module", params=["aa10482", "b20837e"])

@@ -131,7 +131,7 @@ def test_mount_waits_while_corosync_hangs(shared: Shared) -> None:
     assert not mount.ended()
     assert n3.status() != 0
     lab.resume_engine("n3")
-    mount.worked()
+    mount.check()
     runs_everywhere(lab, vm)
 
 
@@ -264,7 +264,7 @@ def test_a_node_that_nobody_has_seen_is_fenced_before_the_first_mount() -> None:
         a_fence_was_answered(lab)
         lab["n2"].mount(vm, "/first")
         lab.rest()
-        assert not lab.breaches(at_rest=True)
+        assert not lab.violations(at_rest=True)
 
 
 def test_a_node_that_nobody_has_seen_waits_for_an_operator() -> None:
@@ -280,6 +280,6 @@ def test_a_node_that_nobody_has_seen_waits_for_an_operator() -> None:
             )
         assert not mount.ended()
         lab["n2"].fenced("n3")
-        mount.worked()
+        mount.check()
         lab.rest()
-        assert not lab.breaches(at_rest=True)
+        assert not lab.violations(at_rest=True)

@@ -15,7 +15,7 @@ from tests.real.corosync.cluster import Settings as Corosync
 from tests.real.corosync.keeper import Namespace, end_all, inhabitants
 from tests.real.corosync.lab import RealLab, Settings
 from tests.real.corosync.namespaces import SOURCE, environment
-from tests.real.corosync.rings import untold
+from tests.real.corosync.rings import undelivered
 
 pytestmark = pytest.mark.process
 
@@ -67,9 +67,9 @@ def test_undetected_failure_does_not_count_as_settled() -> None:
     """The token time-out is much longer than the check takes."""
     with RealLab.of(2, Settings(corosync=Corosync(token=20_000))) as lab:
         lab.rest()
-        assert list(untold(lab)) == []
+        assert list(undelivered(lab)) == []
         lab.kill_engine("n2")
-        assert "n1: corosync's ring is [1, 2], not [1]" in list(untold(lab))
+        assert "n1: corosync's ring is [1, 2], not [1]" in list(undelivered(lab))
 
 
 def test_running_fence_command_does_not_count_as_settled() -> None:
@@ -89,6 +89,6 @@ def test_checkers_detect_a_violation() -> None:
         n1.mount(vm, "/vm")
         n1.group(vm, links=[1])
         lab.rest()
-        assert lab.breaches(at_rest=True) == ""
+        assert lab.violations(at_rest=True) == ""
         SandboxFs(n1.home.root).unlink(f"demo/heartbeat/{vm.uuid}/n1")
-        assert "broken" in lab.breaches(at_rest=True)
+        assert "broken" in lab.violations(at_rest=True)

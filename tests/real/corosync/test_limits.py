@@ -73,7 +73,7 @@ def test_invalid_nodes_are_named_and_the_others_mount() -> None:
         for name in ALL:
             lab[name].until_o2cb("all is well", lambda r: TWICE not in r.notes)
         lab.rest()
-        assert not lab.judged()
+        assert not lab.final_violations()
 
 
 def test_running_invalid_node_is_refused_its_mount_without_affecting_others() -> None:
@@ -101,13 +101,13 @@ def test_second_link_is_used_when_the_first_has_no_ipv4(monkeypatch: pytest.Monk
     monkeypatch.setattr(Member, "of", classmethod(lambda cls, n: cls(n, f"n{n}", (f"fd00::{n}", f"10.99.0.{n}"))))
     with RealLab.of(2, Settings(fencing="manual", corosync=engine.Settings(transport="knet", token=1000))) as lab:
         until("both node entries exist", lambda: lab["n1"].addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"})
-        said = "node n2: ring0_addr is fd00::2, so OCFS2 uses its other link, 10.99.0.2"
-        lab["n1"].until_o2cb("it is said", lambda r: said in r.notes)
+        output = "node n2: ring0_addr is fd00::2, so OCFS2 uses its other link, 10.99.0.2"
+        lab["n1"].until_o2cb("it is said", lambda r: output in r.notes)
         vm = lab.volume("vm")
         lab["n1"].mount(vm, "/vm")
         lab["n2"].mount(vm, "/vm")
         lab.rest()
-        assert not lab.judged()
+        assert not lab.final_violations()
 
 
 def test_cluster_name_too_long_for_a_superblock_is_refused() -> None:
@@ -116,7 +116,7 @@ def test_cluster_name_too_long_for_a_superblock_is_refused() -> None:
         n1 = lab["n1"]
         daemon = n1.start(O2CB)
         until("the daemon has exited", lambda: not daemon.alive())
-        said = n1.event(O2CB, "exiting")["cause"]
-        assert json.dumps(long) in said
-        assert "its name has 17 bytes, but the limit is 16" in said
-        assert "cluster_name in the totem section of corosync.conf" in said
+        output = n1.event(O2CB, "exiting")["cause"]
+        assert json.dumps(long) in output
+        assert "its name has 17 bytes, but the limit is 16" in output
+        assert "cluster_name in the totem section of corosync.conf" in output

@@ -74,7 +74,7 @@ def test_unnamed_failed_node_is_fenced_and_not_the_host_named_like_its_id() -> N
         (answer,) = lab["node1"].lines(OCFS2, "fence_answered")
         assert answer["code"] == 0
         lab.rest()
-        assert not lab.judged()
+        assert not lab.final_violations()
 
 
 def test_nodes_with_different_names_for_each_other_mount_without_waiting() -> None:
@@ -113,5 +113,5 @@ def test_nodes_with_different_names_for_each_other_mount_without_waiting() -> No
                 lab[name].umount("/backup")
         stand(lab, "node1", ALL)
         lab.rest()
-        assert not lab.judged()
+        assert not lab.final_violations()
         assert all(node.lives(daemon) for node in lab.nodes.values() for daemon in DAEMONS)

@@ -12,14 +12,14 @@ ROUNDS: Final = 2 * len(nemesis.FAULTS)
 """Counted in rounds and not in minutes, so that a slow machine covers the same faults."""
 
 
-def drawn(seed: int, rounds: int) -> list[nemesis.Deed]:
-    return [deed for number in range(rounds) for deed in nemesis.deeds(seed, number, NODES)]
+def drawn(seed: int, rounds: int) -> list[nemesis.Action]:
+    return [action for number in range(rounds) for action in nemesis.actions(seed, number, NODES)]
 
 
 def test_same_seed_gives_the_same_actions() -> None:
     assert drawn(7, 10) == drawn(7, 10)
     assert drawn(7, 10) != drawn(8, 10)
-    assert list(nemesis.deeds(7, 3, NODES)) != list(nemesis.deeds(7, 4, NODES))
+    assert list(nemesis.actions(7, 3, NODES)) != list(nemesis.actions(7, 4, NODES))
 
 
 def test_every_fault_is_used_before_one_repeats() -> None:
@@ -30,9 +30,9 @@ def test_every_fault_is_used_before_one_repeats() -> None:
 
 def test_rounds_cover_every_action_and_every_fault() -> None:
     """Each fault happens while a client is active, with enough time for the others to notice it."""
-    assert {deed.what for deed in drawn(SEED, ROUNDS)} == set(nemesis.WEIGHTS)
+    assert {action.what for action in drawn(SEED, ROUNDS)} == set(nemesis.WEIGHTS)
     for number in range(ROUNDS):
-        client, fault, *_ = nemesis.deeds(SEED, number, NODES)
+        client, fault, *_ = nemesis.actions(SEED, number, NODES)
         assert client.what in ("mount", "unmount")
         assert (fault.what, fault.daemon) == nemesis.dealt(SEED, number)
         assert fault.pause > 2 * nemesis.UDPU.token / 1000

@@ -49,7 +49,7 @@ def test_sixteen_nodes_recover_from_losing_three_at_once() -> None:
         vm = lab.volume("vm")
         mounts = [node.begin_mount(vm, "/vm") for node in lab.nodes.values()]
         for mount in mounts:
-            mount.worked()
+            mount.check()
         lab.rest()
         says("all have mounted, and rest")
         gone = ["n5", "n11", "n16"]
@@ -63,9 +63,9 @@ def test_sixteen_nodes_recover_from_losing_three_at_once() -> None:
         for name in left:
             assert lab[name].links(vm) == left
             assert sorted(lab[name].addresses()) == left
-        broken = lab.breaches(at_rest=True)
+        broken = lab.violations(at_rest=True)
         assert not broken, broken
-        says("judged")
+        says("checked")
         for daemon in DAEMONS:
             print(f"{daemon} on n1: {memory(lab['n1'], daemon):.1f} MiB")
 
@@ -93,6 +93,6 @@ def test_many_groups_recover_from_losing_a_node(count: int) -> None:
             assert len(report.groups) == count
             assert {(group.state, group.links) for group in report.groups} == {("running", (1, 2))}
             assert sorted(lab[name].addresses()) == ["n1", "n2"]
-        broken = lab.breaches(at_rest=True)
+        broken = lab.violations(at_rest=True)
         assert not broken, broken
-        says("judged")
+        says("checked")

@@ -36,7 +36,7 @@ def test_the_next_minor_version_runs_with_this_one() -> None:
         for name in ("n2", "n3"):
             lab[name].group(vm, members=["n2", "n3"], links=[2, 3], lost=[])
         lab.rest()
-        assert not lab.breaches(at_rest=True)
+        assert not lab.violations(at_rest=True)
 
 
 @pytest.mark.parametrize("kind", ["major", pytest.param("block", marks=pytest.mark.long), "words"])
@@ -58,4 +58,4 @@ def test_incompatible_node_reports_that_and_harms_nobody(kind: str) -> None:
         for name in ("n1", "n2"):
             lab[name].group(vm, members=["n1", "n2"], links=[1, 2], lost=[])
             assert lab.is_on(name)
-        assert not lab.breaches()
+        assert not lab.violations()

@@ -50,14 +50,14 @@ def test_a_node_that_is_on_again_at_the_status_is_not_fenced(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("text", "timeout", "said"),
+    ("text", "timeout", "output"),
     [("exit 2", 60, "off: exit code 2"), ("kill -9 $$", 60, "signal 9"), ("sleep 600", 0.1, "within 0.1 s")],
 )
-def test_nothing_but_success_is_a_fence(tmp_path, text, timeout, said):
+def test_nothing_but_success_is_a_fence(tmp_path, text, timeout, output):
     table = fencing(f"timeout = {timeout}\n", device("n1", script(tmp_path / "own", text)))
     result = fence(table, "n1")
     assert not result.ok
-    assert said in result.text
+    assert output in result.text
     assert not fence(table, "n2").ok
 
 
@@ -65,7 +65,7 @@ def test_fence_test_fences_nobody_and_names_what_is_wrong(dummy, tmp_path):
     on, off = plug(tmp_path / "on"), plug(tmp_path / "off", "off")
     assert trial(device("n1", dummy, status_file=on)).ok
     assert trial(device("n1", dummy, status_file=off), runs=False).ok
-    for table, said in (
+    for table, output in (
         (device("n1", dummy, status_file=off), "is off, but it is running"),
         (device("n1", dummy, status_file=plug(tmp_path / "x", "?")), "fence_dummy monitor: Failed"),
         (device("n1", dummy, status_file=on, power_wiat=1), "has no option power_wiat write power_wait"),
@@ -75,7 +75,7 @@ def test_fence_test_fences_nobody_and_names_what_is_wrong(dummy, tmp_path):
     ):
         found = trial(table)
         assert not found.ok
-        assert said in f"{found.text} {found.do}"
+        assert output in f"{found.text} {found.do}"
     assert (on.read_text(), off.read_text()) == ("on", "off")
 
 

@@ -142,7 +142,7 @@ def test_pacemaker_option_is_refused_with_the_name_of_ours(agents, tmp_path, opt
 
 
 @pytest.mark.parametrize(
-    ("keys", "of_n1", "of_n2", "grade", "said"),
+    ("keys", "of_n1", "of_n2", "grade", "output"),
     [
         ("", {}, {}, Grade.FINE, "n1 survives"),
         ("", {}, {"delay": 15}, Grade.WRONG, "with the delay of 15 s"),
@@ -155,11 +155,11 @@ def test_pacemaker_option_is_refused_with_the_name_of_ours(agents, tmp_path, opt
         ("delay = 0\n", {"delay": 15}, {"delay": 15}, Grade.WRONG, "too short"),
     ],
 )
-def test_the_check_verifies_that_one_of_two_nodes_survives(agents, *, keys, of_n1, of_n2, grade, said):
+def test_the_check_verifies_that_one_of_two_nodes_survives(agents, *, keys, of_n1, of_n2, grade, output):
     table = fencing(keys, device("n1", agents["dummy"], **of_n1), device("n2", agents["dummy"], **of_n2))
     (line,) = check_partition(table, EngineUp("demo", 1, NODES, two_node=True))
     assert line.grade is grade
-    assert said in str(line)
+    assert output in str(line)
 
 
 @pytest.fixture
@@ -188,8 +188,8 @@ def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_
         (sbd.PROC / str(pid) / "comm").write_text("sbd\n")
         (sbd.PROC / str(pid) / "cmdline").write_text(title)
 
-    def refused(said):
-        with pytest.raises(DeviceError, match=said):
+    def refused(output):
+        with pytest.raises(DeviceError, match=output):
             ours.check_ready()
 
     sbd.PROC.mkdir()

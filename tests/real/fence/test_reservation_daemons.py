@@ -163,7 +163,7 @@ def test_late_disk_is_waited_for_and_a_fenced_node_without_a_mount_only_reports_
         until_action(n1, "no such device")
         assert not mount.ended()
         away.rename(lun.path)
-        mount.worked()
+        mount.check()
         until("n2 has registered", lambda: (known := record.load(n2.home.run)) and bool(known.own.disks))
 
         lun.set(keys={"n1": lun["keys"]["n1"]}, holder="n1")

@@ -1,7 +1,7 @@
 """Runs one thing in a guest.
 
 python -m tests.real.vm run 'uname -a'      a command
-python -m tests.real.vm story 0 [ocfs2]     a scenario of the race on a real kernel, in which this daemon is killed
+python -m tests.real.vm scenario 0 [ocfs2]  a scenario of the race on a real kernel, in which this daemon is killed
 python -m tests.real.vm demo                two guests: the race on the stock kernel, without and with our daemons
 python -m tests.real.vm fetch               no guest: only fill the cache
 """
@@ -22,7 +22,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m tests.real.vm", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("do", choices=("run", "story", "demo", "fetch"))
+    parser.add_argument("do", choices=("run", "scenario", "story", "demo", "fetch"))
     parser.add_argument("words", nargs="*")
     parser.add_argument("--uml", metavar="SUITE", help="for run: the User-Mode Linux of this release of Debian")
     options = parser.parse_args()
@@ -46,13 +46,13 @@ def _do(lab: VmLab, what: str, words: list[str]) -> int:
         uml.fetch(uml.STABLE)
         return 0
     guest = lab.guest()
-    with guest.scene(what):
+    with guest.scenario(what):
         if what == "run":
             done = guest.run(" ".join(words), seconds=3600)
         else:
             name, kill = (*words, "none")[:2]
             lab.load(guest, Regions.LINKING, "ocfs2", "loop")
-            done = guest.call("tests.real.vm.stories", "play", name, kill, seconds=600)
+            done = guest.call("tests.real.vm.node_lock_scenarios", "play", name, kill, seconds=600)
     print(done.out, end="")
     print(*guest.costs, sep="\n", file=sys.stderr)
     return 124 if done.code is None else done.code

@@ -173,7 +173,7 @@ class Agent:
         spared = {1, os.getpid(), self._fork_server.pid if self._fork_server else 0}
         for _again in range(100):
             running = {int(each.name) for each in Path("/proc").iterdir() if each.name.isdigit()} - spared
-            found = [pid for pid in running if _is_a_scenes(pid)]
+            found = [pid for pid in running if _belongs_to_a_scenario(pid)]
             if not found:
                 return {"code": 0}
             for pid in found:
@@ -189,7 +189,7 @@ def _end_of(output: IO[bytes]) -> str:
     return output.read().decode("utf-8", "replace")
 
 
-def _is_a_scenes(pid: int) -> bool:
+def _belongs_to_a_scenario(pid: int) -> bool:
     with suppress(OSError):
         # A kernel thread has no command line; neither has a zombie.
         return Path(f"/proc/{pid}/cmdline").read_bytes() != b""

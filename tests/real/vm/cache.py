@@ -112,13 +112,13 @@ def candidate(name: str, suite: str = "") -> Package:
     Raises:
         Unavailable: apt is missing, or knows no such package also after an update of its lists.
     """
-    said = _show(name, suite)
-    if said is None:
+    output = _show(name, suite)
+    if output is None:
         _apt("apt-get", *APT, *_lists(suite), "update")
-        said = _show(name, suite)
-    if said is None:
+        output = _show(name, suite)
+    if output is None:
         raise Unavailable(f"apt knows no package {name}")
-    return said
+    return output
 
 
 def _lists(suite: str) -> tuple[str, ...]:

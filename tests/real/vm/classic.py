@@ -43,34 +43,34 @@ class Classic:
     def shorten(self, number: int) -> None:
         """Set a kernel's timeouts. o2cb_controld has made the cluster, and nothing is mounted."""
         at = f"{TREE}/{NAME}"
-        self.cluster.run(number, f"echo {DEAD_THRESHOLD} >{at}/heartbeat/dead_threshold").worked()
-        self.cluster.run(number, f"echo {IDLE_MS} >{at}/idle_timeout_ms").worked()
+        self.cluster.run(number, f"echo {DEAD_THRESHOLD} >{at}/heartbeat/dead_threshold").check()
+        self.cluster.run(number, f"echo {IDLE_MS} >{at}/idle_timeout_ms").check()
 
     def mount(self, number: int) -> Done:
         """Mount it with Debian's mount.ocfs2, which first starts the disk heartbeat."""
         done = self.cluster.run(number, f"mkdir -p {POINT} && /sbin/mount.ocfs2 {DEVICE} {POINT}")
-        done.worked()
+        done.check()
         print(f"n{number}: mount.ocfs2 took {done.seconds:.1f} s")
         return done
 
     def beat_globally(self, number: int) -> None:
         """Start the global heartbeat, as the manual describes."""
-        self.cluster.run(number, f"o2cb add-cluster {NAME} && o2cb add-heartbeat {NAME} {DEVICE}").worked()
-        self.cluster.run(number, f"o2cb heartbeat-mode {NAME} global").worked()
-        self.cluster.run(number, f"echo global >{TREE}/{NAME}/heartbeat/mode").worked()
-        self.cluster.run(number, f"o2cb start-heartbeat {NAME}").worked()
+        self.cluster.run(number, f"o2cb add-cluster {NAME} && o2cb add-heartbeat {NAME} {DEVICE}").check()
+        self.cluster.run(number, f"o2cb heartbeat-mode {NAME} global").check()
+        self.cluster.run(number, f"echo global >{TREE}/{NAME}/heartbeat/mode").check()
+        self.cluster.run(number, f"o2cb start-heartbeat {NAME}").check()
 
     def umount(self, number: int) -> Done:
         """Undo the mount. The call waits for the kernel's own ocfs2_hb_ctl, which ends the heartbeat."""
         done = self.cluster.run(number, f"umount -i {POINT}")
-        done.worked()
+        done.check()
         print(f"n{number}: umount took {done.seconds:.1f} s")
         assert not self.regions(number), "umount(2) should have stopped the heartbeat"
         return done
 
     def regions(self, number: int) -> list[str]:
         """The heartbeat regions of a node's kernel."""
-        return self.cluster.run(number, f"ls -d {TREE}/{NAME}/heartbeat/*/ 2>/dev/null || true").worked().split()
+        return self.cluster.run(number, f"ls -d {TREE}/{NAME}/heartbeat/*/ 2>/dev/null || true").check().split()
 
     def trees(self, *numbers: int) -> list[dict[str, str]]:
         """The nodes in these nodes' kernels."""
@@ -78,21 +78,21 @@ class Classic:
 
     def beats(self, number: int) -> list[int]:
         """Whose heartbeat a kernel sees on the disk."""
-        said = self.cluster.run(number, "cat /sys/kernel/debug/o2hb/livenodes").worked()
-        return [int(node) for node in said.split()]
+        output = self.cluster.run(number, "cat /sys/kernel/debug/o2hb/livenodes").check()
+        return [int(node) for node in output.split()]
 
     def write(self, number: int, name: str, text: str) -> None:
         """Write a file to the disk."""
-        self.cluster.run(number, f"printf %s {text} >{POINT}/{name} && sync {POINT}/{name}").worked()
+        self.cluster.run(number, f"printf %s {text} >{POINT}/{name} && sync {POINT}/{name}").check()
 
     def read(self, number: int, name: str) -> str:
         """Read a file; this waits while the lock of a dead node is not recovered."""
-        return self.cluster.run(number, f"cat {POINT}/{name}").worked()
+        return self.cluster.run(number, f"cat {POINT}/{name}").check()
 
     def cut(self, *numbers: int) -> None:
         """Drop all traffic between these nodes. Their disk heartbeats continue."""
         for number in numbers:
-            self.cluster.run(number, "modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").worked()
+            self.cluster.run(number, "modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").check()
 
     def check(self) -> None:
         """Check that the unmounted volume is clean."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.process.lab import CLUSTER, OCFS2
-from tests.process.stories import SETTINGS
+from tests.process.scenarios import SETTINGS
 from tests.real.vm.cluster import REAL, RealLab
 
 MOUNT: Final = "/sbin/mount.ocfs2"
@@ -98,7 +98,7 @@ def debian_mounts(regions: str, callbacks: str) -> None:
             assert not [call for call in lab.traced() if uuid in call.path], "no kernel call should have been tried"
         else:
             _went_and_came_back(lab, uuid, callbacks)
-        broken = lab.judged()
+        broken = lab.final_violations()
         assert not broken, broken
 
 
@@ -109,7 +109,7 @@ def _went_and_came_back(lab: RealLab, uuid: str, callbacks: str) -> None:
     n1.event(OCFS2, "left", fs=uuid)
     n1.until_ocfs2("no group is left", lambda r: not r.groups)
     region = f"{CLUSTER}/heartbeat/{uuid}"
-    done = [f"{call.name} {call.path}" for call in lab.traced() if call.worked and call.path.startswith(region)]
+    done = [f"{call.name} {call.path}" for call in lab.traced() if call.succeeded and call.path.startswith(region)]
     assert done == [f"mkdir {region}", f"symlink {region}/n1", f"unlink {region}/n1", f"rmdir {region}"]
     results = n1.lines(OCFS2, "mount_result", fs=uuid)
     if callbacks == "hidden":

@@ -43,9 +43,9 @@ from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools.mount import kernel_mount
 from libo2cb.tools.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
+from tests.invariants.cluster_state import ClusterState
 from tests.invariants.history import Fact, Source
 from tests.invariants.loading import load as load_history
-from tests.invariants.world import World
 from tests.process.lab import CLUSTER, OCFS2, Daemon, Lab, Node, Tool, Volume, until
 from tests.process.node import TRUSTED
 from tests.real.vm import trace
@@ -55,7 +55,7 @@ from tests.support.waiting import DEADLINE
 
 REAL: Final = "n1"
 CLIENTS: Final = "@ocfs2_controld_sock"
-TOLD_LINES: Final = 25
+SHOWN_LINES: Final = 25
 VOLUME_BYTES: Final = 32 << 20
 KINDS: Final = {"rmdir": "rmdir", "mkdir": "mkdir", "unlink": "unlink", "symlink": "symlink"}
 
@@ -163,7 +163,7 @@ class RealNode(Node):
 
     def calls(self, *names: str) -> list[str]:
         """The changes to the kernel's tree in order, according to strace."""
-        done = [call for call in cast("RealLab", self.lab).traced() if call.worked]
+        done = [call for call in cast("RealLab", self.lab).traced() if call.succeeded]
         return [f"{call.name} {call.path}" for call in done if not names or call.name in names]
 
     def refuse(self, call: str, path: str, code: int) -> None:
@@ -203,7 +203,7 @@ class RealNode(Node):
         """Unmount, by the kernel; then UNMOUNT."""
         lab = cast("RealLab", self.lab)
         volume = lab.mounted(point)
-        lab.fork(f"umount {point}", lambda: _umount(self.home, volume, point)).worked()
+        lab.fork(f"umount {point}", lambda: _umount(self.home, volume, point)).check()
 
 
 def _is_traced(pid: int) -> bool:
@@ -288,7 +288,7 @@ class RealLab(Lab):
         """Print the ends of the logs, because the directory is gone by the time that a failure is read."""
         for file in sorted(self.sandbox.root.rglob("*")):
             if file.suffix in (".jsonl", ".log", ".said", ".out") and (text := file.read_text(errors="replace")):
-                print(f"--- {file.relative_to(self.sandbox.root)}", *text.splitlines()[-TOLD_LINES:], sep="\n")
+                print(f"--- {file.relative_to(self.sandbox.root)}", *text.splitlines()[-SHOWN_LINES:], sep="\n")
         print("--- strace", *self.traced(), sep="\n")
 
     def _build(self, count: int, settings: NodeSettings, seed: int) -> None:
@@ -374,8 +374,8 @@ class RealLab(Lab):
         output = self.sandbox.root / f"strace.{self._traces}.{process.pid}"
         expressions = [word for each in more for word in ("-e", each)]
         command = ("strace", *trace.OPTIONS, *expressions, "-o", str(output), "-p", str(process.pid))
-        with (self.sandbox.root / "strace.said").open("ab") as said:
-            self._tracers[daemon] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=said, stderr=said)
+        with (self.sandbox.root / "strace.said").open("ab") as printed:
+            self._tracers[daemon] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=printed, stderr=printed)
         until(f"{daemon} is traced", lambda: _is_traced(process.pid))
 
     def detach(self, daemon: Daemon) -> None:
@@ -399,20 +399,20 @@ class RealLab(Lab):
 
     # Teardown.
 
-    def breaches(self, *, at_rest: bool = False) -> str:
+    def violations(self, *, at_rest: bool = False) -> str:
         """The checkers' report and the audit. The journal of n1's kernel is built from strace's output."""
         self.write_journal()
         found = self.audit()
-        late = [f"the judges take this for a dead life's, and do not hear it: {fact}" for fact in self._unheard()]
-        return "\n".join(filter(None, [*found.breaches, *late, super().breaches(at_rest=at_rest)]))
+        late = [f"the checkers ignore this as a record of a dead boot: {fact}" for fact in self._unheard()]
+        return "\n".join(filter(None, [*found.violations, *late, super().violations(at_rest=at_rest)]))
 
     def _unheard(self) -> Iterator[Fact]:
         """Log lines of n1 that the checkers would ignore as late. Its boot never ends, so there must be none."""
-        world = World()
+        cluster = ClusterState()
         for fact in load_history(self.sandbox.root).facts:
-            if fact.node == REAL and fact.source is Source.DAEMON and world.silenced(fact):
+            if fact.node == REAL and fact.source is Source.DAEMON and cluster.silenced(fact):
                 yield fact
-            world.apply(fact)
+            cluster.apply(fact)
 
     def write_journal(self) -> None:
         """Write n1's kernel journal from strace's output, in the format of the checkers and the demo."""

@@ -44,6 +44,6 @@ def pytest_runtest_call() -> Generator[None]:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the time and memory of each scenario."""
     if _COSTS:
-        terminalreporter.section("scenes on a real kernel")
+        terminalreporter.section("scenarios on a real kernel")
         for cost in _COSTS:
             terminalreporter.write_line(str(cost))

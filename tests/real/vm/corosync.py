@@ -42,7 +42,7 @@ TOKEN: Final = 6000
 TREE: Final = "/sys/kernel/config/cluster"
 _STEP: Final = 0.05
 _MOST_NODES: Final = 32
-_TOLD_LINES: Final = 30
+_SHOWN_LINES: Final = 30
 FENCE: Final = """#!/bin/sh
 # The device is on the host, which sees files of this directory.
 ask=/out/fence/$OCFS2_FENCE_NODE.$$
@@ -93,7 +93,7 @@ class Cluster:
         fenced: the fence device's actions, each as a node and a reply.
     """
 
-    def __init__(self, lab: VmLab, driver: Driver, scenes: ExitStack, title: str) -> None:
+    def __init__(self, lab: VmLab, driver: Driver, scenarios: ExitStack, title: str) -> None:
         self.lab = lab
         self.driver = driver
         self.members: dict[int, Member] = {}
@@ -101,7 +101,7 @@ class Cluster:
         self.fenced: list[tuple[int, str]] = []
         self._lives: dict[int, str] = {}
         self._reloaded: set[int] = set()
-        self._scenes = scenes
+        self._scenarios = scenarios
         self._title = title
         self._ends = threading.Event()
         self._device = threading.Thread(target=self._serve, name="fence device", daemon=True)
@@ -118,8 +118,8 @@ class Cluster:
             title: of the scenario, under which its costs are reported.
         """
         numbers = tuple(numbers)
-        with ExitStack() as scenes:
-            cluster = cls(lab, driver, scenes, title)
+        with ExitStack() as scenarios:
+            cluster = cls(lab, driver, scenarios, title)
             cluster._device.start()
             try:
                 cluster.members = {number: cls.member(number) for number in numbers}
@@ -138,7 +138,7 @@ class Cluster:
                     continue
                 # Remove what the last test has left, including a changed address.
                 guest.sweep()
-                guest.run("ip addr flush dev eth0; rm -rf /run/ocfs2").worked()
+                guest.run("ip addr flush dev eth0; rm -rf /run/ocfs2").check()
                 if cluster.members.get(number) != cls.member(number):
                     guest.power_off()
 
@@ -153,7 +153,7 @@ class Cluster:
         """Boot nodes, with corosync and daemons, and wait until all that are on have formed and are ready."""
         new = self.lab.guests(*numbers)
         for number, guest in zip(numbers, new, strict=True):
-            self._scenes.enter_context(guest.scene(self._title))
+            self._scenarios.enter_context(guest.scenario(self._title))
             self.guests[number] = guest
         self.each(self._prepare, numbers)
         self.each(self._start, numbers)
@@ -196,21 +196,21 @@ class Cluster:
             ln -s /out/log /var/log/corosync
             printf %s {shlex.quote(controld(self.driver))} >/etc/ocfs2/controld.toml
         """
-        guest.run(script).worked()
+        guest.run(script).check()
         self._configure(number)
-        self._lives[number] = guest.run("cat /proc/sys/kernel/random/boot_id").worked().strip()
+        self._lives[number] = guest.run("cat /proc/sys/kernel/random/boot_id").check().strip()
 
     def _start(self, number: int) -> None:
         guest = self.guests[number]
-        guest.run("setsid corosync -f >/out/corosync.said 2>&1 </dev/null &").worked()
+        guest.run("setsid corosync -f >/out/corosync.said 2>&1 </dev/null &").check()
         for daemon in self.driver.daemons:
-            guest.call(station.__name__, "begin", daemon, seconds=DEADLINE).worked()
+            guest.call(station.__name__, "begin", daemon, seconds=DEADLINE).check()
 
     # What is configured.
 
     def _configure(self, number: int) -> None:
         text = configuration(self.members.values(), Settings(NAME, token=TOKEN, two_node=len(self.members) == 2))
-        self.guests[number].run(f"printf %s {shlex.quote(text)} >/etc/corosync/corosync.conf").worked()
+        self.guests[number].run(f"printf %s {shlex.quote(text)} >/etc/corosync/corosync.conf").check()
 
     def reload(self, members: Mapping[int, Member], via: int | None = None) -> None:
         """Write a new nodelist on all nodes that are on, and have this one, or the first, tell them to read it.
@@ -222,7 +222,7 @@ class Cluster:
         on = [number for number, guest in self.guests.items() if guest.machine.lives()]
         self.each(self._configure, on)
         self._reloaded.update(on)
-        self.guests[via or on[0]].run(["corosync-cfgtool", "-R"]).worked()
+        self.guests[via or on[0]].run(["corosync-cfgtool", "-R"]).check()
 
     def add(self, number: int) -> None:
         """One more node in everybody's nodelist."""
@@ -253,22 +253,24 @@ class Cluster:
         """The nodes in a node's kernel, each with its address."""
         each = 'echo "$(basename "$node") $(cat "$node"ipv4_address 2>/dev/null)"'
         script = f"shopt -s nullglob; for node in {TREE}/{NAME}/node/*/; do {each}; done"
-        said = self.guests[number].run(script).worked()
-        lines = [line.split() for line in said.splitlines()]
+        output = self.guests[number].run(script).check()
+        lines = [line.split() for line in output.splitlines()]
         # A node that is just being removed has no address any more.
         return {line[0]: line[1] for line in lines if len(line) == 2}
 
     def links(self, number: int, region: str) -> list[str]:
         """The nodes that a region of a node's kernel links."""
-        said = self.guests[number].run(f"find {TREE}/{NAME}/heartbeat/{region} -type l -printf '%f\\n'")
-        return sorted(said.out.splitlines()) if said.code == 0 else []
+        output = self.guests[number].run(f"find {TREE}/{NAME}/heartbeat/{region} -type l -printf '%f\\n'")
+        return sorted(output.out.splitlines()) if output.code == 0 else []
 
     def lines(self, node: int, daemon: str, event: str = "", /, **fields: object) -> list[dict[str, Any]]:
         """What a daemon has logged, in order."""
         log = self.guests[node].out / f"{daemon}.jsonl"
-        told = log.read_text(errors="surrogateescape") if log.exists() else ""
+        reported = log.read_text(errors="surrogateescape") if log.exists() else ""
         # The last line may not be whole yet.
-        lines = [json.loads(line) for line in told.splitlines(keepends=True) if line[:1] == "{" and line[-1:] == "\n"]
+        lines = [
+            json.loads(line) for line in reported.splitlines(keepends=True) if line[:1] == "{" and line[-1:] == "\n"
+        ]
         wanted = {"event": event, **fields} if event else fields
         return [line for line in lines if all(line.get(key) == value for key, value in wanted.items())]
 
@@ -289,7 +291,7 @@ class Cluster:
         """The calls of a node's daemons that have made, linked or removed one of these, in order."""
         below = [f"{NAME}/{path}" for path in paths]
         names = ("mkdir", "rmdir", "symlink", "unlink")
-        calls = [call for call in self.traced(number) if call.worked and call.name in names]
+        calls = [call for call in self.traced(number) if call.succeeded and call.name in names]
         return [f"{call.name} {call.path.removeprefix(NAME + '/')}" for call in calls if call.path in below]
 
     def until(self, what: str, found: Callable[[], T], deadline: float = DEADLINE) -> T:
@@ -319,7 +321,7 @@ class Cluster:
             for file in sorted(guest.out.rglob("*")):
                 if file.suffix in (".jsonl", ".log", ".said") or file.name.startswith("strace."):
                     lines = file.read_text(errors="replace").splitlines()
-                    print(f"--- n{number} {file.relative_to(guest.out)}", *lines[-_TOLD_LINES:], sep="\n")
+                    print(f"--- n{number} {file.relative_to(guest.out)}", *lines[-_SHOWN_LINES:], sep="\n")
 
     # The fence device.
 
@@ -333,11 +335,11 @@ class Cluster:
 
     def _fence(self, ask: Path) -> None:
         number, life = int(ask.name.partition(".")[0].removeprefix("n")), ask.read_text()
-        said = self._off(number, life)
+        output = self._off(number, life)
         ask.unlink()
-        self.fenced.append((number, said))
+        self.fenced.append((number, output))
         part = ask.with_suffix(".said")
-        part.write_text(said + "\n")
+        part.write_text(output + "\n")
         part.rename(ask.with_suffix(".off"))
 
     def _off(self, number: int, life: str) -> str:

@@ -9,7 +9,7 @@ from tests.demo.layout import WIDTH, Paper
 from tests.demo.narration import Step
 from tests.real.vm.corosync import O2CB, OCFS2
 from tests.real.vm.dlm_audit import CLUSTER, TREE, calls_of, meaning
-from tests.real.vm.scenes import Stage
+from tests.real.vm.scenarios import Stage
 from tests.real.vm.stock import Rig, StockCluster, stock
 
 FILES: Final = 16
@@ -30,7 +30,7 @@ def show(paper: Paper) -> None:
     """
     paper.text("Two guests boot in QEMU, with Debian's own kernel, corosync and ocfs2-tools, and one shared disk.")
     with stock(Rig(traced=True)) as cluster:
-        paper.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').worked().strip()}, and mount the volume vol0.")
+        paper.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').check().strip()}, and mount the volume vol0.")
         _without_order(paper, cluster)
         # That kernel is damaged on purpose, and is not checked.
         while cluster.lives:
@@ -43,8 +43,8 @@ def show(paper: Paper) -> None:
 def _share(cluster: StockCluster) -> None:
     """Both mount. n2 makes files, and so is the master of their locks; n1 has read some."""
     cluster.mount_all()
-    cluster.run(2, f"cd /mnt/0; mkdir p{{1..{FILES}}}; for p in p*; do echo n2 >$p/file; done; sync").worked()
-    cluster.run(1, f"cd /mnt/0; ls -ld p*; cat p{{1..{FILES // 4}}}/file").worked()
+    cluster.run(2, f"cd /mnt/0; mkdir p{{1..{FILES}}}; for p in p*; do echo n2 >$p/file; done; sync").check()
+    cluster.run(1, f"cd /mnt/0; ls -ld p*; cat p{{1..{FILES // 4}}}/file").check()
 
 
 def _applications(cluster: StockCluster) -> None:
@@ -61,7 +61,7 @@ def _outcomes(cluster: StockCluster) -> list[str]:
 
 
 def _without_order(paper: Paper, cluster: StockCluster) -> None:
-    paper.scene(
+    paper.scenario(
         "Without an order",
         "n2 dies. Who keeps the nodes hears of it first, and removes n2; who keeps the lockspace stops it too late. "
         "Our daemons are frozen, and a shell plays both, with a gap of seconds in place of milliseconds.",
@@ -76,9 +76,9 @@ def _without_order(paper: Paper, cluster: StockCluster) -> None:
 
     uuid = cluster.disks[0].uuid
     _share(cluster)
-    cluster.run(1, "echo 0 >/proc/sys/kernel/panic_on_oops; pkill -STOP _controld").worked()
+    cluster.run(1, "echo 0 >/proc/sys/kernel/panic_on_oops; pkill -STOP _controld").check()
     cluster.power_off(2)
-    cluster.run(1, f"rmdir {TREE}{CLUSTER}comms/2").worked()
+    cluster.run(1, f"rmdir {TREE}{CLUSTER}comms/2").check()
     say("shell", "rmdir comms/2 succeeds, though the lockspace runs with n2")
     _applications(cluster)
     say("application", cluster.until("one fails", lambda: [it for it in _outcomes(cluster) if it != "ok"])[0])
@@ -90,7 +90,7 @@ def _without_order(paper: Paper, cluster: StockCluster) -> None:
     control = f"{TREE}dlm/{uuid}/control"
     cluster.run(
         1, f"echo 0 >{control} && rmdir {TREE}{CLUSTER}spaces/{uuid}/nodes/2 && echo 1 >{control} && sleep 5"
-    ).worked()
+    ).check()
     say("shell", "stops the lockspace, unlinks n2, starts it, and waits for five seconds")
     ended = _outcomes(cluster)
     worked = ended.count("ok")
@@ -98,7 +98,7 @@ def _without_order(paper: Paper, cluster: StockCluster) -> None:
 
 
 def _with_order(paper: Paper, stage: Stage) -> None:
-    paper.scene(
+    paper.scenario(
         "With our daemons",
         "New guests, a new volume, writers on both, the same death. Again o2cb_controld hears first: ocfs2_controld "
         "is frozen until the same appends have begun. Calls to the kernel are as strace saw them.",
@@ -106,12 +106,12 @@ def _with_order(paper: Paper, stage: Stage) -> None:
     cluster = stage.cluster
     _share(cluster)
     with stage.death(2):
-        zero = float(cluster.run(1, f"pkill -STOP -x {OCFS2}; date +%s.%N").worked())
+        zero = float(cluster.run(1, f"pkill -STOP -x {OCFS2}; date +%s.%N").check())
         queued = len(cluster.lines(1, O2CB, "change_queued"))
         cluster.power_off(2)
         cluster.until("the removal is queued", lambda: cluster.lines(1, O2CB, "change_queued")[queued:])
         _applications(cluster)
-        cluster.run(1, f"sleep 2; pkill -CONT -x {OCFS2}").worked()
+        cluster.run(1, f"sleep 2; pkill -CONT -x {OCFS2}").check()
     first: dict[str, Step] = {}
     for when, who, verb, text in sorted(_moments(cluster)):
         if when > zero:
@@ -122,10 +122,10 @@ def _with_order(paper: Paper, stage: Stage) -> None:
     cluster.until("all appends end", lambda: len(_outcomes(cluster)) == FILES)
     assert set(_outcomes(cluster)) == {"ok"}
     paper.line(f"  application   all {FILES} appends worked")
-    said = stage.finish()
+    output = stage.finish()
     cluster.judge()
     paper.line()
-    paper.text(said)
+    paper.text(output)
 
 
 def _moments(cluster: StockCluster) -> Iterator[tuple[float, str, str, str]]:
@@ -134,5 +134,5 @@ def _moments(cluster: StockCluster) -> Iterator[tuple[float, str, str, str]]:
         for line in cluster.lines(1, daemon, event):
             yield datetime.fromisoformat(line["time"]).timestamp(), daemon, verb, line["cause"]
     for call in calls_of(cluster.guests[1].out):
-        if call.worked and (told := _CALLS.get(meaning(call)[0])):
-            yield (call.entry, *told)
+        if call.succeeded and (reported := _CALLS.get(meaning(call)[0])):
+            yield (call.entry, *reported)

@@ -39,7 +39,7 @@ def audit(calls: Iterable[Call]) -> Audit:
     moments = []
     for call in calls:
         verb = meaning(call)[0]
-        if verb in ("stop", "unlink") and call.worked:
+        if verb in ("stop", "unlink") and call.succeeded:
             moments.append((call.back, call))
         elif verb in ("start", "link") and call.error in ("", "KILLED"):
             moments.append((call.entry, call))
@@ -47,7 +47,7 @@ def audit(calls: Iterable[Call]) -> Audit:
             moments += [(call.entry, call), (call.back, call)]
     linked: dict[str, set[str]] = defaultdict(set)
     running: dict[str, set[str]] = defaultdict(set)
-    breaches, removals, links = {}, set(), 0
+    violations, removals, links = {}, set(), 0
     for _, call in sorted(moments, key=lambda moment: moment[0]):
         match meaning(call):
             case "link", space, node:
@@ -63,5 +63,5 @@ def audit(calls: Iterable[Call]) -> Audit:
                 removals.add(call)
                 for how, spaces in (("links", linked), ("runs with", running)):
                     for space in (space for space, nodes in spaces.items() if node in nodes):
-                        breaches[call] = f"{call} at {call.entry:.6f}: {space} {how} node {node}"
-    return Audit(tuple(breaches.values()), len(removals), links, 0)
+                        violations[call] = f"{call} at {call.entry:.6f}: {space} {how} node {node}"
+    return Audit(tuple(violations.values()), len(removals), links, 0)

@@ -26,7 +26,7 @@ PRELOADED: Final = (
     "libo2cb.tools.umount",
     "tests.real.vm.clients",
     "tests.real.vm.station",
-    "tests.real.vm.stories",
+    "tests.real.vm.node_lock_scenarios",
 )
 
 
@@ -105,8 +105,8 @@ def _become(output: Path, environ: Mapping[str, str] | None) -> None:
 def end_with(run: Callable[[], object]) -> NoReturn:
     """Run a function, and exit with its result."""
     try:
-        said = run()
-        code = said if isinstance(said, int) else 0
+        output = run()
+        code = output if isinstance(output, int) else 0
     except SystemExit as end:
         code = end.code if isinstance(end.code, int) else int(end.code is not None)
         if isinstance(end.code, str):

@@ -1,9 +1,9 @@
 """A guest, as the host drives it: commands go in, and exit codes, output and kernel messages come back.
 
     with Guest(Hardware("n1"), directory) as guest:
-        guest.run("modprobe ocfs2").worked()
-        with guest.scene("links"):          fails on a kernel warning; kills what is left running
-            guest.python("tests.real.vm.measure", "links").worked()
+        guest.run("modprobe ocfs2").check()
+        with guest.scenario("links"):          fails on a kernel warning; kills what is left running
+            guest.python("tests.real.vm.measure", "links").check()
 
 A guest takes several commands at once, from several threads. It dies with the thread that made it.
 """
@@ -32,7 +32,7 @@ BOOT_SECONDS: Final = 300.0
 """Seconds after which a guest that does not answer counts as hung. A boot takes 5 s on an idle host."""
 SECONDS: Final = 120.0
 """The default time-out of a command."""
-TOLD_MESSAGES: Final = 40
+SHOWN_MESSAGES: Final = 40
 """The number of kernel messages that are printed for a failed scenario."""
 SPARE: Final = 120.0
 """How much longer than the command's own time we wait for the guest's answer."""
@@ -82,7 +82,7 @@ class Done:
     out: str
     seconds: float
 
-    def worked(self) -> str:
+    def check(self) -> str:
         """Its output.
 
         Raises:
@@ -97,14 +97,14 @@ class Cost:
     """The cost of a scenario.
 
     Attributes:
-        scene: its name, and the guest's.
+        scenario: its name, and the guest's.
         seconds: wall clock.
         processor: seconds that its machine computed.
         memory: megabytes that its machine has.
         available: megabytes that are free in the guest.
     """
 
-    scene: str
+    scenario: str
     seconds: float
     processor: float
     memory: float
@@ -112,7 +112,7 @@ class Cost:
 
     def __str__(self) -> str:
         return (
-            f"{self.scene:<60} {self.seconds:6.1f} s, {self.processor:6.1f} s of processor, "
+            f"{self.scenario:<60} {self.seconds:6.1f} s, {self.processor:6.1f} s of processor, "
             f"{self.memory:4.0f} MB; {self.available:4.0f} MB free inside"
         )
 
@@ -241,7 +241,7 @@ class Guest:
         assert answer["code"] == 0, answer["out"]
 
     @contextmanager
-    def scene(self, name: str) -> Iterator[None]:
+    def scenario(self, name: str) -> Iterator[None]:
         """A scenario: the kernel must log no fault, and nothing is left running afterwards. Its cost is recorded.
 
         Raises:
@@ -252,7 +252,7 @@ class Guest:
         try:
             yield
         except Exception as failure:
-            failure.add_note("\n".join([f"{self.name}'s kernel:", *self.kernel[self._judged :][-TOLD_MESSAGES:]]))
+            failure.add_note("\n".join([f"{self.name}'s kernel:", *self.kernel[self._judged :][-SHOWN_MESSAGES:]]))
             raise
         finally:
             if self.machine.lives():

@@ -9,7 +9,7 @@ SLUB_DEBUG = "slub_debug=FZPU,kmalloc-32"
 
 def validate(cluster: StockCluster) -> None:
     """Have the kernels check all objects now. Without SLUB_DEBUG the write fails."""
-    cluster.each(lambda node: cluster.run(node, "echo 1 >/sys/kernel/slab/kmalloc-32/validate").worked(), cluster.on)
+    cluster.each(lambda node: cluster.run(node, "echo 1 >/sys/kernel/slab/kmalloc-32/validate").check(), cluster.on)
 
 
 def take_reports(cluster: StockCluster, node: int) -> str:

@@ -124,16 +124,16 @@ class Unit:
         with suppress(BlockingIOError):
             while True:
                 text, descriptors, _, _ = socket.recv_fds(self.socket, 1 << 16, 253)
-                said = dict(line.partition("=")[::2] for line in text.decode().splitlines())
-                name = said.get("FDNAME", "stored")
-                if said.get("FDSTOREREMOVE") == "1":
+                output = dict(line.partition("=")[::2] for line in text.decode().splitlines())
+                name = output.get("FDNAME", "stored")
+                if output.get("FDSTOREREMOVE") == "1":
                     self.drop(name)
                 for descriptor in descriptors:
-                    if self.parks and said.get("FDSTORE") == "1" and not self._has(descriptor):
+                    if self.parks and output.get("FDSTORE") == "1" and not self._has(descriptor):
                         self.parked.append((name, descriptor))
                     else:
                         os.close(descriptor)
-                if said.get("READY") == "1":
+                if output.get("READY") == "1":
                     (SHARE / f"{self.name}.ready").touch()
 
     def _has(self, descriptor: int) -> bool:

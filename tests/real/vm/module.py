@@ -49,15 +49,15 @@ def build(kernel: Kernel) -> Path:
         (work / "heartbeat.c").write_text(heartbeat.replace(OPERATIONS, patched))
         shutil.copy(LINKS, work)
         (work / "Makefile").write_text(RECIPE)
-        said = subprocess.run(
+        output = subprocess.run(
             ("make", "-C", str(headers), f"M={work}", "modules"),
             check=False,
             capture_output=True,
             text=True,
             env={"PATH": os.environ["PATH"], "LC_ALL": "C"},
         )
-        if said.returncode != 0:
-            raise Unavailable(f"the test module cannot be built: {(said.stdout + said.stderr)[-2000:]}")
+        if output.returncode != 0:
+            raise Unavailable(f"the test module cannot be built: {(output.stdout + output.stderr)[-2000:]}")
         (work / f"{NAME}.ko").rename(new / f"{NAME}.ko")
         shutil.rmtree(work)
 

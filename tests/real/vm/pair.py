@@ -69,7 +69,7 @@ def installed(suite: str, *before: str, packages: tuple[str, ...] = (), install:
     def make(new: Path) -> None:
         with fresh(suite, packages) as chroot:
             shutil.copy(package, chroot.files)
-            chroot.run("; ".join((*before, install, "rm /usr/sbin/policy-rc.d"))).worked()
+            chroot.run("; ".join((*before, install, "rm /usr/sbin/policy-rc.d"))).check()
             for large in ("var/lib/apt", "var/cache"):
                 shutil.rmtree(chroot.changes / large, ignore_errors=True)
             for name in ("etc", "usr", "var"):
@@ -85,7 +85,7 @@ def debians(suite: str, *names: str) -> dict[str, bytes]:
 
     def fetch(new: Path) -> None:
         with fresh(suite) as chroot:
-            chroot.run(f"apt-get update; apt-get download {' '.join(names)}").worked()
+            chroot.run(f"apt-get update; apt-get download {' '.join(names)}").check()
             shutil.copytree(chroot.files, new, dirs_exist_ok=True)
 
     found = cache.entry(f"{'-'.join(names)}-deb-{suite}", fetch).iterdir()
@@ -108,7 +108,7 @@ def files(suite: str) -> dict[str, str | bytes]:
 
 def run(machine: System, command: str) -> str:
     """Run commands in root's home, all of which have to work."""
-    return machine.run(f"set -e; cd /root; {command}", PATIENCE).worked()
+    return machine.run(f"set -e; cd /root; {command}", PATIENCE).check()
 
 
 def both(pair: Iterable[System], do: Callable[[System], T]) -> list[T]:

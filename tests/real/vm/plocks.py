@@ -3,7 +3,7 @@
     python -m tests.real.vm.plocks [--suite trixie] STEP...
 
 The steps run in order on two guests. `theirs` and `ours` select the daemons from then on. `speed` and `growth` measure,
-and medians are printed at the end. The others are scenarios of plock_scenes.py, with `death` last.
+and medians are printed at the end. The others are scenarios of plock_scenarios.py, with `death` last.
 """
 
 import argparse
@@ -12,8 +12,8 @@ from collections import defaultdict
 from functools import partial
 from statistics import median
 
-from tests.real.vm import plock_scenes as scenes
-from tests.real.vm.plock_scenes import DAEMON, new_file
+from tests.real.vm import plock_scenarios as scenarios
+from tests.real.vm.plock_scenarios import DAEMON, new_file
 from tests.real.vm.stock import Rig, StockCluster, stock
 
 RUNS, SECONDS = 5, 1.5
@@ -23,22 +23,22 @@ FIGURES: dict[tuple[str, str], list[float]] = defaultdict(list)
 def _rate(c: StockCluster, mode: str, nodes: tuple[int, ...]) -> float:
     """Pairs a second, of all nodes together. They begin at one moment."""
     file, gates = new_file(), [c.guests[node].out / "gate" for node in nodes]
-    c.run(1, f": >{file}").worked()
+    c.run(1, f": >{file}").check()
 
     def run(node: int) -> list[str]:
         if node:
-            return c.run(node, f"locker {mode} {file} {SECONDS} /out/gate").worked().split()
+            return c.run(node, f"locker {mode} {file} {SECONDS} /out/gate").check().split()
         c.until("all are ready", lambda: all(gate.exists() for gate in gates))
         for gate in gates:
             gate.unlink()
         return []
 
-    said = c.each(run, (0, *nodes))[1:]
-    pairs = [int(done) for done, _ in said]
+    output = c.each(run, (0, *nodes))[1:]
+    pairs = [int(done) for done, _ in output]
     if mode == "count":
-        assert int(c.run(1, f"od -An -td8 {file}").worked()) == sum(pairs), "an update was lost"
+        assert int(c.run(1, f"od -An -td8 {file}").check()) == sum(pairs), "an update was lost"
     # By the slower node: what one does while the other has not begun, or starves, is not done in turns.
-    return len(nodes) * min(pairs) / max(float(seconds) for _, seconds in said)
+    return len(nodes) * min(pairs) / max(float(seconds) for _, seconds in output)
 
 
 def speed(c: StockCluster) -> None:
@@ -52,8 +52,8 @@ def growth(c: StockCluster) -> None:
     """Linux itself looks through all locks of a file for each new one: the daemon's share is shown apart."""
     used = f"cut -d' ' -f1 /proc/{DAEMON if c.rig.control == 'ours' else '$(pgrep -nx dlm_controld)'}/schedstat"
     for mode, amount in (("bytes", 1000), ("bytes", 10_000), ("files", 100), ("files", 1000)):
-        said = c.run(1, f"{used}; locker {mode} {new_file()} {amount}; {used}", 1200).worked()
-        before, _, seconds, after = map(float, said.split())
+        output = c.run(1, f"{used}; locker {mode} {new_file()} {amount}; {used}", 1200).check()
+        before, _, seconds, after = map(float, output.split())
         whole, daemon = 1e3 * seconds / amount, (after - before) / 1e6 / amount
         print(f"{amount} {mode}: {whole:.2f} ms a lock; the daemon's processor {daemon:.2f} ms", flush=True)
 
@@ -70,15 +70,15 @@ STEPS = {"ours": partial(_hand_over, "ours"), "theirs": partial(_hand_over, "dlm
     for step in (
         speed,
         growth,
-        scenes.rules,
-        scenes.restarts,
-        scenes.full_run,
-        scenes.damage,
-        scenes.kills,
-        scenes.sqlite,
-        scenes.sqlite_alone,
-        scenes.appends,
-        scenes.death,
+        scenarios.rules,
+        scenarios.restarts,
+        scenarios.full_run,
+        scenarios.damage,
+        scenarios.kills,
+        scenarios.sqlite,
+        scenarios.sqlite_alone,
+        scenarios.appends,
+        scenarios.death,
     )
 }
 
@@ -89,7 +89,7 @@ def main() -> None:
     parser.add_argument("steps", nargs="+", choices=STEPS)
     options = parser.parse_args()
     with stock(Rig(suite=options.suite, control="dlm_controld" if options.steps[0] == "theirs" else "ours")) as c:
-        scenes.equip(c)
+        scenarios.equip(c)
         for name in options.steps:
             began = time.monotonic()
             STEPS[name](c)

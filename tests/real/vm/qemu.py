@@ -100,12 +100,12 @@ class QemuMachine(Machine):
             command += ["-device", f"virtio-net-pci,netdev=net,mac={mac}"]
         if hardware.saved is not None:
             command += ["-incoming", f"exec:cat {shlex.quote(str(hardware.saved))}"]
-        with (home / "qemu").open("wb") as said:
+        with (home / "qemu").open("wb") as output:
             self.process = subprocess.Popen(
                 ("setpriv", "--pdeathsig", "KILL", "--", "env", *hardware.environ, *command),
                 stdin=subprocess.DEVNULL,
-                stdout=said,
-                stderr=said,
+                stdout=output,
+                stderr=output,
                 start_new_session=True,  # an interrupt of the terminal is the tests' to deal with
             )
         self._seen = psutil.Process(self.process.pid)
@@ -152,8 +152,10 @@ class QemuMachine(Machine):
 
     def last_words(self) -> str:
         """The end of the output of its console and of QEMU itself."""
-        said = [path.read_text(errors="replace")[-4000:] for path in (self.home / "qemu", self.serial) if path.exists()]
-        return "\n".join(text for text in said if text)
+        messages = [
+            path.read_text(errors="replace")[-4000:] for path in (self.home / "qemu", self.serial) if path.exists()
+        ]
+        return "\n".join(text for text in messages if text)
 
 
 def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:

@@ -78,13 +78,13 @@ def one_round(cluster):
     if off := sorted({1, 2} - set(cluster.on)):
         cluster.power_on(*off)
     for number in (1, 2):
-        cluster.run(number, _MOUNT).worked()
+        cluster.run(number, _MOUNT).check()
     n1, replays = cluster.guests[1], cluster.replays(2)
     command = shlex.join((sys.executable, "-IS", str(Path(__file__).with_name("flocks.py")), "/mnt/0"))
     load = cluster.begin(1, command, f"flocks{len(cluster.lives)}")
     cluster.until("the load is ready", lambda: load.exists() and load.read_text().endswith("\n"))
     assert load.read_text() == "ready\n", load.read_text()
-    cluster.run(1, _PROBES).worked()
+    cluster.run(1, _PROBES).check()
     known = len(complaints(n1.kernel))
 
     cluster.power_off(2)
@@ -94,7 +94,7 @@ def one_round(cluster):
     (n1.out / "recovered").touch()
     found = cluster.until("the load ends", lambda: re.search(r"failed (\d+) hung (\d+)\n", load.read_text()))
     failed, hung = map(int, found.groups())
-    order = order_in(cluster.run(1, f"cat {_TRACING}/trace").worked())
+    order = order_in(cluster.run(1, f"cat {_TRACING}/trace").check())
     n1.messages()
 
     first = "WRONG: removed first" if order.wrong else "right: stopped first"

@@ -9,7 +9,7 @@ from typing import Final
 
 from tests.real.vm.corosync import OCFS2
 from tests.real.vm.guest import Done
-from tests.real.vm.scenes import Stage
+from tests.real.vm.scenarios import Stage
 
 IMPATIENT: Final = "grace = 600\njoin_delay = 600\njoin = 5\nmount = 5"
 
@@ -62,9 +62,9 @@ def no_slot(stage: Stage) -> None:
     """Volume 1 has one journal, and n1 has it."""
     cluster = stage.cluster
     cluster.format(1, cluster.rig.label, slots=1)
-    cluster.mount(1, 1).worked()
+    cluster.mount(1, 1).check()
     _fails(cluster.mount(2, 1, ours=True), "no journal slot is free", "tunefs.ocfs2 -N")
-    cluster.umount(1, 1).worked()
+    cluster.umount(1, 1).check()
 
 
 def other_label(stage: Stage) -> None:
@@ -77,14 +77,14 @@ def other_label(stage: Stage) -> None:
 def refused_mounts(stage: Stage) -> None:
     """Three nodes, three volumes, manual fencing: an unresponsive member, no quorum, a pending fence."""
     cluster = stage.cluster
-    cluster.mount(3, 2).worked()
-    cluster.mount(2, 1).worked()
+    cluster.mount(3, 2).check()
+    cluster.mount(2, 1).check()
     with _impatient(stage, 3):
-        cluster.run(2, f"pkill -STOP -x {OCFS2}").worked()
+        cluster.run(2, f"pkill -STOP -x {OCFS2}").check()
         assert _bare_mount(stage, 3, 1) == "ETIMEDOUT"
         assert "n2" in _why_refused(stage, 3, 1)
-        cluster.run(2, f"pkill -CONT -x {OCFS2}").worked()
-        cluster.umount(2, 1).worked()
+        cluster.run(2, f"pkill -CONT -x {OCFS2}").check()
+        cluster.umount(2, 1).check()
 
         cluster.cut([3], [1, 2])
         stage.stopped(1, 2, 3)
@@ -99,13 +99,13 @@ def refused_mounts(stage: Stage) -> None:
         disk = cluster.disks[2]
         waiting = cluster.begin(1, f"sh -c 'ours mount.ocfs2 {disk.device} {disk.point}; echo exit $?'", "waiting")
         cluster.event(1, OCFS2, "mount_asked", fs=disk.uuid)
-        cluster.mount(1, 1).worked()
-        cluster.umount(1, 1).worked()
+        cluster.mount(1, 1).check()
+        cluster.umount(1, 1).check()
         assert "exit" not in waiting.read_text()
         cluster.heal()
         cluster.until("the mount that waited ends", lambda: re.search(r"exit \d+\n", waiting.read_text()))
         assert waiting.read_text().endswith("exit 0\n"), waiting.read_text()
-    cluster.each(lambda number: cluster.umount(number, 2).worked(), (1, 3))
+    cluster.each(lambda number: cluster.umount(number, 2).check(), (1, 3))
 
 
 def cut_links(stage: Stage) -> None:
@@ -115,7 +115,7 @@ def cut_links(stage: Stage) -> None:
 
     def link(number: int, *, up: bool) -> None:
         command = f"corosync-cfgtool -n | grep -q 'LINK: {number} .* connected'"
-        cluster.run(1, f"{'until' if up else 'while'} {command}; do sleep 0.5; done").worked()
+        cluster.run(1, f"{'until' if up else 'while'} {command}; do sleep 0.5; done").check()
 
     with stage.load():
         link(1, up=True)

@@ -40,9 +40,9 @@ def main() -> None:
     os.chdir(first)
     os.chroot("root")
     os.chdir("/")
-    with (manager.SHARE / "manager.said").open("ab") as said:
-        os.dup2(said.fileno(), 1)
-        os.dup2(said.fileno(), 2)
+    with (manager.SHARE / "manager.said").open("ab") as output:
+        os.dup2(output.fileno(), 1)
+        os.dup2(output.fileno(), 2)
     os.environ["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     manager.main()
 

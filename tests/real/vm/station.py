@@ -38,12 +38,12 @@ def begin(daemon: str) -> None:
 
     pid = forked(run, Path(SHARE, f"{daemon}.jsonl"), before=lambda: _until_traced("self"))
     number = len(list(Path(SHARE).glob("strace.*")))
-    with Path(SHARE, "tracers.said").open("ab") as said:
+    with Path(SHARE, "tracers.said").open("ab") as output:
         subprocess.Popen(
             ("strace", *trace.OPTIONS, "-o", f"{SHARE}/strace.{number}.{pid}", "-p", str(pid)),
             stdin=subprocess.DEVNULL,
-            stdout=said,
-            stderr=said,
+            stdout=output,
+            stderr=output,
             start_new_session=True,
         )
     _until_traced(str(pid))

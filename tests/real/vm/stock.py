@@ -2,7 +2,7 @@
 
     with stock(Rig(nodes=3)) as cluster:          n1, n2, n3 have formed, and their daemons are ready
         cluster.mount_all()                       volume 0 is /dev/vda, and is mounted on /mnt/0
-        cluster.run(1, "date >/mnt/0/x").worked()
+        cluster.run(1, "date >/mnt/0/x").check()
         cluster.power_off(3)
         cluster.replayed(3)
         cluster.power_on(3)                       a new boot; from the thread that made the cluster
@@ -238,7 +238,7 @@ class StockCluster(Cluster):
             install {shlex.quote(str(Path(__file__).with_name("ours.sh")))} /usr/local/bin/ours
             cat /proc/sys/kernel/random/boot_id
         """
-        self._lives[number] = self.run(number, script).worked().split()[-1]
+        self._lives[number] = self.run(number, script).check().split()[-1]
         if rig.packages and guest.machine.hardware.tree is None:
             self.install(number, *rig.packages)
         if rig.control == "ours" or self._saved is not None:  # a copy polls until its manager is started
@@ -248,7 +248,7 @@ class StockCluster(Cluster):
         """Give a guest the files of Debian's packages. None of their scripts is run."""
         tree = cache.compiled(cache.unpacked(*packages))
         pack = f"tar -C {shlex.quote(str(tree))} --exclude=./usr/share/{{doc,man,locale}} -c ."
-        self.run(number, f"{pack} | tar -C / -xm --keep-directory-symlink --skip-old-files").worked()
+        self.run(number, f"{pack} | tar -C / -xm --keep-directory-symlink --skip-old-files").check()
 
     def _corosync(self, number: int) -> None:
         self._configure(number)
@@ -273,14 +273,14 @@ class StockCluster(Cluster):
             ready.with_suffix(".said").touch()  # that of a saved guest waits for this
             self.until(f"n{number} has a service manager", ready.exists)
             if not self.rig.parks:
-                self.run(number, "ours park no").worked()
+                self.run(number, "ours park no").check()
 
     def _put(self, number: int, path: str, text: str) -> None:
-        self.run(number, f"printf %s {shlex.quote(text)} >{path}").worked()
+        self.run(number, f"printf %s {shlex.quote(text)} >{path}").check()
 
     def begin(self, number: int, command: str, name: str) -> Path:
         """Start a program in the background, and return the host's file with its output."""
-        self.run(number, f"setsid {command} >>/out/{name}.said 2>&1 </dev/null &").worked()
+        self.run(number, f"setsid {command} >>/out/{name}.said 2>&1 </dev/null &").check()
         return self.guests[number].out / f"{name}.said"
 
     # Daemons.
@@ -300,9 +300,9 @@ class StockCluster(Cluster):
                 # The kernel keeps our port, and dlm_controld sets none.
                 cd /sys/kernel/config/dlm; mkdir -p cluster; echo 21064 >cluster/tcp_port
             """
-            self.run(number, script).worked()
+            self.run(number, script).check()
             self.begin(number, "dlm_controld --foreground", "dlm_controld")
-            self.run(number, f"until dlm_tool status 2>&1 | grep -q '^node {number} M'; do sleep 0.5; done").worked()
+            self.run(number, f"until dlm_tool status 2>&1 | grep -q '^node {number} M'; do sleep 0.5; done").check()
 
     def configure(self, number: int) -> None:
         """Write a node's controld.toml as the rig has it now."""
@@ -330,7 +330,7 @@ class StockCluster(Cluster):
             return (out / "manager.said").read_text().count(f"{daemon} has ended")
 
         before, traced = ends(), ["traced", *strace] if (self.rig.traced or strace) and not anew else []
-        self.guests[number].run(["ours", "replace" if anew else "start", daemon, *traced]).worked()
+        self.guests[number].run(["ours", "replace" if anew else "start", daemon, *traced]).check()
         if wait:
             self.until(f"{daemon} of n{number} is ready", lambda: self.ready(number, daemon) or ends() > before)
             assert ends() == before, f"{daemon} of n{number} has ended: {(out / f'{daemon}.jsonl').read_text()[-2000:]}"
@@ -341,7 +341,7 @@ class StockCluster(Cluster):
 
     def stop(self, number: int, daemon: str, signal: str = "KILL") -> None:
         """Send it a signal, and wait for its end. systemd sends USR1."""
-        self.run(number, f"ours stop {daemon} {signal}").worked()
+        self.run(number, f"ours stop {daemon} {signal}").check()
 
     def hand_over(self, control: str) -> None:
         """Hand fs/dlm over to another daemon on all running nodes. Nothing may be mounted."""
@@ -350,7 +350,7 @@ class StockCluster(Cluster):
             "dlm_controld": "pkill -x dlm_controld; while pgrep -x -r R,S,D dlm_controld; do sleep 0.2; done",
             "nobody": "true",
         }[self.rig.control]
-        self.each(lambda number: self.run(number, script).worked(), self.on)
+        self.each(lambda number: self.run(number, script).check(), self.on)
         self.rig = replace(self.rig, control=control)
         self.each(self._start, self.on)
 
@@ -390,11 +390,11 @@ class StockCluster(Cluster):
 
     def mount_all(self, *numbers: int) -> None:
         """Mount every volume on these nodes, or on all that are on."""
-        self.each(lambda it: [self.mount(it, each).worked() for each in range(self.rig.volumes)], numbers or self.on)
+        self.each(lambda it: [self.mount(it, each).check() for each in range(self.rig.volumes)], numbers or self.on)
 
     def umount_all(self) -> None:
         """Unmount whatever is mounted."""
-        self.each(lambda number: self.run(number, "umount -a -t ocfs2").worked(), self.on)
+        self.each(lambda number: self.run(number, "umount -a -t ocfs2").check(), self.on)
 
     def fsck(self, volume: int = 0) -> None:
         """Fail unless `fsck.ocfs2 -fn` finds nothing on a volume that nobody has mounted."""
@@ -430,13 +430,13 @@ class StockCluster(Cluster):
             peers = [self.members[peer].addresses for peer in (others if number in some else some)]
             lost = [address for each in peers for index, address in enumerate(each) if link in (None, index)]
             lines = "".join(f"neigh replace {it} lladdr {_NOWHERE} dev eth0 nud permanent\n" for it in lost)
-            self.guests[number].run(["ip", "-batch", "-"], text=lines).worked()
+            self.guests[number].run(["ip", "-batch", "-"], text=lines).check()
 
         self.each(lose, [*some, *others])
 
     def heal(self) -> None:
         """End all cuts."""
-        self.each(lambda number: self.run(number, "ip neigh flush dev eth0 nud permanent").worked(), self.on)
+        self.each(lambda number: self.run(number, "ip neigh flush dev eth0 nud permanent").check(), self.on)
 
     def _fence(self, ask: Path) -> None:
         # If two nodes fence each other, the request of the one that is already off is ignored.

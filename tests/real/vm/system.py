@@ -3,7 +3,7 @@
     with System(lab) as machine:
         machine.boot({"/etc/fstab": line})                     returns when it accepts commands
         machine.until("systemctl is-active srv-vm.mount")      which is before all services run
-        machine.run("systemctl stop corosync").worked()
+        machine.run("systemctl stop corosync").check()
         machine.crash()                                        its power is cut
         machine.boot()                                         with the disk as it was then
         machine.shut_down()                                    cleanly
@@ -213,24 +213,24 @@ class System:
         """
         assert self._guest is not None, "it is off"
         begin, before = time.monotonic(), len(self.console)
-        self._guest.run(f"systemctl --no-block {how}").worked()
+        self._guest.run(f"systemctl --no-block {how}").check()
         while self._guest.machine.lives():
             assert time.monotonic() - begin < seconds, f"{self.name} does not go off within {seconds:.0f} s"
             time.sleep(_STEP)
         self.crash()
-        said = self.console[before:]
-        assert ("reboot: Restarting system" if how == "reboot" else "reboot: Power down") in said, (
+        output = self.console[before:]
+        assert ("reboot: Restarting system" if how == "reboot" else "reboot: Power down") in output, (
             f"{self.name} was reset"
         )
-        return said
+        return output
 
     # Commands and observations.
 
     @property
     def console(self) -> str:
         """Its console output of all boots."""
-        said = self._guest.machine.serial.read_text(errors="replace") if self._guest is not None else ""
-        return self._past + _NOISE.sub("", said.replace("\r", ""))
+        output = self._guest.machine.serial.read_text(errors="replace") if self._guest is not None else ""
+        return self._past + _NOISE.sub("", output.replace("\r", ""))
 
     def forget_console(self) -> None:
         """Exclude its earlier boots from the checks."""
@@ -249,4 +249,4 @@ class System:
         """
         end = f"end=$((SECONDS + {seconds:.0f}))"
         script = f'{end}; until said=$({command}); do [ $SECONDS -lt $end ] || exit 1; sleep 0.2; done; echo "$said"'
-        return self.run(script, seconds + 10).worked().strip()
+        return self.run(script, seconds + 10).check().strip()

@@ -45,7 +45,7 @@ class Vm:
             *("-drive", f"file={IMAGE},if=none,id=disk,cache=none", "-device", "virtio-blk-pci,drive=disk"),
             *("-qmp", "stdio", *options),
         )
-        cluster.run(node, f"mkfifo {self.pipe}; head -c 65536 /dev/zero | tr '\\0' '\\364' >/run/halt").worked()
+        cluster.run(node, f"mkfifo {self.pipe}; head -c 65536 /dev/zero | tr '\\0' '\\364' >/run/halt").check()
         self.output = cluster.begin(node, shlex.join(("sh", "-c", f"exec {shlex.join(command)} <>{self.pipe}")), name)
 
     def ask(self, command, **arguments):
@@ -53,7 +53,7 @@ class Vm:
         if not self.answers:
             requests.insert(0, {"execute": "qmp_capabilities"})
         self.answers += len(requests)
-        self.cluster.run(self.node, f"echo {shlex.quote(' '.join(map(json.dumps, requests)))} >{self.pipe}").worked()
+        self.cluster.run(self.node, f"echo {shlex.quote(' '.join(map(json.dumps, requests)))} >{self.pipe}").check()
 
         def replies():
             lines = self.output.read_text().split("\n")[:-1]
@@ -76,15 +76,15 @@ def qemu_io(cluster, node, image, *commands):
 
 def test_a_reflink_clone_of_an_image_is_changed_on_another_node(cluster):
     base, clone = "/mnt/0/base.qcow2", "/mnt/0/clone.qcow2"
-    cluster.run(1, f"qemu-img create -f qcow2 {base} 16M").worked()
-    qemu_io(cluster, 1, base, "write -P 1 0 128k").worked()
-    cluster.run(1, f"cp --reflink=always {base} {clone}").worked()
-    qemu_io(cluster, 2, clone, "write -P 2 0 64k", "read -P 2 0 64k", "read -P 1 64k 64k").worked()
-    qemu_io(cluster, 1, base, "read -P 1 0 128k").worked()
+    cluster.run(1, f"qemu-img create -f qcow2 {base} 16M").check()
+    qemu_io(cluster, 1, base, "write -P 1 0 128k").check()
+    cluster.run(1, f"cp --reflink=always {base} {clone}").check()
+    qemu_io(cluster, 2, clone, "write -P 2 0 64k", "read -P 2 0 64k", "read -P 1 64k 64k").check()
+    qemu_io(cluster, 1, base, "read -P 1 0 128k").check()
 
 
 def test_an_image_stays_locked_through_a_live_migration_until_its_holder_is_fenced(cluster):
-    cluster.run(1, f"qemu-img create -f qcow2 {IMAGE} 16M").worked()
+    cluster.run(1, f"qemu-img create -f qcow2 {IMAGE} 16M").check()
     source = Vm(cluster, 1)
     source.write(1, "0")
     assert LOCKED.search(qemu_io(cluster, 2, IMAGE, "write 0 64k").out)
@@ -99,5 +99,5 @@ def test_an_image_stays_locked_through_a_live_migration_until_its_holder_is_fenc
 
     cluster.power_off(2)
     cluster.replayed(2)
-    qemu_io(cluster, 1, IMAGE, "read -P 1 0 64k", "read -P 2 64k 64k", "write -P 3 128k 64k").worked()
-    cluster.run(1, f"qemu-img check {IMAGE}").worked()
+    qemu_io(cluster, 1, IMAGE, "read -P 1 0 64k", "read -P 2 64k 64k", "write -P 3 128k 64k").check()
+    cluster.run(1, f"qemu-img check {IMAGE}").check()

@@ -75,7 +75,7 @@ def wrong(cluster, number=1):
 def test_faults_are_named_and_live_mounts_are_not_disturbed():
     with stock(Rig(volumes=2, label="cman", megabytes=128, slots=2, token=20_000)) as cluster:
         cluster.install(1, *NFT, *THEIRS)
-        cluster.run(1, "rm -f /etc/fstab").worked()
+        cluster.run(1, "rm -f /etc/fstab").check()
         assert wrong(cluster) == {}
 
         missed = []
@@ -84,31 +84,31 @@ def test_faults_are_named_and_live_mounts_are_not_disturbed():
             topics = {line.partition(":")[0] for line in found}
             if len(topics) != 1 or not re.match(pattern, next(iter(found))):
                 missed.append((made, found))
-            cluster.run(1, mend or next(iter(found.values()), "true")).worked()
+            cluster.run(1, mend or next(iter(found.values()), "true")).check()
 
         for number in cluster.on:
-            cluster.mount(number).worked()
+            cluster.mount(number).check()
         loop = "while [ ! -e /run/enough ]; do echo x >>/mnt/0/both || echo failed; sleep 0.3; done; echo ended"
         writers = [cluster.begin(number, f"sh -c '{loop}'", "writer") for number in cluster.on]
 
         def kernels():
-            return [cluster.run(number, f"{CONNECTIONS}; dmesg | grep dlm:").worked() for number in cluster.on]
+            return [cluster.run(number, f"{CONNECTIONS}; dmesg | grep dlm:").check() for number in cluster.on]
 
         before = kernels()
         assert ":7777" in before[0]
         for number in (1, 2, 1, 2):
             assert wrong(cluster, number) == {}
-        print(cluster.run(1, "ours ocfs2_hb_ctl --check").worked())
+        print(cluster.run(1, "ours ocfs2_hb_ctl --check").check())
         assert kernels() == before
-        cluster.each(lambda number: cluster.run(number, "touch /run/enough").worked(), cluster.on)
+        cluster.each(lambda number: cluster.run(number, "touch /run/enough").check(), cluster.on)
         cluster.until("the writers have ended", lambda: all("ended" in each.read_text() for each in writers))
         assert [each.read_text() for each in writers] == ["ended\n"] * 2
         cluster.umount_all()
         cluster.fsck()
 
         cluster.hand_over("nobody")
-        cluster.run(1, "umount /sys/kernel/config").worked()
-        cluster.run(1, wrong(cluster)["kernel: configfs is not mounted"]).worked()
+        cluster.run(1, "umount /sys/kernel/config").check()
+        cluster.run(1, wrong(cluster)["kernel: configfs is not mounted"]).check()
         cluster.hand_over("dlm_controld")
         assert any(line.startswith("stacks: dlm_controld is running") for line in wrong(cluster))
         assert missed == []
@@ -119,7 +119,7 @@ def test_volume_migrates_from_the_classic_stack_with_its_files():
     with stock(Rig(nodes=1, label="o2cb", megabytes=128, slots=2)) as cluster:
 
         def run(command):
-            return cluster.run(1, command).worked()
+            return cluster.run(1, command).check()
 
         run(f"rm -f /etc/fstab; printf %s {shlex.quote(CONF.replace('10.99.', '10.9.'))} >/etc/ocfs2/cluster.conf")
         assert list(wrong(cluster)) == ["volumes: vol0 on /dev/vda has the cluster stack o2cb"]

@@ -74,7 +74,7 @@ def test_volume_with_global_heartbeat_mounts_with_our_node_entries(vms: VmLab, t
         for number in (1, 2):
             it.shorten(number)
             it.beat_globally(number)
-            cluster.run(number, f"mkdir -p {POINT} && mount.ocfs2 {DEVICE} {POINT}").worked()
+            cluster.run(number, f"mkdir -p {POINT} && mount.ocfs2 {DEVICE} {POINT}").check()
         assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "an empty cluster.conf must not remove nodes"
         it.write(1, "of1", "one")
         assert it.read(2, "of1") == "one"
@@ -84,8 +84,8 @@ def test_volume_with_global_heartbeat_mounts_with_our_node_entries(vms: VmLab, t
         it.write(1, "of1b", "still")
         assert it.read(2, "of1b") == "still"
         for number in (1, 2):
-            cluster.run(number, f"umount -i {POINT}").worked()
-            cluster.run(number, f"o2cb stop-heartbeat {NAME}").worked()
+            cluster.run(number, f"umount -i {POINT}").check()
+            cluster.run(number, f"o2cb stop-heartbeat {NAME}").check()
             assert not it.regions(number)
         it.check()
         # Files can be copied out without a running cluster, as mount.ocfs2 advises when it refuses nocluster.
@@ -111,9 +111,9 @@ umount /run/o2
 
 def test_cluster_whose_name_mkfs_refuses_can_use_volumes_without_a_name(vms: VmLab) -> None:
     guest = vms.guest()
-    with guest.scene("classic: a cluster called san_cluster"):
+    with guest.scenario("classic: a cluster called san_cluster"):
         vms.load(guest, Regions.STOCK, *CLASSIC.modules)
-        guest.run(_BY_HAND).worked()
+        guest.run(_BY_HAND).check()
 
 
 @pytest.mark.long

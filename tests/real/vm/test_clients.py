@@ -22,10 +22,10 @@ def test_debians_mount_reaches_mount2_and_cleans_up_after_its_failure(
     if shutil.which("mkfs.ocfs2") is None:
         pytest.skip("there is no mkfs.ocfs2 (Debian: ocfs2-tools)")
     guest = vms.guest()
-    with guest.scene(f"mount.ocfs2, {regions.name.lower()} regions, callbacks {callbacks}"):
+    with guest.scenario(f"mount.ocfs2, {regions.name.lower()} regions, callbacks {callbacks}"):
         vms.load(guest, regions, "ocfs2", "loop")
-        said = guest.call(clients.__name__, "debian_mounts", regions.name.lower(), callbacks, seconds=900)
-        print(said.out)
-        said.worked()
+        output = guest.call(clients.__name__, "debian_mounts", regions.name.lower(), callbacks, seconds=900)
+        print(output.out)
+        output.check()
     # Also that nothing is left which keeps the modules: no lockspace, no mount.
     vms.load(guest, Regions.STOCK)

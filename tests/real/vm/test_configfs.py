@@ -16,17 +16,17 @@ SUITE = "tests/kernel"
 @pytest.mark.parametrize("regions", [Regions.STOCK, pytest.param(Regions.LINKING, marks=pytest.mark.long)])
 def test_kernel_suite_passes_on_real_configfs(vms: VmLab, regions: Regions) -> None:
     guest = vms.guest()
-    with guest.scene(f"configfs, {regions.name.lower()} regions"):
+    with guest.scenario(f"configfs, {regions.name.lower()} regions"):
         vms.load(guest, regions)
         here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest")
         chosen = ("-k", "configfs and not test_configfs", "--ignore-glob=*dlm*", SUITE)
-        said = guest.run([*here, *chosen], seconds=1200, environ={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}).worked()
-        counted = {word: int(number) for number, word in re.findall(r"(\d+) (passed|skipped|failed|error)", said)}
-        skipped = re.findall(r"^SKIPPED .*", said, re.MULTILINE)
-        assert counted["passed"] > 50, said
+        output = guest.run([*here, *chosen], seconds=1200, environ={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}).check()
+        counted = {word: int(number) for number, word in re.findall(r"(\d+) (passed|skipped|failed|error)", output)}
+        skipped = re.findall(r"^SKIPPED .*", output, re.MULTILINE)
+        assert counted["passed"] > 50, output
         if regions is Regions.LINKING:
-            assert all("allow links" in line for line in skipped), said
-            assert counted.get("skipped", 0) == 1, said
+            assert all("allow links" in line for line in skipped), output
+            assert counted.get("skipped", 0) == 1, output
         else:
-            assert skipped, said
-            assert all("the regions of this kernel allow no links" in line for line in skipped), said
+            assert skipped, output
+            assert all("the regions of this kernel allow no links" in line for line in skipped), output

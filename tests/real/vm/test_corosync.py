@@ -46,7 +46,7 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
     link, node = f"heartbeat/{uuid}/n{last}", f"node/n{last}"
 
     def mounts(number: int) -> None:
-        cluster.guests[number].call(station.__name__, "join", uuid, image, POINT, DEADLINE, seconds=DEADLINE).worked()
+        cluster.guests[number].call(station.__name__, "join", uuid, image, POINT, DEADLINE, seconds=DEADLINE).check()
 
     def linked(*by: int) -> bool:
         return all(cluster.links(number, uuid) == names for number in by)
@@ -62,7 +62,7 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
         if dies == "qemu":
             cluster.power_off(last)
         else:
-            cluster.run(last, "pkill -KILL corosync").worked()
+            cluster.run(last, "pkill -KILL corosync").check()
         for number in stay:
             cluster.event(number, O2CB, "node_removed", number=last)
         cluster.until(f"all continue without n{last}", lambda: all(_started(cluster, it, uuid, stay) for it in stay))
@@ -74,8 +74,8 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
             assert cluster.tree(number) == tree
             assert cluster.done(number, link, node) == _life(link, node)
             (unlink,) = [call for call in cluster.traced(number) if call.name == "unlink" and call.path.endswith(link)]
-            heard = min(line["time"] for line in cluster.lines(number, OCFS2, "life_fenced"))
-            assert datetime.fromisoformat(heard).timestamp() < unlink.entry, (
+            received = min(line["time"] for line in cluster.lines(number, OCFS2, "life_fenced"))
+            assert datetime.fromisoformat(received).timestamp() < unlink.entry, (
                 "a link was removed before its node was off"
             )
 
@@ -92,9 +92,9 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
             assert cluster.done(number, link, node) == [*_life(link, node), f"mkdir {node}", f"symlink {link}"]
         for number in numbers:
             found = audit(cluster.traced(number))
-            assert not found.breaches, found.breaches
+            assert not found.violations, found.violations
             assert found.links >= count
-            cluster.guests[number].call(station.__name__, "leave", uuid, POINT, seconds=DEADLINE).worked()
+            cluster.guests[number].call(station.__name__, "leave", uuid, POINT, seconds=DEADLINE).check()
 
 
 def test_emulated_guest_uses_the_hpet_as_its_clock(vms: VmLab) -> None:
@@ -102,7 +102,7 @@ def test_emulated_guest_uses_the_hpet_as_its_clock(vms: VmLab) -> None:
     if accelerator() != "tcg":
         pytest.skip("with KVM the host tells the guest how fast its clock is")
     source = "/sys/devices/system/clocksource/clocksource0/current_clocksource"
-    assert vms.guest().run(f"cat {source}").worked().strip() == "hpet"
+    assert vms.guest().run(f"cat {source}").check().strip() == "hpet"
 
 
 def _started(cluster: Cluster, number: int, uuid: str, members: list[int]) -> bool:

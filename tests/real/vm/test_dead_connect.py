@@ -35,7 +35,7 @@ def until_connecting(cluster, *numbers):
 def assert_recovery_did_not_wait(cluster, *connecting):
     """The connects end with ECONNABORTED or ECONNRESET, never with ETIMEDOUT, however slow the host is."""
     for number in (1, 2):
-        cluster.run(number, f"date >/mnt/0/{number} && sync /mnt/0/{number}").worked()
+        cluster.run(number, f"date >/mnt/0/{number} && sync /mnt/0/{number}").check()
     for number in connecting:
         errors = {line.split()[-1] for line in cluster.guests[number].messages("connect to node 3 try")}
         assert errors
@@ -48,28 +48,28 @@ def assert_recovery_did_not_wait(cluster, *connecting):
 def test_a_node_that_is_fenced_but_running_is_removed_and_can_return(kind):
     """n1 reaches it through a gateway, and n2 directly."""
     with three_nodes(kind) as cluster:
-        cluster.each(lambda number: cluster.mount(number).worked(), (1, 2))
+        cluster.each(lambda number: cluster.mount(number).check(), (1, 2))
         # The join passes the test of the port, and then waits for o2cb_controld.
         joins, pid = len(cluster.lines(2, OCFS2, "join_begun")), f"$(cut -d' ' -f1 /run/ocfs2/{O2CB}.pid)"
-        cluster.run(3, f"kill -STOP {pid}").worked()
+        cluster.run(3, f"kill -STOP {pid}").check()
         begin_mount(cluster, 3, 0)
         cluster.until("the join begins", lambda: len(cluster.lines(2, OCFS2, "join_begun")) > joins)
-        cluster.run(1, ROUTED).worked()
-        cluster.run(3, f"{DROP} tcp sport 7777 && {DROP} tcp dport 7777 && kill -CONT {pid}").worked()
+        cluster.run(1, ROUTED).check()
+        cluster.run(3, f"{DROP} tcp sport 7777 && {DROP} tcp dport 7777 && kill -CONT {pid}").check()
         until_connecting(cluster, 1, 2)
 
         cluster.fences.clear()
-        cluster.run(3, f"{DROP} udp").worked()
-        cluster.run(1, "until ours ocfs2_ctl fence ack n3 --yes-i-am-sure; do sleep 1; done").worked()
+        cluster.run(3, f"{DROP} udp").check()
+        cluster.run(1, "until ours ocfs2_ctl fence ack n3 --yes-i-am-sure; do sleep 1; done").check()
         assert_recovery_did_not_wait(cluster, 1, 2)
         assert cluster.on == [1, 2, 3]
 
         cluster.power_off(3)
         cluster.fences.set()
-        cluster.run(1, "ip rule del table 7").worked()
+        cluster.run(1, "ip rule del table 7").check()
         cluster.power_on(3)
-        cluster.mount(3).worked()
-        cluster.run(3, "cat /mnt/0/1 /mnt/0/2").worked()
+        cluster.mount(3).check()
+        cluster.run(3, "cat /mnt/0/1 /mnt/0/2").check()
 
 
 @pytest.mark.apart
@@ -77,9 +77,9 @@ def test_a_node_that_is_fenced_but_running_is_removed_and_can_return(kind):
 def test_a_lockspace_that_is_just_adding_the_failed_node_can_be_stopped(kind):
     with three_nodes(kind) as cluster:
         for number, volume in ((1, 0), (2, 0), (2, 1), (3, 1)):
-            cluster.mount(number, volume).worked()
-        cluster.run(1, ROUTED).worked()
-        cluster.run(3, f"{DROP} tcp dport 7777 to 10.9.0.1").worked()
+            cluster.mount(number, volume).check()
+        cluster.run(1, ROUTED).check()
+        cluster.run(3, f"{DROP} tcp dport 7777 to 10.9.0.1").check()
         begin_mount(cluster, 3, 0)
         until_connecting(cluster, 1)
         mount = begin_mount(cluster, 1, 1)

@@ -20,12 +20,12 @@ from tests.real.vm.machine import Kind
 )
 def test_dlm_suite_passes_on_the_real_kernel(kind: Kind, suite: str) -> None:
     with VmLab.up(kind, suite) as lab, Guest(replace(lab.hardware(1), network=None), lab.home) as guest:
-        guest.run("modprobe -a ocfs2 ocfs2_stack_user").worked()
+        guest.run("modprobe -a ocfs2 ocfs2_stack_user").check()
         here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest", "--maxfail=3")
         # What the other tests need takes a guest longer to import than this suite takes to run.
         lean = ("-c", "/dev/null", "--rootdir=.", "--confcutdir=tests/kernel", "--tb=short")
         environ = {"OCFS2_LAB_DISK": "/dev/vda", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-        said = guest.run([*here, *lean, "tests/kernel/test_dlm.py"], seconds=1200, environ=environ).worked()
-        assert re.search(r"^\d\d+ passed in ", said, re.MULTILINE), said
+        output = guest.run([*here, *lean, "tests/kernel/test_dlm.py"], seconds=1200, environ=environ).check()
+        assert re.search(r"^\d\d+ passed in ", output, re.MULTILINE), output
         # Linux 6.12 warns when an entry goes that never got an address, and the suite makes such entries.
         assert not [it for it in complaints(guest.kernel) if not re.search("WARNING.*lowcomms_close|Call Trace", it)]

@@ -32,7 +32,7 @@ CALLS = {
 def test_audit_accepts_only_the_right_order_of_calls(order: str, found: list[str]) -> None:
     text = "".join(f"7 {second}.0 {CALLS[word]}\n" for second, word in enumerate(f"link start {order}".split()))
     result = audit(trace.read(text, TREE))
-    assert [breach.partition(": ")[2] for breach in result.breaches] == found
+    assert [violation.partition(": ")[2] for violation in result.violations] == found
     assert (result.links, result.removals) == (1, 1)
 
 

@@ -43,7 +43,7 @@ def cluster(booted):
 
 
 def megabytes(cluster, node):
-    return int(cluster.run(node, "df -BM --output=size /mnt/0").worked().split()[-1].removesuffix("M"))
+    return int(cluster.run(node, "df -BM --output=size /mnt/0").check().split()[-1].removesuffix("M"))
 
 
 @pytest.mark.parametrize(
@@ -57,22 +57,22 @@ def megabytes(cluster, node):
 )
 def test_the_other_node_can_use_the_new_space(cluster, size, block, more):
     mount_small(cluster, size, block, more)
-    cluster.run(2, "cp /bin/bash /mnt/0/before").worked()
-    assert f"the filesystem has {MEGABYTES} MiB" in cluster.run(1, GROW).worked()
-    cluster.run(2, f"fallocate -l {MEGABYTES - 150}M /mnt/0/big && cp /bin/bash /mnt/0/after").worked()
-    cluster.run(1, "cmp /bin/bash /mnt/0/before && cmp /bin/bash /mnt/0/after").worked()
+    cluster.run(2, "cp /bin/bash /mnt/0/before").check()
+    assert f"the filesystem has {MEGABYTES} MiB" in cluster.run(1, GROW).check()
+    cluster.run(2, f"fallocate -l {MEGABYTES - 150}M /mnt/0/big && cp /bin/bash /mnt/0/after").check()
+    cluster.run(1, "cmp /bin/bash /mnt/0/before && cmp /bin/bash /mnt/0/after").check()
 
 
 def test_only_one_node_grows_it_at_a_time(cluster):
     mount_small(cluster, 100)
-    cluster.run(2, "mkfifo /run/release").worked()
+    cluster.run(2, "mkfifo /run/release").check()
     holder = cluster.begin(2, shlex.join((sys.executable, "-c", HOLD, cluster.disks[0].uuid, resize.LOCK)), "holder")
     cluster.until("n2 has the lock", lambda: holder.exists() and holder.read_text())
     assert "is being grown by another program" in cluster.run(1, GROW).out
     assert megabytes(cluster, 1) == 100
-    cluster.run(2, "echo >/run/release; while pgrep -f exclusive_loc[k]; do sleep 0.2; done").worked()
+    cluster.run(2, "echo >/run/release; while pgrep -f exclusive_loc[k]; do sleep 0.2; done").check()
     for node in cluster.on:
-        cluster.run(node, GROW).worked()
+        cluster.run(node, GROW).check()
         assert megabytes(cluster, node) == MEGABYTES
 
 
@@ -81,9 +81,9 @@ def test_two_nodes_grow_it_in_turn(cluster):
     mount_small(cluster, 1100)
     for node, size in ((1, 1200), (2, 4096)):  # the second stops one cluster short of the backup superblock
         grow = f"from libo2cb.kernel.resize import *; grow_mounted('/dev/vda', '/mnt/0', {size << 20})"
-        cluster.guests[node].run([sys.executable, "-c", grow]).worked()
+        cluster.guests[node].run([sys.executable, "-c", grow]).check()
         assert megabytes(cluster, node) == size
-    assert f"has {MEGABYTES} MiB" in cluster.run(1, GROW).worked()
+    assert f"has {MEGABYTES} MiB" in cluster.run(1, GROW).check()
 
 
 def test_a_filesystem_that_ends_at_a_backup_superblock_is_left_alone(cluster):
@@ -93,5 +93,5 @@ def test_a_filesystem_that_ends_at_a_backup_superblock_is_left_alone(cluster):
 
 
 def test_a_local_filesystem_grows_too(cluster):
-    cluster.run(1, "mkfs.ocfs2 -F -q -M local -J size=8M -b 4096 /dev/vdb 25600; mount /dev/vdb /mnt/1").worked()
-    assert f"has {MEGABYTES} MiB" in cluster.run(1, "ours ocfs2_ctl grow --rescanned /mnt/1").worked()
+    cluster.run(1, "mkfs.ocfs2 -F -q -M local -J size=8M -b 4096 /dev/vdb 25600; mount /dev/vdb /mnt/1").check()
+    assert f"has {MEGABYTES} MiB" in cluster.run(1, "ours ocfs2_ctl grow --rescanned /mnt/1").check()

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm import health_scenes
+from tests.real.vm import health_scenarios
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME, OCFS2
 from tests.real.vm.stock import Rig, stock
@@ -34,7 +34,7 @@ def cluster():
             table = f"0 {SECTORS} linear /dev/vda 0"
             make = f"modprobe -a dm_mod nf_tables nft_reject_ipv4; {dmsetup()} create vol --table '{table}'"
             make += f"; {dmsetup()} mknodes"
-            cluster.each(lambda node: cluster.run(node, make).worked(), cluster.on)
+            cluster.each(lambda node: cluster.run(node, make).check(), cluster.on)
             cluster.disks[0] = replace(cluster.disks[0], device="/dev/mapper/vol")
             yield cluster
     except Unavailable as why:
@@ -48,7 +48,7 @@ def dmsetup():
 def firewall(cluster, node, *rules):
     """Replace a node's rules for incoming packets."""
     chain = "; ".join(("type filter hook input priority 0", *rules))
-    cluster.run(node, f"{program('nft', *NFT)} 'flush ruleset; table ip t {{ chain c {{ {chain}; }}; }}'").worked()
+    cluster.run(node, f"{program('nft', *NFT)} 'flush ruleset; table ip t {{ chain c {{ {chain}; }}; }}'").check()
 
 
 def events(cluster, node, *names):
@@ -100,11 +100,11 @@ def ruined(cluster, node):
 
 def mounted(cluster):
     for node in cluster.on:
-        cluster.run(node, "mountpoint -q /mnt/0 || mount -t ocfs2 /dev/mapper/vol /mnt/0").worked()
+        cluster.run(node, "mountpoint -q /mnt/0 || mount -t ocfs2 /dev/mapper/vol /mnt/0").check()
 
 
 def test_a_firewall_refuses_a_mount_with_its_reason_and_is_named_under_a_mounted_volume(cluster):
-    cluster.mount(1).worked()
+    cluster.mount(1).check()
     firewall(cluster, 2, "tcp dport 7777 drop")
     refused = cluster.mount(2, ours=True)
     assert refused.code not in {0, None}
@@ -126,24 +126,24 @@ def test_a_lock_that_is_held_for_long_raises_no_alarm_but_a_stalled_disk_does(cl
     held = cluster.begin(2, "flock /mnt/0/lock sh -c 'echo held; until [ -e /run/enough ]; do sleep 1; done'", "h")
     cluster.until("n2 holds the lock", lambda: held.exists() and held.read_text())
     assert cluster.run(1, "flock --timeout 16 -E 99 /mnt/0/lock true").code == 99
-    cluster.run(2, "touch /run/enough").worked()
+    cluster.run(2, "touch /run/enough").check()
     assert [events(cluster, node, "kernel_problem") for node in cluster.on] == before
 
-    cluster.run(2, f"date >>/mnt/0/file; {dmsetup()} suspend --nolockfs vol").worked()
+    cluster.run(2, f"date >>/mnt/0/file; {dmsetup()} suspend --nolockfs vol").check()
     writer = cluster.begin(1, "sh -c 'date >>/mnt/0/file; echo written'", "writer")
     notices(cluster, 2, "disk_stalled")
     shows(cluster, 1, 2, "vol0: disk I/O has stalled on n2", "/dev/mapper/vol")
     assert not writer.read_text()
     # The test read that hangs does not keep the daemon from ending.
     cluster.stop(2, OCFS2, "USR1")
-    cluster.run(2, f"{dmsetup()} resume vol").worked()
+    cluster.run(2, f"{dmsetup()} resume vol").check()
     cluster.start(2, OCFS2)
     cluster.until("n1 has written", writer.read_text)
 
 
 def test_status_names_a_dead_connection_and_the_recovery_that_it_blocks(cluster):
     mounted(cluster)
-    cluster.mount(1, 1).worked()
+    cluster.mount(1, 1).check()
     # As a firewall that has lost its state: new connections pass, the existing one does not.
     firewall(cluster, 2, *(f"tcp {end} 7777 tcp flags & (syn | rst) == 0 drop" for end in ("sport", "dport")))
     mount = cluster.begin(2, "sh -c 'mount -t ocfs2 /dev/vdb /mnt/1; echo $?'", "mount")
@@ -157,15 +157,15 @@ def test_status_names_a_dead_connection_and_the_recovery_that_it_blocks(cluster)
 def test_status_names_a_lost_disk_and_the_node_is_fenced_after_losing_power(cluster):
     mounted(cluster)
     mkfs = program("mkfs.gfs2", "gfs2-utils")
-    cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdc").worked()
+    cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdc").check()
     for node in cluster.on:
-        cluster.run(node, "modprobe gfs2 && mount -t gfs2 /dev/vdc /mnt/2 && date >>/mnt/2/file").worked()
+        cluster.run(node, "modprobe gfs2 && mount -t gfs2 /dev/vdc /mnt/2 && date >>/mnt/2/file").check()
     with ruined(cluster, 2):
         failing = f"{dmsetup()} load vol --table '0 {SECTORS} error'; {dmsetup()} resume --nolockfs vol"
         cluster.run(2, f"set -e; date >>/mnt/0/file; sync /mnt/0/file; {failing}; date >>/mnt/0/file")
         notices(cluster, 2, "disk_failed", "journal_aborted")
         shows(cluster, 1, 2, "n2 has lost its disk", "Input/output error", "the journal is aborted on n2")
-        health_scenes.start_syslog(cluster, 1)
+        health_scenarios.start_syslog(cluster, 1)
         cluster.fences.clear()
     cluster.event(1, OCFS2, "fence_begun")
 
@@ -174,7 +174,7 @@ def test_a_report_is_written_while_the_volumes_are_frozen(cluster):
     frozen = cluster.begin(1, "sh -c 'date >>/mnt/0/file; echo written'", "frozen")
     command = "mount -t debugfs none /sys/kernel/debug; ours ocfs2_ctl report --timeout 280 -o /out/report.tar.gz"
     print(f"the report took {(done := cluster.run(1, command)).seconds:.0f} s", flush=True)
-    done.worked()
+    done.check()
     assert not frozen.read_text()
     with tarfile.open(cluster.guests[1].out / "report.tar.gz") as archive:
         files = {it.name.partition("/")[2]: archive.extractfile(it).read().decode() for it in archive}
@@ -193,7 +193,7 @@ def test_after_the_fence_status_names_the_replays_and_history_has_every_phase(cl
     shows(cluster, 1, 0, ": the journal of n2 was replayed", "DEGRADED")
     replayed = {entry["fs"]: (entry["name"], entry.get("journal")) for entry in events(cluster, 1, "journal_replayed")}
     assert replayed["web"] == replayed[cluster.disks[0].uuid] == ("n2", 1)
-    health_scenes.check_history(cluster, 1)
+    health_scenarios.check_history(cluster, 1)
 
 
 def test_status_names_a_gfs2_withdraw(cluster):

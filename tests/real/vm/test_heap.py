@@ -35,9 +35,9 @@ def cluster(booted):
 
 def test_mounts_and_refused_joins_do_no_damage(cluster):
     cluster.mount_all()
-    cluster.run(1, "touch /mnt/0/lock").worked()  # if two nodes create it at once, OCFS2 can fail one with EEXIST
-    cluster.each(lambda node: cluster.run(node, f"flock /mnt/0/lock cp /bin/sh /mnt/0/{node}").worked(), cluster.on)
-    cluster.umount(2).worked()
+    cluster.run(1, "touch /mnt/0/lock").check()  # if two nodes create it at once, OCFS2 can fail one with EEXIST
+    cluster.each(lambda node: cluster.run(node, f"flock /mnt/0/lock cp /bin/sh /mnt/0/{node}").check(), cluster.on)
+    cluster.umount(2).check()
     for tool in LOCKING_TOOLS:
         assert cluster.run(2, f"{tool} /dev/vda").code
     assert any(cluster.guests[node].messages("config mismatch") for node in cluster.on)
@@ -45,7 +45,7 @@ def test_mounts_and_refused_joins_do_no_damage(cluster):
 
 def test_the_tools_do_no_damage_while_nobody_has_it_mounted(cluster):
     for tool in LOCKING_TOOLS * 2:
-        cluster.run(1, f"{tool} /dev/vda").worked()
+        cluster.run(1, f"{tool} /dev/vda").check()
 
 
 def test_tunefs_copies_the_neighbour_of_its_value_block_beside_a_mount(cluster):
@@ -54,14 +54,14 @@ def test_tunefs_copies_the_neighbour_of_its_value_block_beside_a_mount(cluster):
     slub_debug does not report that write, because it replaces a red zone and a free pointer with others.
     """
     cluster.mount_all()
-    cluster.umount(2).worked()  # that takes the superblock's lock from n1's mount, so that a tool can get it
+    cluster.umount(2).check()  # that takes the superblock's lock from n1's mount, so that a tool can get it
     value_block = f"grep -A3 S0000000 /sys/kernel/debug/dlm/{cluster.disks[0].uuid}"
-    cluster.run(1, "tunefs.ocfs2 -Q %V /dev/vda").worked()
+    cluster.run(1, "tunefs.ocfs2 -Q %V /dev/vda").check()
     assert "Pass 1" in cluster.run(1, "echo y | fsck.ocfs2 -fn /dev/vda").out
     assert "abort" in cluster.run(1, "fsck.ocfs2 -fy /dev/vda").out
-    assert RED_ZONE not in cluster.run(1, value_block).worked()
+    assert RED_ZONE not in cluster.run(1, value_block).check()
     assert "Trylock failed" in cluster.run(1, "tunefs.ocfs2 -L other /dev/vda").out
-    assert RED_ZONE in cluster.run(1, value_block).worked()
+    assert RED_ZONE in cluster.run(1, value_block).check()
 
 
 def test_tunefs_writes_beyond_its_value_block_when_another_node_masters_the_lock(cluster):

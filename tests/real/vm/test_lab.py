@@ -27,7 +27,7 @@ def test_without_qemu_the_tests_are_skipped_and_say_what_is_missing(tmp_path: Pa
     # Without root, that is the reason which is given instead.
     missing = f"there is no {QEMU} (Debian: qemu-system-x86)" if os.geteuid() == 0 else "which takes root"
     this = f"{Path(__file__)}::{test_commands_return_code_and_output_and_time_out.__name__}"
-    said = subprocess.run(
+    output = subprocess.run(
         (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", this),
         cwd=SOURCE,
         env={**os.environ, "PATH": str(tmp_path)},
@@ -35,9 +35,9 @@ def test_without_qemu_the_tests_are_skipped_and_say_what_is_missing(tmp_path: Pa
         capture_output=True,
         text=True,
     )
-    assert said.returncode == 0, said
-    assert "1 skipped" in said.stdout
-    assert missing in said.stdout
+    assert output.returncode == 0, output
+    assert "1 skipped" in output.stdout
+    assert missing in output.stdout
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to be somebody else")
@@ -81,33 +81,33 @@ def test_a_killed_lab_leaves_no_guest_and_no_file(vms: VmLab, tmp_path: Path) ->
 
 
 def test_reused_guest_gets_a_working_network(vms):
-    vms.guest().run("modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").worked()
-    assert "netem" not in vms.guest().run("tc qdisc show dev eth0").worked()
+    vms.guest().run("modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").check()
+    assert "netem" not in vms.guest().run("tc qdisc show dev eth0").check()
 
 
 def test_commands_return_code_and_output_and_time_out(vms: VmLab) -> None:
     guest = vms.guest()
-    with guest.scene("commands"):
+    with guest.scenario("commands"):
         done = guest.run("echo out; echo err >&2; exit 3")
         assert (done.code, done.out) == (3, "out\nerr\n")
         assert guest.run("sleep 1000", seconds=0.5).code is None
         assert guest.run("kill -9 $$").code == -signal.SIGKILL
         assert guest.run(["no-such-program"]).code == 126
-        guest.run("setsid sleep 1000 >/dev/null 2>&1 &").worked()
+        guest.run("setsid sleep 1000 >/dev/null 2>&1 &").check()
         guest.sweep()
         assert guest.run("pgrep sleep").code == 1
 
 
 def test_kernel_warning_fails_the_scenario(vms: VmLab) -> None:
     guest = vms.guest()
-    with pytest.raises(KernelComplained, match="WARNING: something"), guest.scene("a warning"):
-        guest.run("echo '<4>WARNING: something is wrong' >/dev/kmsg").worked()
-    with guest.scene("no warning"):
+    with pytest.raises(KernelComplained, match="WARNING: something"), guest.scenario("a warning"):
+        guest.run("echo '<4>WARNING: something is wrong' >/dev/kmsg").check()
+    with guest.scenario("no warning"):
         assert guest.run("true").code == 0
 
 
 def test_a_crash_ends_the_guest_and_the_next_one_boots(vms: VmLab) -> None:
     guest = vms.guest(4)
-    with pytest.raises(GuestDied, match=r"sysrq: Trigger a crash|Kernel panic"), guest.scene("a crash"):
+    with pytest.raises(GuestDied, match=r"sysrq: Trigger a crash|Kernel panic"), guest.scenario("a crash"):
         guest.run("echo c >/proc/sysrq-trigger")
     vms.end(4)

@@ -49,40 +49,40 @@ def link(*numbers: int) -> str:
 
 def connections(guest: Guest) -> list[str]:
     """TCP sockets of the kernel's port, listening ones included. Closed ones can linger from an earlier test."""
-    return [line for line in guest.run(f"ss -Htn {OPEN}").worked().splitlines() if ":7777" in line]
+    return [line for line in guest.run(f"ss -Htn {OPEN}").check().splitlines() if ":7777" in line]
 
 
 def test_a_link_pins_and_does_nothing_else(vms: VmLab) -> None:
     guest = vms.guest()
-    with guest.scene("links without listeners"):
+    with guest.scenario("links without listeners"):
         vms.load(guest, Regions.LINKING)
-        guest.run(cluster(1, 1, 2)).worked()
+        guest.run(cluster(1, 1, 2)).check()
         # o2net listens as soon as a node is local; links change nothing of that.
         assert [line.split()[0] for line in connections(guest)] == ["LISTEN"]
-        guest.run(link(1, 2)).worked()
+        guest.run(link(1, 2)).check()
         assert guest.run(f"rmdir {TREE}/node/n2").out.strip().endswith("Device or resource busy")
         # Twice the time after which o2net would have given a connection up.
-        guest.run(f"sleep {2 * IDLE_MS / 1000}").worked()
+        guest.run(f"sleep {2 * IDLE_MS / 1000}").check()
         assert [line.split()[0] for line in connections(guest)] == ["LISTEN"]
-        guest.run(f"rm {REGION}/n2 && rmdir {TREE}/node/n2").worked()
-        guest.run(f"rm {REGION}/n1").worked()
+        guest.run(f"rm {REGION}/n2 && rmdir {TREE}/node/n2").check()
+        guest.run(f"rm {REGION}/n1").check()
         assert not guest.messages(FENCING)
         # The local node may be removed while nothing links it; with it goes the listener.
-        guest.run(f"rmdir {TREE}/node/n1").worked()
+        guest.run(f"rmdir {TREE}/node/n1").check()
         assert not connections(guest)
 
 
 def test_node_0_is_linked_like_any_other(vms: VmLab) -> None:
     guest = vms.guest()
-    with guest.scene("links, node 0"):
+    with guest.scenario("links, node 0"):
         vms.load(guest, Regions.LINKING)
-        guest.run(cluster(1, 1)).worked()
+        guest.run(cluster(1, 1)).check()
         zero = f"{TREE}/node/n0"
         script = f"mkdir {zero} && echo 7777 >{zero}/ipv4_port && echo 10.9.0.200 >{zero}/ipv4_address"
-        guest.run(f"{script} && echo 0 >{zero}/num && ln -s {zero} {REGION}/n0").worked()
-        assert guest.run(f"cat {zero}/num").worked() == "0\n", "it should read as if it were unset"
+        guest.run(f"{script} && echo 0 >{zero}/num && ln -s {zero} {REGION}/n0").check()
+        assert guest.run(f"cat {zero}/num").check() == "0\n", "it should read as if it were unset"
         assert guest.run(f"rmdir {zero}").code != 0
-        guest.run(f"rm {REGION}/n0 && rmdir {zero}").worked()
+        guest.run(f"rm {REGION}/n0 && rmdir {zero}").check()
 
 
 def linked(vms: VmLab) -> tuple[Guest, Guest]:
@@ -90,30 +90,30 @@ def linked(vms: VmLab) -> tuple[Guest, Guest]:
     first, second = vms.guests(1, 2)
     for number, guest in ((1, first), (2, second)):
         vms.load(guest, Regions.LINKING)
-        guest.run("echo Y >/sys/module/ocfs2_nodemanager/parameters/links_tell").worked()
-        guest.run(cluster(number, 1, 2)).worked()
+        guest.run("echo Y >/sys/module/ocfs2_nodemanager/parameters/links_tell").check()
+        guest.run(cluster(number, 1, 2)).check()
     for number, guest in ((1, first), (2, second)):
-        guest.run(link(number, 3 - number)).worked()
+        guest.run(link(number, 3 - number)).check()
     connected(first)
     return first, second
 
 
 def connected(guest: Guest) -> None:
     """Wait until o2net has a connection."""
-    guest.run("for i in $(seq 300); do ss -Htn | grep ESTAB | grep :7777 && exit 0; sleep 0.2; done; exit 1").worked()
+    guest.run("for i in $(seq 300); do ss -Htn | grep ESTAB | grep :7777 && exit 0; sleep 0.2; done; exit 1").check()
 
 
 @pytest.mark.long
 def test_notified_listeners_connect_and_disconnect_with_the_link(vms: VmLab) -> None:
     first, second = vms.guests(1, 2)
-    with first.scene("links with listeners, n1"), second.scene("links with listeners, n2"):
+    with first.scenario("links with listeners, n1"), second.scenario("links with listeners, n2"):
         linked(vms)
-        first.run(f"rm {REGION}/n2").worked()
+        first.run(f"rm {REGION}/n2").check()
         sockets = f"ss -Htn {OPEN} | grep -v LISTEN | grep :7777"
-        first.run(f"for i in $(seq 100); do {sockets} || exit 0; sleep 0.2; done; exit 1").worked()
-        first.run(f"rmdir {TREE}/node/n2").worked()
+        first.run(f"for i in $(seq 100); do {sockets} || exit 0; sleep 0.2; done; exit 1").check()
+        first.run(f"rmdir {TREE}/node/n2").check()
         # n2 still has n1 as up, and tries to connect, but n1 no longer knows it.
-        second.run(f"rm {REGION}/n1 {REGION}/n2").worked()
+        second.run(f"rm {REGION}/n1 {REGION}/n2").check()
         print(*first.messages("o2"), "---", *second.messages("o2"), sep="\n")
 
 
@@ -128,9 +128,11 @@ def test_a_guest_whose_peer_died_under_its_link_resets_itself(vms: VmLab) -> Non
     first.power_off()
     with pytest.raises(GuestDied) as died:
         second.run("while sleep 1; do :; done", seconds=600)
-    said = str(died.value)
+    output = str(died.value)
     print(
-        f"n2 reset itself {time.monotonic() - begin:.0f} s after n1's death (idle_timeout_ms {IDLE_MS})", said, sep="\n"
+        f"n2 reset itself {time.monotonic() - begin:.0f} s after n1's death (idle_timeout_ms {IDLE_MS})",
+        output,
+        sep="\n",
     )
-    assert re.search(FENCING, said)
+    assert re.search(FENCING, output)
     vms.end(2)

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from tests.real.vm import plock_scenes
+from tests.real.vm import plock_scenarios
 from tests.real.vm.cache import Unavailable
-from tests.real.vm.plock_scenes import Locker
+from tests.real.vm.plock_scenarios import Locker
 from tests.real.vm.stock import Rig, stock
 
 pytestmark = pytest.mark.apart
@@ -39,10 +39,10 @@ signal.pause()
 def cluster():
     try:
         with stock(Rig(megabytes=128, slots=2, token=10_000, packages=PACKAGES)) as cluster:
-            plock_scenes.equip(cluster)
-            cluster.each(lambda node: cluster.run(node, RPC).worked(), cluster.on)
-            cluster.run(1, SERVER).worked()
-            cluster.each(lambda node: cluster.run(node, MOUNT).worked(), cluster.on)
+            plock_scenarios.equip(cluster)
+            cluster.each(lambda node: cluster.run(node, RPC).check(), cluster.on)
+            cluster.run(1, SERVER).check()
+            cluster.each(lambda node: cluster.run(node, MOUNT).check(), cluster.on)
             yield cluster
     except Unavailable as why:
         pytest.skip(str(why))
@@ -54,7 +54,7 @@ def exported(file, version):
 
 @pytest.mark.parametrize("version", [3, 4])
 def test_locks_through_nfs_exclude_those_on_another_node(cluster, version):
-    file = plock_scenes.new_file()
+    file = plock_scenarios.new_file()
     direct, client = Locker(cluster, 2, file), Locker(cluster, 2, exported(file, version))
     assert [client("w 0 4"), client("r 4 2"), direct("m 0 8")] == ["ok", "ok", "wwwwrr.."]
     assert [direct("w 3 1"), direct("r 4 1"), direct("w 8 1"), client("w 8 1")] == ["EAGAIN", "ok", "ok", "EAGAIN"]
@@ -83,7 +83,7 @@ def test_locks_through_nfs_exclude_those_on_another_node(cluster, version):
 @pytest.mark.parametrize("version", [3, 4])
 def test_two_clients_exclude_each_other_except_with_nfs3_on_linux_6_1(cluster, version):
     """There the DLM takes lockd's pid for the owner of each lock, so that all clients are one owner to the daemon."""
-    file = exported(plock_scenes.new_file(), version)
+    file = exported(plock_scenarios.new_file(), version)
     first, second = (Locker(cluster, node, file) for node in cluster.on)
     assert [first("w 0 1"), second("w 0 1")] == ["ok", "ok" if version == 3 else "EAGAIN"]
     first.kill()
@@ -93,8 +93,8 @@ def test_two_clients_exclude_each_other_except_with_nfs3_on_linux_6_1(cluster, v
 @pytest.mark.parametrize(("leases", "outcome"), [(0, "EAGAIN"), (1, "ok")])
 def test_an_nfs4_delegation_hides_a_read_lock_from_the_other_nodes(cluster, leases, outcome):
     """The reason why the manual turns leases off on an NFS server."""
-    file = plock_scenes.new_file()
-    cluster.run(1, f"echo {leases} >/proc/sys/fs/leases-enable; echo text >{file}").worked()
+    file = plock_scenarios.new_file()
+    cluster.run(1, f"echo {leases} >/proc/sys/fs/leases-enable; echo text >{file}").check()
     try:
         reader = cluster.begin(2, shlex.join((sys.executable, "-ISuc", READER, exported(file, 4))), f"reader{leases}")
         cluster.until("the reader has its lock", lambda: reader.exists() and "locked" in reader.read_text())
@@ -103,4 +103,4 @@ def test_an_nfs4_delegation_hides_a_read_lock_from_the_other_nodes(cluster, leas
         writer.kill()
     finally:
         cluster.run(2, "pkill -f LOCK_S[H]")
-        cluster.run(1, "echo 0 >/proc/sys/fs/leases-enable").worked()
+        cluster.run(1, "echo 0 >/proc/sys/fs/leases-enable").check()

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.real.vm import stories
+from tests.real.vm import node_lock_scenarios
 from tests.real.vm.lab import Regions, VmLab
 
 IN_LONG = {
-    *(("0", kill) for kill in stories.KILLS),
+    *(("0", kill) for kill in node_lock_scenarios.KILLS),
     # A link from before ocfs2_controld was killed has no lock, so only o2cb_controld's own check protects it.
     *((name, "ocfs2") for name in ("1", "8")),
     # The queue is not stored: the next o2cb_controld derives it from the existing and the wanted entries.
@@ -24,15 +24,15 @@ def _mark(name: str, kill: str) -> tuple[pytest.MarkDecorator, ...]:
 
 TOLD = [
     pytest.param(name, kill, marks=_mark(name, kill), id=f"{name}-{kill}")
-    for name in stories.STORIES
-    for kill in stories.KILLS
+    for name in node_lock_scenarios.SCENARIOS
+    for kill in node_lock_scenarios.KILLS
 ]
 
 
 @pytest.mark.parametrize(("name", "kill"), TOLD)
 def test_scenario_passes_on_a_real_kernel(vms: VmLab, name: str, kill: str) -> None:
     guest = vms.guest()
-    with guest.scene(f"story {name}, killed: {kill}"):
+    with guest.scenario(f"scenario {name}, killed: {kill}"):
         vms.load(guest, Regions.LINKING, "ocfs2", "loop")
-        said = guest.call(stories.__name__, "play", name, kill, seconds=SECONDS).worked()
-        assert "strace: " in said
+        output = guest.call(node_lock_scenarios.__name__, "play", name, kill, seconds=SECONDS).check()
+        assert "strace: " in output

@@ -38,18 +38,18 @@ def unharmed(node: System) -> Iterator[None]:
     with stays_mounted(node):
         yield
         write(node)
-    assert "life_lost" not in (said := news(node)), said
+    assert "life_lost" not in (output := news(node)), output
 
 
 def test_the_manuals_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pair: Pair) -> None:
     n1, n2 = pair
     both(pair, lambda node: types(node, "corosync"))
     run(n2, "dpkg -i dlm-controld.deb")
-    _, said = both(pair, lambda node: types(node, "install"))
+    _, output = both(pair, lambda node: types(node, "install"))
     modes = run(n1, "cd /dev/misc; stat -L -c %a dlm-control dlm-monitor dlm_plock")
     assert modes.split() == ["666", "600", "600"]
 
-    assert re.search(r"dlm_controld.*nothing is started", said, re.DOTALL), said
+    assert re.search(r"dlm_controld.*nothing is started", output, re.DOTALL), output
     assert run(n2, f"systemctl is-active dlm {O2CB} {OCFS2}").split() == ["active", "inactive", "inactive"]
     run(n2, "systemctl stop dlm")  # it stays enabled: the next boot has to skip it
     types(n2, "enable")

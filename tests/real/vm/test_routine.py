@@ -14,7 +14,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.real.vm.health_scenes import assert_whole_recovery
+from tests.real.vm.health_scenarios import assert_whole_recovery
 from tests.real.vm.lab import VmLab
 from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, both, debians, installed, run
 from tests.real.vm.system import PATIENCE, System
@@ -222,5 +222,5 @@ def test_a_node_without_power_is_fenced_at_once_and_history_and_metrics_show_it(
 def test_the_last_node_unmounts_before_its_quorum_device_stops(pair: Pair) -> None:
     n1, _ = pair
     run(n1, "journalctl -qn0 --cursor-file /run/stop; systemctl stop corosync; test -z $(ls /sys/kernel/dlm)")
-    said = run(n1, "journalctl --sync; journalctl -q -o cat --cursor-file /run/stop _PID=1")
-    in_order(said, MOUNT, "ocfs2-unmount", "corosync-qdevice", "corosync.service")
+    output = run(n1, "journalctl --sync; journalctl -q -o cat --cursor-file /run/stop _PID=1")
+    in_order(output, MOUNT, "ocfs2-unmount", "corosync-qdevice", "corosync.service")

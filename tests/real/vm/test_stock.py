@@ -1,6 +1,6 @@
 """OCFS2 on Debian's stock kernels, with corosync and our two daemons. With -s the scenarios print their measurements.
 
-Each test ends with all fsynced files read, fsck and, where the daemons are traced, the audit (scenes.staged).
+Each test ends with all fsynced files read, fsck and, where the daemons are traced, the audit (scenarios.staged).
 """
 
 import io
@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from tests.demo.layout import WIDTH, Paper
-from tests.real.vm import demo, refusals, scenes
+from tests.real.vm import demo, refusals, scenarios
 from tests.real.vm.corosync import OCFS2
-from tests.real.vm.scenes import staged
+from tests.real.vm.scenarios import staged
 from tests.real.vm.stock import Rig
 
 pytestmark = pytest.mark.usefixtures("vms")
@@ -33,7 +33,7 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
         refusals.other_label(stage)
         refusals.no_slot(stage)
         with stage.death(2):
-            scenes.restart(stage, 1, OCFS2, "killed")
+            scenarios.restart(stage, 1, OCFS2, "killed")
             stage.writers.go_on()
             stage.cluster.power_off(2)
         assert stage.did(1, "remove")
@@ -43,10 +43,10 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
 @both
 def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device(rig: Rig) -> None:
     with staged(replace(rig, nodes=3, volumes=3, fencing=MANUAL)) as stage:
-        scenes.cut_that_heals(stage, 1)
+        scenarios.cut_that_heals(stage, 1)
         refusals.refused_mounts(stage)
-        scenes.long_cut_that_heals(stage, 2)
-        scenes.pause(stage, 3)
+        scenarios.long_cut_that_heals(stage, 2)
+        scenarios.pause(stage, 3)
 
 
 @pytest.mark.apart
@@ -54,11 +54,11 @@ def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device(rig:
 def test_writers_survive_link_failures_and_daemon_restarts(rig: Rig) -> None:
     with staged(replace(rig, transport="knet", networks=("10.9.0.", "10.9.1."))) as stage:
         refusals.cut_links(stage)
-        scenes.restarts(stage, 2, "killed", "restarted", "replaced")
-        scenes.remount_after_a_restart(stage, 1, 2)
-        stage.cluster.run(1, "ours park no").worked()
+        scenarios.restarts(stage, 2, "killed", "restarted", "replaced")
+        scenarios.remount_after_a_restart(stage, 1, 2)
+        stage.cluster.run(1, "ours park no").check()
         stage.cluster.rig = replace(stage.cluster.rig, parks=False)
-        scenes.restarts(stage, 1, "killed")
+        scenarios.restarts(stage, 1, "killed")
 
 
 @pytest.mark.apart

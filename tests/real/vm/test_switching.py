@@ -23,7 +23,7 @@ def cluster():
 def write_classic(cluster, node, dead_threshold=11):
     others = "idle_timeout_ms = 15000\nkeepalive_delay_ms = 3000\nreconnect_delay_ms = 4000\n"
     text = f"{controld(CLASSIC)}[o2cb]\ndead_threshold = {dead_threshold}\n{others}"
-    cluster.guests[node].run("cat >/etc/ocfs2/controld.toml", text=text).worked()
+    cluster.guests[node].run("cat >/etc/ocfs2/controld.toml", text=text).check()
 
 
 def restart_as_classic(cluster, node, dead_threshold=11):
@@ -34,7 +34,7 @@ def restart_as_classic(cluster, node, dead_threshold=11):
 
 
 def in_kernel(cluster, node):
-    return [int(word) for word in cluster.run(node, f"cd {TREE}/{NAME}; cat {FILES}").worked().split()]
+    return [int(word) for word in cluster.run(node, f"cd {TREE}/{NAME}; cat {FILES}").check().split()]
 
 
 def await_status(cluster, node, text):
@@ -54,7 +54,7 @@ def assert_refused(cluster, daemon, way_back):
 
 
 def test_the_driver_changes_only_without_mounts_and_classic_gets_its_time_outs(cluster):
-    cluster.mount(1, DLM_VOLUME).worked()
+    cluster.mount(1, DLM_VOLUME).check()
     for daemon in (OCFS2, O2CB):
         cluster.stop(1, daemon, "USR1")
     write_classic(cluster, 1)
@@ -63,7 +63,7 @@ def test_the_driver_changes_only_without_mounts_and_classic_gets_its_time_outs(c
     cluster.configure(1)
     for daemon in (O2CB, OCFS2):
         cluster.start(1, daemon)
-    cluster.umount(1, DLM_VOLUME).worked()
+    cluster.umount(1, DLM_VOLUME).check()
 
     restart_as_classic(cluster, 1)
     restart_as_classic(cluster, 2, dead_threshold=13)
@@ -75,7 +75,7 @@ def test_the_driver_changes_only_without_mounts_and_classic_gets_its_time_outs(c
     cluster.format(CLASSIC_VOLUME, "o2cb")
     region = cluster.disks[CLASSIC_VOLUME].uuid
     for node in (1, 2):
-        cluster.mount(node, CLASSIC_VOLUME).worked()
+        cluster.mount(node, CLASSIC_VOLUME).check()
         cluster.event(1, O2CB, "heartbeat_up", region=region, name=f"n{node}")
     await_status(cluster, 1, f"{region} vdb n1 n2")
 
@@ -86,7 +86,7 @@ def test_the_driver_changes_only_without_mounts_and_classic_gets_its_time_outs(c
     assert_refused(cluster, O2CB, way_back="classic")
     restart_as_classic(cluster, 1)
 
-    cluster.umount(2, CLASSIC_VOLUME).worked()
+    cluster.umount(2, CLASSIC_VOLUME).check()
     cluster.event(1, O2CB, "heartbeat_down", region=region, name="n2")
-    cluster.umount(1, CLASSIC_VOLUME).worked()
+    cluster.umount(1, CLASSIC_VOLUME).check()
     cluster.event(1, O2CB, "heartbeat_stopped", region=region)

@@ -97,21 +97,21 @@ def refuses_to_stop(machine: System, unit: str = O2CB) -> None:
 
 def shuts_down(machine: System, *units: str) -> None:
     """Shut down, and check that the volume stops first, and then each daemon after its dependents."""
-    said = machine.shut_down()
-    order = re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said)
-    assert order == list(units), said
+    output = machine.shut_down()
+    order = re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", output)
+    assert order == list(units), output
 
 
 def test_a_volume_in_fstab_outlives_its_daemon_and_a_refused_stop(vms: VmLab) -> None:
     with booted(vms, {**written(), **enabled()}) as machine:
         with stays_mounted(machine):
             first = ready(machine)
-            machine.run(f"kill -9 {first}").worked()
+            machine.run(f"kill -9 {first}").check()
             second = ready(machine, first)
             refuses_to_stop(machine)
             pid(machine, first, second)
-            said = machine.run(f"journalctl -b -u {O2CB}").worked()
-            assert f"{SHARED} is mounted on {POINT}" in said, "the reason should be logged"
+            output = machine.run(f"journalctl -b -u {O2CB}").check()
+            assert f"{SHARED} is mounted on {POINT}" in output, "the reason should be logged"
         shuts_down(machine, MOUNT, O2CB)
 
 
@@ -120,19 +120,19 @@ def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLa
     with booted(vms, {**written(), **enabled()}) as machine:
         with stays_mounted(machine):
             first = ready(machine)
-            machine.run(f"kill -9 {first}").worked()
+            machine.run(f"kill -9 {first}").check()
             # While it starts it has no signal handler yet, so the stop kills it, and it must be restarted.
             second = pid(machine, first)
             refuses_to_stop(machine)
             third = ready(machine, first, second)
             for line in update():
-                machine.run(f"cd / && {line}", seconds=UPDATE_SECONDS).worked()
+                machine.run(f"cd / && {line}", seconds=UPDATE_SECONDS).check()
             ready(machine, first, second, third)
 
-        machine.run(f"umount {POINT}").worked()
-        machine.run(f"systemctl stop {O2CB}").worked()
+        machine.run(f"umount {POINT}").check()
+        machine.run(f"systemctl stop {O2CB}").check()
         assert machine.run(f"systemctl is-active {O2CB}").out == "inactive\n"
-        assert not machine.run("ls /sys/kernel/config/cluster").worked(), "the nodes should be gone"
+        assert not machine.run("ls /sys/kernel/config/cluster").check(), "the nodes should be gone"
 
 
 @pytest.mark.apart
@@ -141,11 +141,11 @@ def test_with_links_a_volume_outlives_both_daemons_and_their_refused_stops(vms: 
         with stays_mounted(machine):
             for daemon in (OCFS2, O2CB):
                 first = ready(machine, unit=daemon)
-                machine.run(f"kill -9 {first}").worked()
+                machine.run(f"kill -9 {first}").check()
                 second = ready(machine, first, unit=daemon)
                 refuses_to_stop(machine, daemon)
                 ready(machine, first, second, unit=daemon)
-            machine.run(f"touch {POINT}/file").worked()
+            machine.run(f"touch {POINT}/file").check()
         shuts_down(machine, MOUNT, OCFS2, O2CB)
 
 

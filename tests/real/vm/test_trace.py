@@ -20,7 +20,7 @@ REMOVED = f'11 102.000000000 rmdir("{N2}") = 0 <0.001000>'
 
 def test_right_order_is_no_violation() -> None:
     found = audit(read(trace(MADE, GONE, REMOVED)))
-    assert (found.breaches, found.links, found.removals, found.refused) == ((), 1, 1, 0)
+    assert (found.violations, found.links, found.removals, found.refused) == ((), 1, 1, 0)
 
 
 @pytest.mark.parametrize(
@@ -37,28 +37,28 @@ def test_right_order_is_no_violation() -> None:
     ],
 )
 def test_changing_a_linked_node_is_a_violation(line: str) -> None:
-    assert len(audit(read(trace(MADE, line, GONE))).breaches) == 1
+    assert len(audit(read(trace(MADE, line, GONE))).violations) == 1
 
 
 def test_calls_that_were_interrupted_in_the_trace_are_put_together() -> None:
     begun = f'10 101.000000000 unlink("{LINK}" <unfinished ...>'
     early = f'11 101.500000000 rmdir("{N2}") = -1 EBUSY (Device or resource busy) <0.000100>'
     ended = "10 102.000000000 <... unlink resumed>) = 0 <1.000000>"
-    assert len(audit(read(trace(MADE, begun, early, ended))).breaches) == 1
-    assert not audit(read(trace(MADE, begun, ended, REMOVED.replace("102.", "103.")))).breaches
+    assert len(audit(read(trace(MADE, begun, early, ended))).violations) == 1
+    assert not audit(read(trace(MADE, begun, ended, REMOVED.replace("102.", "103.")))).violations
 
 
 def test_call_that_never_returned_counts_as_the_worse_case() -> None:
     killed = f'10 100.000000000 symlink("{N2}", "{LINK}" <unfinished ...>'
-    assert len(audit(read(trace(killed, REMOVED))).breaches) == 1
+    assert len(audit(read(trace(killed, REMOVED))).violations) == 1
     unfinished = f'10 101.000000000 unlink("{LINK}") = ?'
-    assert len(audit(read(trace(MADE, unfinished, REMOVED))).breaches) == 1
+    assert len(audit(read(trace(MADE, unfinished, REMOVED))).violations) == 1
 
 
 def test_refused_link_never_existed() -> None:
     refused = f'10 100.000000000 symlink("{N2}", "{LINK}") = -1 EPERM (Operation not permitted) <0.001000>'
     found = audit(read(trace(refused, REMOVED)))
-    assert (found.breaches, found.links) == ((), 0)
+    assert (found.violations, found.links) == ((), 0)
 
 
 def test_escaped_names_and_values_are_decoded() -> None:

@@ -34,8 +34,8 @@ def cluster() -> Iterator[StockCluster]:
 
 def sizes(cluster: StockCluster, node: int) -> tuple[int, ...]:
     """MiB of the logical volume vm and of its filesystem."""
-    said = cluster.run(node, "blockdev --getsize64 /dev/my-vg/vm; df -B1 --output=size /mnt/1").worked()
-    return tuple(int(word) >> 20 for word in said.split() if word.isdigit())
+    output = cluster.run(node, "blockdev --getsize64 /dev/my-vg/vm; df -B1 --output=size /mnt/1").check()
+    return tuple(int(word) >> 20 for word in output.split() if word.isdigit())
 
 
 MKFS = f"""
@@ -131,7 +131,7 @@ def test_offline_tools_are_refused_beside_a_live_mount(cluster, label):
     listed = typed(cluster, 2, f"""{sys.executable} -S -c "{hold}; os.system('dlm_tool plocks {fs}')" """)
     assert "WR 5-14 nodeid 2 pid" in listed
     assert "is not a logical volume" in typed(cluster, 2, f"{GROW} /mnt/0", fails=True)
-    cluster.umount(2).worked()
+    cluster.umount(2).check()
     # On n1, which has it mounted, tunefs.ocfs2 would damage the kernel's heap: see test_heap.py.
     for node, command in (
         (2, "fsck.ocfs2 -fy"),
@@ -144,7 +144,7 @@ def test_offline_tools_are_refused_beside_a_live_mount(cluster, label):
     for node in (2, 1):
         typed(cluster, node, "tunefs.ocfs2 -Q '%V\\n' /dev/vda")
         assert "Pass 1" in typed(cluster, node, "echo y | fsck.ocfs2 -fn /dev/vda || true")
-    cluster.mount(2).worked()
+    cluster.mount(2).check()
     writer.end()
     writer.is_whole_on(2)
     cluster.umount_all()
@@ -187,11 +187,11 @@ def test_migration_from_dlm_controld_never_has_two_lock_managers(cluster):
     # Started beside ours, and beside what they have left while they are away.
     one = SlowWriter(cluster, 1)
     tree = "find /sys/kernel/config/dlm -type d -printf '%i %p\\n' | sort"
-    before = cluster.run(1, tree).worked()
+    before = cluster.run(1, tree).check()
     typed(cluster, 1, "dlm_controld --foreground", fails=True)
     cluster.stop(1, O2CB)
     typed(cluster, 1, "dlm_controld --foreground", fails=True)
-    assert cluster.run(1, tree).worked() == before
+    assert cluster.run(1, tree).check() == before
     cluster.start(1, O2CB)
     one.goes_on()
 

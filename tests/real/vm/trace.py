@@ -54,7 +54,7 @@ class Call:
     back: float
 
     @property
-    def worked(self) -> bool:
+    def succeeded(self) -> bool:
         """Whether it changed something."""
         return not self.error
 
@@ -112,12 +112,12 @@ def _plain(found: re.Match[str]) -> str:
     if found[1] is None:
         return found[3] if found[3] is not None else found[4]
 
-    def said(escape: re.Match[str]) -> str:
+    def unescaped(escape: re.Match[str]) -> str:
         if escape[1] or escape[2]:
             return chr(int(escape[1], 8) if escape[1] else int(escape[2], 16))
         return _SIMPLE.get(escape[3], escape[3])
 
-    raw = _ESCAPE.sub(said, found[1])
+    raw = _ESCAPE.sub(unescaped, found[1])
     return raw.encode("latin-1", "replace").decode("utf-8", "surrogateescape")
 
 
@@ -141,13 +141,13 @@ class Audit:
     """What the audit found.
 
     Attributes:
-        breaches: a description of each violation.
+        violations: a description of each violation.
         removals: rmdir calls of nodes that were seen.
         links: symlinks to nodes that were made.
         refused: rmdir calls that the kernel answered with EBUSY.
     """
 
-    breaches: tuple[str, ...]
+    violations: tuple[str, ...]
     removals: int
     links: int
     refused: int
@@ -160,7 +160,7 @@ def audit(calls: Iterable[Call]) -> Audit:
     """
     calls = list(calls)
     links = sorted(_links(calls), key=lambda link: link[1])
-    breaches, removals, refused = [], 0, 0
+    violations, removals, refused = [], 0, 0
     for call in calls:
         match call.name, call.path.split("/"):
             case "rmdir", [cluster, "node", node]:
@@ -170,14 +170,16 @@ def audit(calls: Iterable[Call]) -> Audit:
             case "write", [cluster, "node", node, _]:
                 pins = [link for link in links if link[0] == f"{cluster}/node/{node}"]
             case "rename", [_, "node" | "heartbeat", *_]:
-                breaches.append(f"{call}: nothing in the tree is ever renamed")
+                violations.append(f"{call}: nothing in the tree is ever renamed")
                 continue
             case _:
                 continue
         for _, made, gone, path in pins:
             if made < call.back and call.entry < gone:
-                breaches.append(f"{call}: {path} stood from {made:.6f} to {gone:.6f}, and this was at {call.entry:.6f}")
-    return Audit(tuple(breaches), removals, len(links), refused)
+                violations.append(
+                    f"{call}: {path} stood from {made:.6f} to {gone:.6f}, and this was at {call.entry:.6f}"
+                )
+    return Audit(tuple(violations), removals, len(links), refused)
 
 
 def _links(calls: Iterable[Call]) -> Iterator[tuple[str, float, float, str]]:
@@ -186,7 +188,7 @@ def _links(calls: Iterable[Call]) -> Iterator[tuple[str, float, float, str]]:
     for call in calls:
         if call.name == "symlink" and call.error in ("", "KILLED"):
             standing.setdefault(call.path, (call.what, call.entry))
-        elif call.name == "unlink" and call.worked and call.path in standing:
+        elif call.name == "unlink" and call.succeeded and call.path in standing:
             target, made = standing.pop(call.path)
             yield target, made, call.back, call.path
     for path, (target, made) in standing.items():

@@ -38,7 +38,7 @@ class Writers:
 
     def rounds(self, number: int) -> list[float]:
         """The seconds that each file has taken a node's writer."""
-        return [float(words[2]) for words in _said(self._at[number]) if words[0] == "F"]
+        return [float(words[2]) for words in _complete_lines(self._at[number]) if words[0] == "F"]
 
     def go_on(self, *numbers: int, files: int = 4) -> None:
         """Wait until the writers on these nodes, or on all running ones, have written this many more files."""
@@ -57,19 +57,19 @@ class Writers:
         cluster = self._cluster
         logs = {it: log for it, log in self._at.items() if it in cluster.on and log.parent == cluster.guests[it].out}
         cluster.each(lambda number: cluster.run(number, "pkill -x writer"), logs)
-        cluster.until("the writers end", lambda: all(["END"] in _said(log) for log in logs.values()))
+        cluster.until("the writers end", lambda: all(["END"] in _complete_lines(log) for log in logs.values()))
         self._at.clear()
 
     def check(self, number: int, *, again: bool = False) -> int:
         """Fail unless a node reads each fsynced file as it was written: those not yet checked, or all. How many."""
-        files = {words[1] for log in self._logs for words in _said(log) if words[0] == "F"}
+        files = {words[1] for log in self._logs for words in _complete_lines(log) if words[0] == "F"}
         due = files if again else files - self._checked
-        self._cluster.guests[number].run(self._command, text="\n".join(sorted(due)), seconds=900).worked()
+        self._cluster.guests[number].run(self._command, text="\n".join(sorted(due)), seconds=900).check()
         self._checked = files
         return len(due)
 
 
-def _said(log: Path) -> list[list[str]]:
+def _complete_lines(log: Path) -> list[list[str]]:
     """The complete lines of a writer, which must have had no error."""
     lines = log.read_text().split("\n")[:-1] if log.exists() else []
     assert all(line.startswith(("F ", "END")) for line in lines), f"{log}: {lines[-1]}"

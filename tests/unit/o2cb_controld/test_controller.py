@@ -13,7 +13,7 @@ from libo2cb.daemon import replacement
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.kernel.port import NodeEntry
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import LockState, Phase, ShutdownPhase, State
@@ -25,40 +25,40 @@ CONNECTIONS = (7, 8)
 STEPS = 400
 
 
-def answer(r: random.Random, action: do.Action, tree: dict[str, NodeEntry]) -> told.ControllerEvent | None:
+def answer(r: random.Random, action: do.Action, tree: dict[str, NodeEntry]) -> ev.ControllerEvent | None:
     """The runtime's result for an action: usually success, sometimes a failure."""
     fails = r.random() < 0.15
     match action:
         case do.ReadKernel():
-            return told.KernelReadFailed(EIO) if fails else told.KernelRead(("prod",), tuple(tree.values()))
+            return ev.KernelReadFailed(EIO) if fails else ev.KernelRead(("prod",), tuple(tree.values()))
         case do.MakeCluster():
-            return told.ClusterRefused(EEXIST) if fails else told.ClusterMade()
+            return ev.ClusterRefused(EEXIST) if fails else ev.ClusterMade()
         case do.RemoveCluster():
-            return told.ClusterRefused(ENOTEMPTY) if fails else told.ClusterRemoved()
+            return ev.ClusterRefused(ENOTEMPTY) if fails else ev.ClusterRemoved()
         case do.TryLock(number):
-            return told.LockBusy(number) if fails else told.LockTaken(number)
+            return ev.LockBusy(number) if fails else ev.LockTaken(number)
         case do.ListLinks(number):
-            return told.LinksListed(number, ("F",) if fails else ())
+            return ev.LinksListed(number, ("F",) if fails else ())
         case do.MakeNode(i) | do.RemoveNode(i) if fails:
-            return told.CallFailed(i.number if isinstance(i, NodeIdentity) else i, r.choice((EBUSY, EIO)))
+            return ev.CallFailed(i.number if isinstance(i, NodeIdentity) else i, r.choice((EBUSY, EIO)))
         case do.MakeNode(i, local):
             tree[i.name] = NodeEntry(i.name, i.number, i.address, i.port, local)
-            return told.NodeMade(i.number, i, local)
+            return ev.NodeMade(i.number, i, local)
         case do.RemoveNode(number, name):
             tree.pop(name, None)
-            return told.NodeRemoved(number, name)
+            return ev.NodeRemoved(number, name)
         case do.Grant(connection, request):
-            undeliverable = told.GrantUndeliverable(connection, request, EBUSY)
-            return undeliverable if fails else told.GrantSent(connection, request)
+            undeliverable = ev.GrantUndeliverable(connection, request, EBUSY)
+            return undeliverable if fails else ev.GrantSent(connection, request)
         case do.ClaimService():
-            return told.ServiceLockResult(ok=not fails)
+            return ev.ServiceLockResult(ok=not fails)
         case do.FindUsers():
-            return told.UsersFound(("F links n2",) if fails else ())
+            return ev.UsersFound(("F links n2",) if fails else ())
         case _:
             return None
 
 
-def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
+def surprise(r: random.Random, driver: str) -> ev.ControllerEvent:
     """A random event that is not the result of an action."""
     number, connection, request = r.choice(NUMBERS), r.choice(CONNECTIONS), r.randrange(6)
     nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.{r.choice((0, 0, 0, 1))}.{n}") for n in NUMBERS)
@@ -70,16 +70,16 @@ def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
             EngineDown("gone"),
             Configured(nodes),
             *[Members(Ring(r.randrange(99), 1), True, here, here[1:], tuple({*NUMBERS} - {*here}))] * 4,
-            *[told.LockRequested(connection, request, asked)] * 4,
-            told.LockRequested(connection, request, asked, Ring(request * 20, 1)),
-            told.ForgetRequested(connection, Life(number, f"boot{request}"), r.choice("FG")),
-            told.LockCancelled(connection, request),
-            told.HintUnlocked(connection, number),
-            told.ConnectionClosed(connection),
-            told.LockTaken(number),
-            told.NodeMade(number, replace(asked, name=str(number)) if driver == "dlm" else asked, False),
-            r.choice((told.Signal("SIGTERM"), told.Signal(replacement.SIGNAL), ShutdownAsked(request))),
-            *[told.Tick()] * 4,
+            *[ev.LockRequested(connection, request, asked)] * 4,
+            ev.LockRequested(connection, request, asked, Ring(request * 20, 1)),
+            ev.ForgetRequested(connection, Life(number, f"boot{request}"), r.choice("FG")),
+            ev.LockCancelled(connection, request),
+            ev.HintUnlocked(connection, number),
+            ev.ConnectionClosed(connection),
+            ev.LockTaken(number),
+            ev.NodeMade(number, replace(asked, name=str(number)) if driver == "dlm" else asked, False),
+            r.choice((ev.Signal("SIGTERM"), ev.Signal(replacement.SIGNAL), ShutdownAsked(request))),
+            *[ev.Tick()] * 4,
         )
     )
 
@@ -94,7 +94,7 @@ def test_step_never_modifies_its_input_state(driver: str) -> None:
             0.0,
             dict[str, NodeEntry](),
         )
-        told_next: deque[told.ControllerEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
+        told_next: deque[ev.ControllerEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
         for _ in range(STEPS):
             event = told_next.popleft() if told_next and r.random() < 0.8 else surprise(r, driver)
             now += r.choice((0.0, 0.0, 0.5, 3.0))

@@ -14,7 +14,7 @@ from libo2cb.status.process import DaemonRun
 from libo2cb.status.verdict import Verdict, findings
 from o2cb_controld import actions as do
 from o2cb_controld import changes, lock_requests, shutdown
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.drivers import DRIVERS, dlm
 from o2cb_controld.state import Cause, LockState, Phase, Pin, ShutdownPhase, Slot, State, Step, Tree
 from o2cb_controld.status.report import Facts, build
@@ -57,9 +57,9 @@ def test_transition_ends_in_a_phase_that_the_table_lists(phase: Phase, cue: chan
 
 
 def test_lock_of_an_existing_node_is_granted_at_once() -> None:
-    state, actions = run(settled(), told.LockRequested(7, 1, N2))
+    state, actions = run(settled(), ev.LockRequested(7, 1, N2))
     assert without_logs(actions) == [do.Grant(7, 1, 2)]
-    state, _ = run(state, told.GrantSent(7, 1))
+    state, _ = run(state, ev.GrantSent(7, 1))
     assert not state.requests
 
 
@@ -68,13 +68,13 @@ def test_renamed_node_delays_no_lock() -> None:
     state, _ = run(
         State("links", 7777),
         EngineUp("prod", 1, (ConfiguredNode(1, "db1", N1.address), ConfiguredNode(2, "db2", N2.address))),
-        told.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
+        ev.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
         Members(Ring(4, 1), True, (1, 2), (1, 2), ()),
-        told.LockBusy(1),
-        told.LockBusy(2),
+        ev.LockBusy(1),
+        ev.LockBusy(2),
     )
     assert state.ready
-    state, actions = run(state, told.LockRequested(7, 1, N2), now=60.0)
+    state, actions = run(state, ev.LockRequested(7, 1, N2), now=60.0)
     assert do.Grant(7, 1, 2) in actions
     report = build(state, 60.0, FACTS)
     assert [(n.name, n.tree, n.queue) for n in report.nodes] == [("db1", "ok", None), ("db2", "ok", None)]
@@ -89,7 +89,7 @@ def test_unreachable_local_address_is_named_in_log_and_status() -> None:
         f"other nodes cannot reach n1: {why}; {todo}"
     ]
     there = NodeEntry("n1", 1, "127.0.1.1", 7777, local=True)
-    read, members = told.KernelRead(("prod",), (there, standing(N2))), Members(Ring(4, 1), True, (1, 2), (1, 2), ())
+    read, members = ev.KernelRead(("prod",), (there, standing(N2))), Members(Ring(4, 1), True, (1, 2), (1, 2), ())
     state, actions = run(state, read, members, Configured((lost, CONFIGURED[1])))
     assert not logged(actions, Event.NOTE), "once"
     found = findings(status.Facts(o2cb=build(state, 0.0, FACTS)))
@@ -108,12 +108,12 @@ def test_unreachable_local_address_is_named_in_log_and_status() -> None:
     ],
 )
 def test_request_that_can_never_be_granted_is_refused(asked: NodeIdentity, errno: int, word: str) -> None:
-    state, actions = run(settled(), told.LockRequested(7, 1, asked))
-    (said,) = without_logs(actions)
-    assert isinstance(said, do.SendMessage)
-    assert isinstance(said.message, LockRefused)
-    assert said.message.errno == errno
-    assert word in said.message.reason
+    state, actions = run(settled(), ev.LockRequested(7, 1, asked))
+    (output,) = without_logs(actions)
+    assert isinstance(output, do.SendMessage)
+    assert isinstance(output.message, LockRefused)
+    assert output.message.errno == errno
+    assert word in output.message.reason
     assert not state.requests
 
 
@@ -121,46 +121,46 @@ def test_nothing_is_granted_while_the_lock_is_or_may_be_held_exclusively() -> No
     state, actions = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)))
     assert do.TryLock(2) in actions
     # n2 returns before the result: its entry is correct, but we may get the exclusive lock at any moment.
-    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.LockRequested(7, 1, N2))
+    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), ev.LockRequested(7, 1, N2))
     assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
-    state, actions = run(state, told.LockTaken(2))
+    state, actions = run(state, ev.LockTaken(2))
     assert without_logs(actions) == [do.Unlock(2), do.Grant(7, 1, 2)]
 
 
 def test_nothing_is_granted_while_the_entry_has_another_identity() -> None:
     moved = (CONFIGURED[0], ConfiguredNode(2, "n2", "10.0.0.22"))
     new = NodeIdentity(2, "10.0.0.22", 7777, "n2")
-    state, _ = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)), told.LockBusy(2), Configured(moved))
-    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.LockRequested(7, 1, new))
+    state, _ = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)), ev.LockBusy(2), Configured(moved))
+    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), ev.LockRequested(7, 1, new))
     assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
-    _, actions = run(state, told.LockRequested(7, 2, N2))
+    _, actions = run(state, ev.LockRequested(7, 2, N2))
     assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
 
 
 def test_queue_reason_is_resent_only_when_it_changes() -> None:
-    state, actions = run(State("links", 7777), told.LockRequested(7, 1, N2))
+    state, actions = run(State("links", 7777), ev.LockRequested(7, 1, N2))
     assert sum(isinstance(a, do.SendMessage) for a in actions) == 1
-    state, actions = run(state, told.Tick(), told.Tick())
+    state, actions = run(state, ev.Tick(), ev.Tick())
     assert not [a for a in actions if isinstance(a, do.SendMessage)]
 
 
 def test_undeliverable_grant_is_retried_after_a_second() -> None:
-    state, _ = run(settled(), told.LockRequested(7, 1, N2))
-    state, actions = run(state, told.GrantUndeliverable(7, 1, 24))
+    state, _ = run(settled(), ev.LockRequested(7, 1, N2))
+    state, actions = run(state, ev.GrantUndeliverable(7, 1, 24))
     assert do.WakeAt(1.0) in actions
     assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
-    state, actions = run(state, told.Tick(), now=0.5)
+    state, actions = run(state, ev.Tick(), now=0.5)
     assert not without_logs(actions)
-    state, actions = run(state, told.Tick(), now=1.0)
+    state, actions = run(state, ev.Tick(), now=1.0)
     assert without_logs(actions) == [do.Grant(7, 1, 2)]
 
 
 def test_duplicate_request_id_closes_the_connection() -> None:
-    state, actions = run(State("links", 7777), told.LockRequested(7, 1, N2), told.LockRequested(7, 1, N1))
+    state, actions = run(State("links", 7777), ev.LockRequested(7, 1, N2), ev.LockRequested(7, 1, N1))
     assert any(isinstance(a, do.DropConnection) for a in actions)
     assert logged(actions, Event.VIOLATION)
     assert len(state.requests) == 1
-    state, _ = run(state, told.ConnectionClosed(7))
+    state, _ = run(state, ev.ConnectionClosed(7))
     assert not state.requests
     assert not state.peers
 
@@ -168,19 +168,19 @@ def test_duplicate_request_id_closes_the_connection() -> None:
 def test_pending_requests_are_limited_per_connection() -> None:
     s = Step(State("links", 7777), 0.0)
     for i in range(lock_requests.MAX_REQUESTS):
-        lock_requests.handle_lock(s, told.LockRequested(7, i, N2))
-    lock_requests.handle_lock(s, told.LockRequested(8, 0, N2))
+        lock_requests.handle_lock(s, ev.LockRequested(7, i, N2))
+    lock_requests.handle_lock(s, ev.LockRequested(8, 0, N2))
     assert not any(isinstance(a, do.DropConnection) for a in s.actions), "the limit is per connection"
-    lock_requests.handle_lock(s, told.LockRequested(7, -1, N2))
+    lock_requests.handle_lock(s, ev.LockRequested(7, -1, N2))
     assert len(s.state.requests) == lock_requests.MAX_REQUESTS + 1
     assert any(isinstance(a, do.DropConnection) for a in s.actions)
 
 
 def test_clients_are_notified_once_of_a_change_that_waits_for_their_lock() -> None:
-    state, _ = run(settled(), told.LockRequested(7, 1, N2), told.GrantSent(7, 1))
-    state, actions = run(state, Members(Ring(8, 1), True, (1,), (), (2,)), told.LockBusy(2))
+    state, _ = run(settled(), ev.LockRequested(7, 1, N2), ev.GrantSent(7, 1))
+    state, actions = run(state, Members(Ring(8, 1), True, (1,), (), (2,)), ev.LockBusy(2))
     assert [a.connection for a in actions if isinstance(a, do.SendMessage) and isinstance(a.message, Waiting)] == [7]
-    state, actions = run(state, told.Tick(), told.LockBusy(2), now=1.0)
+    state, actions = run(state, ev.Tick(), ev.LockBusy(2), now=1.0)
     assert not [a for a in actions if isinstance(a, do.SendMessage)]
     assert state.ready, "a queued change with a known reason must not prevent readiness"
 
@@ -189,19 +189,19 @@ def test_nothing_is_removed_before_the_first_membership() -> None:
     state, actions = run(
         State("links", 7777),
         EngineUp("prod", 1, CONFIGURED),
-        told.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
-        told.Tick(),
+        ev.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
+        ev.Tick(),
     )
     assert not [a for a in actions if isinstance(a, do.TryLock | do.RemoveNode)]
     assert not state.ready
     assert not state.slots
 
 
-@pytest.mark.parametrize("answer", [told.KernelRead(("other",), ()), told.ClusterRefused(ENOSPC)])
-def test_other_cluster_in_the_kernel_is_left_alone_and_named(answer: told.ControllerEvent) -> None:
-    events: list[told.ControllerEvent] = [EngineUp("prod", 1, CONFIGURED)]
-    if isinstance(answer, told.ClusterRefused):
-        events.append(told.KernelRead((), ()))
+@pytest.mark.parametrize("answer", [ev.KernelRead(("other",), ()), ev.ClusterRefused(ENOSPC)])
+def test_other_cluster_in_the_kernel_is_left_alone_and_named(answer: ev.ControllerEvent) -> None:
+    events: list[ev.ControllerEvent] = [EngineUp("prod", 1, CONFIGURED)]
+    if isinstance(answer, ev.ClusterRefused):
+        events.append(ev.KernelRead((), ()))
     state, actions = run(State("links", 7777), *events, answer)
     assert do.Exit(1) in actions
     assert "prod" in str(logged(actions, Event.EXITING)[0].fields)
@@ -221,26 +221,26 @@ def test_engine_returning_with_another_cluster_name_removes_nothing() -> None:
 
 
 def test_a_signal_before_the_engine_has_answered_leaves_the_tree_alone() -> None:
-    state, actions = run(State("links", 7777), told.Signal("SIGTERM"), told.ServiceLockResult(True))
+    state, actions = run(State("links", 7777), ev.Signal("SIGTERM"), ev.ServiceLockResult(True))
     assert without_logs(actions) == [do.ClaimService(), do.FindUsers(None)]
-    used, actions = run(state, told.UsersFound(("F links n2",)))
+    used, actions = run(state, ev.UsersFound(("F links n2",)))
     assert without_logs(actions) == [do.ReleaseService()]
     assert used.totals.refused_signals == (("SIGTERM", 1),)
-    _, actions = run(state, told.UsersFound(()))
+    _, actions = run(state, ev.UsersFound(()))
     assert without_logs(actions) == [do.Exit(0)]
 
 
 def test_shutdown_refuses_locks_and_is_abandoned_at_its_timeout() -> None:
-    ask: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.ServiceLockResult(True), told.UsersFound(())]
+    ask: list[ev.ControllerEvent] = [ev.Signal("SIGTERM"), ev.ServiceLockResult(True), ev.UsersFound(())]
     state, actions = run(settled(), *ask)
     assert do.TryLock(2) in actions
     assert do.TryLock(1) not in actions
-    state, actions = run(state, told.LockRequested(7, 1, N2))
+    state, actions = run(state, ev.LockRequested(7, 1, N2))
     assert [
         a.message.errno for a in actions if isinstance(a, do.SendMessage) and isinstance(a.message, LockRefused)
     ] == [ESHUTDOWN]
-    state, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.CallFailed(2, EBUSY))
-    state, actions = run(state, told.Tick(), now=shutdown.TIMEOUT_SECONDS)
+    state, actions = run(state, ev.LockTaken(2), ev.LinksListed(2, ()), ev.CallFailed(2, EBUSY))
+    state, actions = run(state, ev.Tick(), now=shutdown.TIMEOUT_SECONDS)
     assert do.ReleaseService() in actions
     assert "EBUSY" in str(logged(actions, Event.SIGNAL_REFUSED)[0].fields)
     assert state.shutdown is ShutdownPhase.RUNNING
@@ -249,17 +249,17 @@ def test_shutdown_refuses_locks_and_is_abandoned_at_its_timeout() -> None:
 
 @pytest.mark.parametrize("when", ["group is live", "something is mounted", "node is held"])
 def test_systemd_stop_of_a_daemon_in_use_exits_for_a_successor(when: str) -> None:
-    stop: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.Signal(replacement.SIGNAL), ShutdownAsked(4)]
+    stop: list[ev.ControllerEvent] = [ev.Signal("SIGTERM"), ev.Signal(replacement.SIGNAL), ShutdownAsked(4)]
     match when:
         case "group is live":
-            state, actions = run(settled(), *stop, told.ServiceLockResult(False))
+            state, actions = run(settled(), *stop, ev.ServiceLockResult(False))
         case "something is mounted":
-            state, actions = run(settled(), *stop, told.ServiceLockResult(True), told.UsersFound(("F links n2",)))
+            state, actions = run(settled(), *stop, ev.ServiceLockResult(True), ev.UsersFound(("F links n2",)))
             assert "F links n2" in str(logged(actions, Event.EXITING)[0].fields)
         case _:
-            state, _ = run(settled(), *stop, told.ServiceLockResult(True), told.UsersFound(()))
-            state, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.CallFailed(2, EBUSY))
-            state, actions = run(state, told.Tick(), now=shutdown.TIMEOUT_SECONDS)
+            state, _ = run(settled(), *stop, ev.ServiceLockResult(True), ev.UsersFound(()))
+            state, actions = run(state, ev.LockTaken(2), ev.LinksListed(2, ()), ev.CallFailed(2, EBUSY))
+            state, actions = run(state, ev.Tick(), now=shutdown.TIMEOUT_SECONDS)
     assert [a for a in actions if isinstance(a, do.Exit)] == [do.Exit(replacement.EXIT_REPLACED)]
     assert [a.allow for a in actions if isinstance(a, do.AnswerShutdown)] in ([False], [])
     assert logged(actions, Event.REPLACED)
@@ -267,7 +267,7 @@ def test_systemd_stop_of_a_daemon_in_use_exits_for_a_successor(when: str) -> Non
 
 
 def test_unexpected_lock_result_is_counted_and_the_lock_released() -> None:
-    state, actions = run(settled(), told.LockTaken(2))
+    state, actions = run(settled(), ev.LockTaken(2))
     assert without_logs(actions) == [do.Unlock(2)]
     assert state.totals.surprises == 1
 
@@ -275,13 +275,13 @@ def test_unexpected_lock_result_is_counted_and_the_lock_released() -> None:
 def test_not_ready_while_an_obsolete_change_is_in_progress() -> None:
     # n2 leaves, and returns while its rmdir is in progress, so for a moment the tree looks correct.
     state, actions = run(
-        settled(1, 2), Members(Ring(9, 1), True, (1,), (), (2,)), told.LockTaken(2), told.LinksListed(2, ())
+        settled(1, 2), Members(Ring(9, 1), True, (1,), (), (2,)), ev.LockTaken(2), ev.LinksListed(2, ())
     )
     assert any(isinstance(a, do.RemoveNode) for a in actions)
     assert not state.ready
     state, actions = run(state, Members(Ring(10, 1), True, (1, 2), (2,), ()))
     assert not state.ready
-    state, _ = run(state, told.NodeRemoved(2, "n2"))
+    state, _ = run(state, ev.NodeRemoved(2, "n2"))
     assert not state.ready, "the entry must be created again"
 
 
@@ -289,20 +289,20 @@ def test_states_with_the_same_future_compare_equal() -> None:
     """Times, counters and sent notices do not affect equality; the exhaustive search depends on that."""
     gone = Members(Ring(8, 1), True, (1,), (), (2,))
     back = Members(Ring(12, 1), True, (1, 2), (2,), ())
-    first, _ = run(settled(), back, told.LockRequested(7, 1, N2), told.GrantSent(7, 1), now=math.inf)
+    first, _ = run(settled(), back, ev.LockRequested(7, 1, N2), ev.GrantSent(7, 1), now=math.inf)
     state = first
     for _ in range(3):
-        state, _ = run(state, gone, told.LockBusy(2), told.Tick(), told.LockBusy(2), back, now=math.inf)
+        state, _ = run(state, gone, ev.LockBusy(2), ev.Tick(), ev.LockBusy(2), back, now=math.inf)
         assert state == first
         assert hash(state) == hash(first)
-    asked, _ = run(first, told.LockRequested(7, 2, N2))
+    asked, _ = run(first, ev.LockRequested(7, 2, N2))
     assert asked != first
     assert asked.requests[7, 2].phase is LockState.GRANTED
 
 
 def test_the_report_names_what_is_queued() -> None:
-    state, _ = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)), told.LockTaken(2), told.LinksListed(2, ("F",)))
-    state, _ = run(state, told.Tick(), now=6.0)
+    state, _ = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)), ev.LockTaken(2), ev.LinksListed(2, ("F",)))
+    state, _ = run(state, ev.Tick(), now=6.0)
     report = build(state, 6.0, FACTS)
     (n1, n2) = report.nodes
     assert (n1.tree, n2.tree, n2.member) == ("ok", "unwanted", False)
@@ -316,25 +316,25 @@ def test_with_the_classic_driver_no_lock_is_granted() -> None:
     state, _ = run(
         State("classic", 7777),
         EngineUp("prod", 1, CONFIGURED),
-        told.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
+        ev.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
         Members(Ring(4, 1), True, (1, 2), (1, 2), ()),
     )
-    _, actions = run(state, told.LockRequested(7, 1, N2))
-    [said] = without_logs(actions)
-    assert isinstance(said, do.SendMessage)
-    assert isinstance(said.message, LockRefused)
-    assert "kernel.driver is classic" in said.message.reason
+    _, actions = run(state, ev.LockRequested(7, 1, N2))
+    [output] = without_logs(actions)
+    assert isinstance(output, do.SendMessage)
+    assert isinstance(output.message, LockRefused)
+    assert "kernel.driver is classic" in output.message.reason
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
 def test_missing_kernel_module_is_waited_for_and_modprobe_advised(driver: str) -> None:
-    state, actions = run(State(driver, 7777), EngineUp("prod", 1, CONFIGURED), told.KernelReadFailed(ENOENT))
+    state, actions = run(State(driver, 7777), EngineUp("prod", 1, CONFIGURED), ev.KernelReadFailed(ENOENT))
     assert not [a for a in actions if isinstance(a, do.Exit)]
-    said = str(dict(logged(actions, Event.NOT_READY)[-1].fields)["cause"])
-    assert ("modprobe ocfs2_nodemanager" in said) == (driver != "sandbox")
-    state, actions = run(state, told.Tick(), now=1.0)
+    output = str(dict(logged(actions, Event.NOT_READY)[-1].fields)["cause"])
+    assert ("modprobe ocfs2_nodemanager" in output) == (driver != "sandbox")
+    state, actions = run(state, ev.Tick(), now=1.0)
     assert do.ReadKernel("prod") in actions
-    state, actions = run(state, told.KernelRead((), ()), now=1.0)
+    state, actions = run(state, ev.KernelRead((), ()), now=1.0)
     assert do.MakeCluster("prod") in actions
 
 
@@ -343,11 +343,11 @@ def with_lives(*members: int) -> State:
     state, _ = run(
         State("dlm", 7777, entry_boots=DRIVERS["dlm"].initial_entry_boots()),
         EngineUp("prod", 1, CONFIGURED),
-        told.KernelRead(("prod",), (standing(replace(N1, name="1"), local=True),)),
+        ev.KernelRead(("prod",), (standing(replace(N1, name="1"), local=True),)),
         Members(Ring(4, 1), True, members or (1, 2), (1, 2), ()),
-        told.LockTaken(2),
-        told.LinksListed(2, ()),
-        told.NodeMade(2, replace(N2, name="2"), False),
+        ev.LockTaken(2),
+        ev.LinksListed(2, ()),
+        ev.NodeMade(2, replace(N2, name="2"), False),
     )
     assert state.ready
     return state
@@ -355,7 +355,7 @@ def with_lives(*members: int) -> State:
 
 def test_forget_requires_the_dlm_driver_and_another_node() -> None:
     for before, number, why in ((settled(), 2, "kernel.driver is links here"), (with_lives(), 1, "this node itself")):
-        state, actions = run(before, told.ForgetRequested(7, Life(number, "b"), "F"))
+        state, actions = run(before, ev.ForgetRequested(7, Life(number, "b"), "F"))
         [dropped] = without_logs(actions)
         assert isinstance(dropped, do.DropConnection)
         assert why in dropped.why
@@ -366,27 +366,27 @@ def test_too_many_pending_forgets_close_the_connection(monkeypatch: pytest.Monke
     monkeypatch.setattr(dlm, "MAX_FORGETS", 2)
     state, actions = run(
         with_lives(),
-        *(told.ForgetRequested(7, Life(2, "b"), f) for f in "FGH"),
-        told.ForgetRequested(8, Life(2, "b"), "F"),
+        *(ev.ForgetRequested(7, Life(2, "b"), f) for f in "FGH"),
+        ev.ForgetRequested(8, Life(2, "b"), "F"),
     )
     assert [a.connection for a in actions if isinstance(a, do.DropConnection)] == [7]
-    state, _ = run(state, told.ConnectionClosed(7))
+    state, _ = run(state, ev.ConnectionClosed(7))
     assert state.entry_boots is not None
     assert [key[0] for key in state.entry_boots.forgets] == [8]
 
 
 def test_forget_is_confirmed_only_after_the_entry_is_removed() -> None:
-    state, actions = run(with_lives(), EngineDown("gone"), told.ForgetRequested(7, Life(2, "b"), "F"))
+    state, actions = run(with_lives(), EngineDown("gone"), ev.ForgetRequested(7, Life(2, "b"), "F"))
     assert not without_logs(actions)
     state, actions = run(state, EngineUp("prod", 1, CONFIGURED), Members(Ring(8, 1), True, (1,), (), (2,)))
     assert do.TryLock(2) in actions
-    _, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.NodeRemoved(2, "2"))
+    _, actions = run(state, ev.LockTaken(2), ev.LinksListed(2, ()), ev.NodeRemoved(2, "2"))
     assert do.SendMessage(7, Forgotten(Life(2, "b"), "F")) in actions
 
 
 def test_log_and_status_show_node_names_instead_of_kernel_numbers() -> None:
     state, actions = run(
-        with_lives(), Members(Ring(8, 1), True, (1,), (), (2,)), told.LockTaken(2), told.LinksListed(2, ("F",))
+        with_lives(), Members(Ring(8, 1), True, (1,), (), (2,)), ev.LockTaken(2), ev.LinksListed(2, ("F",))
     )
     assert [dict(a.fields)["name"] for a in logged(actions, Event.CHANGE_QUEUED)] == ["n2"]
     report = build(state, 6.0, FACTS)

@@ -16,7 +16,7 @@ FS = "F" * 32
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3, 4))
 
 
-def told(*members: Members, spoke: Ring) -> State:
+def state_after(*members: Members, spoke: Ring) -> State:
     """n4's state after these membership events. n1 last sent a CPG message in the ring `spoke`."""
     state = controller.begin(Settings("boot", "run", 100, LINKS))
     state, _ = controller.step(state, 0.0, (EngineUp("demo", 4, NODES), *members))
@@ -27,22 +27,22 @@ def test_isolated_node_does_not_take_the_others_for_departed() -> None:
     # n4 is cut off, sees the others "leave", and returns. n1's daemon has died meanwhile, but n1 never left.
     alone = Members(Ring(12, 4), False, (4,), (), (1, 2, 3))
     back = Members(Ring(16, 1), True, (1, 2, 3, 4), (1, 2, 3), ())
-    assert not has_left(told(alone, back, spoke=Ring(8, 1)), Life(1, "b1"))
+    assert not has_left(state_after(alone, back, spoke=Ring(8, 1)), Life(1, "b1"))
 
 
 def test_node_that_left_a_quorate_partition_and_returned_has_departed() -> None:
     fast = Members(Ring(12, 1), True, (1, 2, 3, 4), (1,), (1,))
-    assert has_left(told(fast, spoke=Ring(8, 1)), Life(1, "b1"))
+    assert has_left(state_after(fast, spoke=Ring(8, 1)), Life(1, "b1"))
 
 
 def test_departure_before_the_nodes_last_message_does_not_count() -> None:
     fast = Members(Ring(12, 1), True, (1, 2, 3, 4), (1,), (1,))
-    assert not has_left(told(fast, spoke=Ring(12, 1)), Life(1, "b1"))
+    assert not has_left(state_after(fast, spoke=Ring(12, 1)), Life(1, "b1"))
 
 
 def test_nonmember_has_departed() -> None:
     without = Members(Ring(12, 2), False, (2, 4), (), (1, 3))
-    assert has_left(told(without, spoke=Ring(8, 1)), Life(1, "b1"))
+    assert has_left(state_after(without, spoke=Ring(8, 1)), Life(1, "b1"))
 
 
 def test_fence_uses_the_name_that_a_node_had_while_it_was_configured() -> None:
@@ -83,35 +83,35 @@ def test_a_fence_that_fails_for_days_is_tried_again() -> None:
 
 def test_hung_daemon_is_removed_alone_even_while_another_restarts() -> None:
     # F runs on n2 and n3. n3's daemon hangs, and n1's new one, of the lowest number, has no table yet.
-    world = cluster(3)
+    sim = cluster(3)
     for number in (2, 3):
-        world.client(number, "F")
-        world.settle()
-    world.pause(3, "ocfs2_controld")
-    world.kill_ocfs2(1)
-    world.start_ocfs2(1)
-    world.wait(60)
-    assert [n for n, node in world.nodes.items() if node.power] == [1, 2], "only n3 should be fenced"
+        sim.client(number, "F")
+        sim.settle()
+    sim.pause(3, "ocfs2_controld")
+    sim.kill_ocfs2(1)
+    sim.start_ocfs2(1)
+    sim.wait(60)
+    assert [n for n, node in sim.nodes.items() if node.power] == [1, 2], "only n3 should be fenced"
     for number in (1, 2):
-        found = report(world, number)
+        found = report(sim, number)
         assert (found.ready, found.engine.members, found.waits) == (True, (1, 2), ())
         assert [m.phase for m in found.groups[0].members] == ["running"]
 
 
 def test_daemon_that_ran_without_a_hung_peer_restarts_when_that_answers() -> None:
     # n1's daemon hangs, and n2's new one has no peer that could say whether n1 has a table.
-    world = cluster(2)
-    world.pause(1, "ocfs2_controld")
-    world.kill_ocfs2(2)
-    world.start_ocfs2(2)
-    world.wait(40)
-    assert report(world, 2).ready
-    world.go_on(1, "ocfs2_controld")
-    world.settle()
-    assert world.nodes[2].ocfs2 is None, "it should exit, to be restarted by the service manager"
-    world.start_ocfs2(2)
-    world.settle()
-    one, other = (world.nodes[n].ocfs2 for n in (1, 2))
+    sim = cluster(2)
+    sim.pause(1, "ocfs2_controld")
+    sim.kill_ocfs2(2)
+    sim.start_ocfs2(2)
+    sim.wait(40)
+    assert report(sim, 2).ready
+    sim.go_on(1, "ocfs2_controld")
+    sim.settle()
+    assert sim.nodes[2].ocfs2 is None, "it should exit, to be restarted by the service manager"
+    sim.start_ocfs2(2)
+    sim.settle()
+    one, other = (sim.nodes[n].ocfs2 for n in (1, 2))
     assert one is not None
     assert other is not None
     assert (one.table, set(one.present)) == (other.table, {1, 2})

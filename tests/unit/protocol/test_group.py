@@ -53,14 +53,14 @@ def test_version_1_0_sees_an_absent_daemon_only_in_a_stopped_group() -> None:
     }
     table = GroupTable(FrozenMap(groups))
     view = View(Ring(4, 1), (ViewMember(1, 7),))
-    said = Statement(view, one, "i", "n", NodeIdentity(1, "a", 1, "n1"), b"", (), table, EMPTY, (), doubt=False)
-    (piece,) = encode(Envelope(None, (said,)), 1)
+    statement = Statement(view, one, "i", "n", NodeIdentity(1, "a", 1, "n1"), b"", (), table, EMPTY, (), doubt=False)
+    (piece,) = encode(Envelope(None, (statement,)), 1)
     word = json.loads(piece[struct.calcsize("<4sBBHHI") :])["words"][0]
     read = json.loads(word["table"])["groups"]
     assert [read[fs]["away"] for fs in "FGH"] == [[], [[2, "b"]], []]
     assert [read[fs].get("absent") for fs in "FGH"] == [[[2, "b"]], None, None]
     assert [read[fs].get("unstopped") for fs in "FGH"] == [None, [[1, "a"]], None]
-    assert Assembler().feed(piece) == Envelope(None, (said,))
+    assert Assembler().feed(piece) == Envelope(None, (statement,))
 
 
 def large(size: int) -> Envelope:

@@ -84,9 +84,9 @@ HAS = "lock manager: node A has dlm tcp 7777, but node B has "
     ],
 )
 def test_dlm_node_refuses_a_peer_with_another_lock_manager(other: bytes, says: str) -> None:
-    for judge in (standard(7777), standard(7777, dlm="tcp")):
-        assert str(judge.compare_nodes(DLM, other, "A", "B")) == says
-        assert str(judge.compare_nodes(other, DLM, "B", "A")) == says
+    for checker in (standard(7777), standard(7777, dlm="tcp")):
+        assert str(checker.compare_nodes(DLM, other, "A", "B")) == says
+        assert str(checker.compare_nodes(other, DLM, "B", "A")) == says
 
 
 def test_the_daemons_of_cd970a4_come_to_the_same_verdict(tmp_path: Path) -> None:
@@ -289,7 +289,7 @@ def test_unknown_block_gives_the_same_verdict_as_a_known_one() -> None:
     ignorant = Handshake([])
     nodes = [("A", encode({MUST: b"a"})), ("B", encode({MUST: b"b"})), ("C", b"")]
     assert knowing.first_refusal(nodes[:2]) is None
-    verdicts = [judge.first_refusal(nodes) for judge in (knowing, knowing, ignorant)]
+    verdicts = [checker.first_refusal(nodes) for checker in (knowing, knowing, ignorant)]
     assert {(v.node, v.other_node) for v in verdicts if v} == {("A", "C")}
     assert None not in verdicts
 

@@ -74,7 +74,7 @@ class O2cbCluster(StockCluster):
         """Run commands, all of which must succeed."""
         done = self.run(node, f"set -e; {command}" if check else command, self.step_seconds)
         self.say(f"n{node}# {' '.join(command.split())[:110]} ({done.code}, {done.seconds:.1f} s)\n{done.out}")
-        return done.worked() if check else done.out
+        return done.check() if check else done.out
 
     def status(self, node: int) -> str:
         return self.run(node, f"{self.tools}ocfs2_ctl status").out

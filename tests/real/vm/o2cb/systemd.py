@@ -41,7 +41,7 @@ def installed(packages: tuple[str, ...]) -> Path:
     def make(new: Path) -> None:
         with fresh(debian.SUITE, packages) as chroot:
             shutil.copy(package, chroot.files)
-            chroot.run(f"{command} -y; rm /usr/sbin/policy-rc.d").worked()
+            chroot.run(f"{command} -y; rm /usr/sbin/policy-rc.d").check()
             for name in ("etc", "usr", "var"):
                 shutil.copytree(chroot.changes / name, new / name, symlinks=True)
         for file in (new / "etc/hosts", new / "etc/resolv.conf", *new.glob("etc/systemd/system/*.wants/*_controld.*")):
@@ -95,7 +95,7 @@ class SystemdCluster(O2cbCluster):
             ln -sfn /run/lab/{self.guests[number].out.relative_to(self.lab.home)} /out
             cat /proc/sys/kernel/random/boot_id
         """
-        self._lives[number] = self.run(number, script).worked().split()[-1]
+        self._lives[number] = self.run(number, script).check().split()[-1]
         self.say(f"n{number} has booted")
 
     def enter(self, *numbers: int) -> None:
@@ -110,7 +110,7 @@ class SystemdCluster(O2cbCluster):
             self._set_up.add(node)
 
     def _wait(self, node: int, condition: str) -> None:
-        self.run(node, f"until {condition}; do sleep 2; done").worked()
+        self.run(node, f"until {condition}; do sleep 2; done").check()
         self.say(f"n{node}: {condition}")
 
     def shut_down(self, node: int) -> None:

@@ -52,7 +52,7 @@ def test_a_dead_nodes_file_is_read_only_after_its_fence(cluster):
 
     life, began = cluster.life(2), time.monotonic()
     cluster.power_off(2)
-    cluster.run(1, "seq 5000 | cmp - /mnt/1/file").worked()
+    cluster.run(1, "seq 5000 | cmp - /mnt/1/file").check()
     # O2CB takes the node for dead after one dead time. The proof of its reset takes two.
     assert time.monotonic() - began > 1.5 * 2 * cluster.dead_threshold
     cluster.until("the fence is in the log", lambda: cluster.has_logged(1, "life_fenced", life))

@@ -95,15 +95,15 @@ class ScsiCluster(StockCluster):
 
     def _prepare(self, number: int) -> None:
         super()._prepare(number)
-        self.run(number, self.storage.connect(self.target, number, len(self.disks))).worked()
+        self.run(number, self.storage.connect(self.target, number, len(self.disks))).check()
 
     def configure(self, number: int) -> None:
         """Set a node up as its operator would. On a busy host a command can take the agent's 20 s, so it gets more."""
         super().configure(number)
         disks = " ".join(disk.device for disk in self.disks[: self.covered])
         _install, setup, _restart = typed("scsi")
-        self.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").worked()
-        self.run(number, "sed -i 's/^options = {/& power_timeout = 200,/' /etc/ocfs2/controld.toml").worked()
+        self.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").check()
+        self.run(number, "sed -i 's/^options = {/& power_timeout = 200,/' /etc/ocfs2/controld.toml").check()
 
     def close(self) -> None:
         """End the guests, and then the target."""

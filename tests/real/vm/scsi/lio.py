@@ -53,7 +53,7 @@ class Lio:
         self.guest.ready()
         portals = " ".join(_address(path, _NUMBER) for path in self._paths)
         setup = f"{sys.executable} -IS {lio_setup.__file__} {portals}"
-        self.guest.run(f"{self._connect(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").worked()
+        self.guest.run(f"{self._connect(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
 
     def _connect(self, number: int) -> str:
         cards = (f"ip address add {_address(it, number)}/24 dev eth{it}; ip link set eth{it} up" for it in self._paths)
@@ -89,11 +89,11 @@ class Lio:
 
     def hold(self, lun: int) -> None:
         """From now on the writes and reads that a LUN has accepted stay in flight."""
-        self.guest.run(f"dmsetup suspend --nolockfs --noudevsync lun{lun}").worked()
+        self.guest.run(f"dmsetup suspend --nolockfs --noudevsync lun{lun}").check()
 
     def release(self, lun: int) -> None:
         """Let them proceed to the disk."""
-        self.guest.run(f"dmsetup resume --noudevsync lun{lun}").worked()
+        self.guest.run(f"dmsetup resume --noudevsync lun{lun}").check()
 
     def restart(self, *, keeps_keys: bool = True) -> None:
         """Cut its power, and boot it. Keys survive only if they were registered with APTPL."""

@@ -17,30 +17,30 @@ def log_in_again(cluster: ScsiCluster, number: int) -> None:
         f"""set -e; iscsiadm -m node --logout; iscsiadm -m node --login
         until set -- /sys/block/sd?; [ -b /dev/${{1##*/}} ]; do sleep 0.2; done
         ln -sf /dev/${{1##*/}} {link}""",
-    ).worked()
+    ).check()
 
 
 def writes(cluster: ScsiCluster, number: int) -> None:
-    cluster.mount(number).worked()
-    cluster.run(number, f"dd if=/dev/zero of=/mnt/0/n{number} bs=4k count=4 conv=fsync").worked()
+    cluster.mount(number).check()
+    cluster.run(number, f"dd if=/dev/zero of=/mnt/0/n{number} bs=4k count=4 conv=fsync").check()
 
 
 def test_after_a_new_login_a_node_registers_again_before_it_mounts() -> None:
     with cluster_on(Storage(), nodes=2) as cluster:
         for number in (1, 2):  # one of them holds the reservation, which LIO ties to its old session
             writes(cluster, number)
-            cluster.umount(number).worked()
+            cluster.umount(number).check()
             log_in_again(cluster, number)
             writes(cluster, number)
         disk = cluster.disks[0].device
-        assert "(PTPL_A): 1" in cluster.run(1, f"sg_persist -n -i -c {disk}").worked()
+        assert "(PTPL_A): 1" in cluster.run(1, f"sg_persist -n -i -c {disk}").check()
         assert "do not survive" not in cluster.run(1, "ours ocfs2_ctl check").out
         cluster.umount_all()
 
 
 def test_a_target_without_its_directory_is_reported_and_a_node_mounts_after_a_reboot() -> None:
     with cluster_on(Storage(), nodes=1) as cluster:
-        cluster.target.guest.run(f"rm -r {DATABASE}/pr").worked()
+        cluster.target.guest.run(f"rm -r {DATABASE}/pr").check()
         for boot in (1, 2):
             writes(cluster, 1)
             cluster.until(
@@ -51,10 +51,10 @@ def test_a_target_without_its_directory_is_reported_and_a_node_mounts_after_a_re
                 cluster.power_off(1)
                 cluster.power_on(1)
 
-        cluster.target.guest.run(f"mkdir {DATABASE}/pr").worked()
-        cluster.run(1, "ours ocfs2_ctl fence unfence").worked()
+        cluster.target.guest.run(f"mkdir {DATABASE}/pr").check()
+        cluster.run(1, "ours ocfs2_ctl fence unfence").check()
         cluster.until("status is OK", lambda: cluster.run(1, STATUS).code == 0)
-        assert "PR_REG_START" in cluster.target.guest.run(f"cat {DATABASE}/pr/*").worked()
+        assert "PR_REG_START" in cluster.target.guest.run(f"cat {DATABASE}/pr/*").check()
 
 
 def test_on_multipath_a_changed_key_is_registered_and_the_check_asks_multipathd() -> None:
@@ -62,17 +62,17 @@ def test_on_multipath_a_changed_key_is_registered_and_the_check_asks_multipathd(
         disk = cluster.disks[0].device
         writes(cluster, 1)
         cluster.umount_all()
-        assert "(PTPL_A): 1" in cluster.run(1, "sg_persist -n -i -c /dev/sda").worked()
+        assert "(PTPL_A): 1" in cluster.run(1, "sg_persist -n -i -c /dev/sda").check()
         assert "multipathd" not in cluster.run(1, "ours ocfs2_ctl check").out
 
         # As after a renaming of the node and a reboot: multipathd has stored another key.
-        cluster.run(1, f"multipathd setprkey map $(dmsetup info -c --noheadings -o name {disk}) key 0x77").worked()
+        cluster.run(1, f"multipathd setprkey map $(dmsetup info -c --noheadings -o name {disk}) key 0x77").check()
         assert "multipathd has stored the key 0x77" in cluster.run(1, "ours ocfs2_ctl check").out
         cluster.stop(1, "ocfs2_controld", "USR1")
-        cluster.run(1, "rm /run/ocfs2/reservations.json; sg_persist -n -o -I -S 77 /dev/sda").worked()
-        cluster.run(1, "sg_persist -n -o -I -S 77 /dev/sdb").worked()
+        cluster.run(1, "rm /run/ocfs2/reservations.json; sg_persist -n -o -I -S 77 /dev/sda").check()
+        cluster.run(1, "sg_persist -n -o -I -S 77 /dev/sdb").check()
         cluster.start(1, "ocfs2_controld")
         writes(cluster, 1)
-        assert "0x77" not in cluster.run(1, "sg_persist -n -i -k /dev/sda").worked()
+        assert "0x77" not in cluster.run(1, "sg_persist -n -i -k /dev/sda").check()
         assert "multipathd" not in cluster.run(1, "ours ocfs2_ctl check").out
         cluster.umount_all()

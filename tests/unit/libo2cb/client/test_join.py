@@ -92,17 +92,17 @@ def behind(work: Callable[[], None]) -> threading.Thread:
 
 
 def test_join_complete_and_leave_send_the_expected_records(server: Server) -> None:
-    heard: list[bytes] = []
+    received: list[bytes] = []
 
     def daemon() -> None:
         peer, text = server.take()
-        heard.append(text)
+        received.append(text)
         peer.sendall(record(OK))
-        heard.append(text_from(peer))
+        received.append(text_from(peer))
         peer.sendall(record(OK))
-        heard.append(text_from(peer))
+        received.append(text_from(peer))
         leaver, text = server.take()
-        heard.append(text)
+        received.append(text)
         leaver.sendall(record(b"STATUS 0 left it"))
 
     thread = behind(daemon)
@@ -112,7 +112,7 @@ def test_join_complete_and_leave_send_the_expected_records(server: Server) -> No
     assert join.state is JoinState.OVER
     assert group_leave(UUID, socket_name=server.name, trusted_uids=ME) == "left it"
     thread.join(DEADLINE)
-    assert heard == [
+    assert received == [
         b"MOUNT ocfs2 %s demo /dev/vdb ocfs2" % UUID.encode(),
         b"MRESULT ocfs2 %s 0 ocfs2" % UUID.encode(),
         b"",
@@ -129,12 +129,12 @@ def test_already_mounted_reply_counts_as_joined(server: Server) -> None:
 
 @pytest.mark.parametrize("result", [errno.ENODEV, -1485330940, -(2**31)])
 def test_failed_mount_is_reported_with_its_error_code(server: Server, result: int) -> None:
-    heard: list[bytes] = []
+    received: list[bytes] = []
 
     def daemon() -> None:
         peer, _ = server.take()
         peer.sendall(record(OK))
-        heard.append(text_from(peer))
+        received.append(text_from(peer))
         peer.sendall(record(OK))
 
     thread = behind(daemon)
@@ -142,7 +142,7 @@ def test_failed_mount_is_reported_with_its_error_code(server: Server, result: in
     join.wait(timeout=DEADLINE)
     join.complete(result)
     thread.join(DEADLINE)
-    assert heard == [f"MRESULT ocfs2 {UUID} {result} fsck.ocfs2".encode()]
+    assert received == [f"MRESULT ocfs2 {UUID} {result} fsck.ocfs2".encode()]
 
 
 @pytest.mark.parametrize(("code", "words"), [(16, "EBUSY"), (-114, "error -114"), (-16, "error -16")])
@@ -353,15 +353,15 @@ def test_full_listen_queue_is_waited_for(tmp_path: Path) -> None:
             one.setblocking(False)
             full = one.connect_ex(server.name)
         assert full == errno.EAGAIN
-        said: list[str] = []
-        thread = behind(lambda: said.append(group_leave(UUID, socket_name=server.name, trusted_uids=ME)))
+        messages: list[str] = []
+        thread = behind(lambda: messages.append(group_leave(UUID, socket_name=server.name, trusted_uids=ME)))
         crowd.close()  # they stay queued, and each reads as closed when accepted
         while not (text := text_from(peer := server.accept())):
             pass
         assert text.startswith(b"UNMOUNT")
         peer.sendall(record(b"STATUS 0 your turn"))
         thread.join(DEADLINE)
-        assert said == ["your turn"]
+        assert messages == ["your turn"]
 
 
 def test_listen_queue_that_stays_full_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

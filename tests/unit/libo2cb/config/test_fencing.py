@@ -16,7 +16,7 @@ def test_options_are_accepted_as_a_man_page_spells_them():
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "output"),
     [
         (AGENTS + "levl = 2", 'line 13: fencing.device.1.levl: unknown key (did you mean "level"?)'),
         (AGENTS + '[fencing.device.options]\nPassword = "hush"', "line 14: fencing.device.1.options.Password: every"),
@@ -32,10 +32,10 @@ def test_options_are_accepted_as_a_man_page_spells_them():
         (HEAD + 'kind = "agents"\n[fencing.device]\nnode = "n1"', "two brackets"),
     ],
 )
-def test_mistake_is_named_without_showing_secrets(text, said):
+def test_mistake_is_named_without_showing_secrets(text, output):
     with pytest.raises(ConfigError) as caught:
         parse(text)
-    assert said in str(caught.value)
+    assert output in str(caught.value)
     assert "hush" not in str(caught.value)
 
 

@@ -207,7 +207,7 @@ def test_line_of_a_key_is_found_in_any_toml_spelling() -> None:
 @given(st.text(max_size=200))
 def test_any_text_is_a_configuration_or_a_clear_error(text: str) -> None:
     try:
-        said = str(parse(text, FILE).engine.kind)
+        output = str(parse(text, FILE).engine.kind)
     except ConfigError as error:
-        said = str(error)
-    assert said.startswith((os.fspath(FILE), "corosync", "sandbox"))
+        output = str(error)
+    assert output.startswith((os.fspath(FILE), "corosync", "sandbox"))

@@ -90,7 +90,7 @@ def test_string_values_are_preserved(tmp_path: Path, word: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("typed", "instead", "line", "said"),
+    ("typed", "instead", "line", "output"),
     [
         ('"corosync"', "\u201ccorosync\u201d", 6, 'write  kind = "corosync"'),
         ('"corosync"', "\u201ecorosync\u201c", 6, 'write  kind = "corosync"'),
@@ -146,14 +146,14 @@ def test_string_values_are_preserved(tmp_path: Path, word: str) -> None:
     ],
 )
 def test_typing_mistake_is_named_with_its_correction(
-    tmp_path: Path, typed: str, instead: str, line: int, said: str
+    tmp_path: Path, typed: str, instead: str, line: int, output: str
 ) -> None:
     assert typed in FILE
     found = saved(tmp_path, FILE.replace(typed, instead, 1))
     assert isinstance(found, str), found
     first = found.splitlines()[0]
     assert first.startswith(f"line {line}: "), found
-    assert re.search(said if "\\" in said else re.escape(said), first), found
+    assert re.search(output if "\\" in output else re.escape(output), first), found
 
 
 @pytest.mark.parametrize(

@@ -68,9 +68,9 @@ def test_128_nodes_with_three_devices_each_are_read(path, encoding):
 
 @pytest.mark.parametrize("name", BEYOND)
 def test_input_beyond_a_limit_is_refused_quickly_in_one_sentence(path, name, usual):
-    text, said = BEYOND[name]
+    text, output = BEYOND[name]
     path.write_text(HEAD + text)
-    with pytest.raises(ConfigError, match=said) as error:
+    with pytest.raises(ConfigError, match=output) as error:
         load(path)
     assert len(error.value.problems) == 1
     assert len(str(error.value)) < 500

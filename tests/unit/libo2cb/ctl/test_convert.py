@@ -54,7 +54,7 @@ def test_hand_edited_files_convert_to_the_same_result(convert, old, new):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "output"),
     [
         ("number = 1", "number = 0", "line 11: number: node n1 has the same value"),
         ("number = 1", "number = 255", "not a number from 0 to 254"),
@@ -68,8 +68,8 @@ def test_hand_edited_files_convert_to_the_same_result(convert, old, new):
         pytest.param("cluster:", "".join(NODE.format(n, n) for n in range(3, 255)) + "cluster:", "128", id="many"),
     ],
 )
-def test_an_error_in_the_file_is_reported(convert, old, new, said):
-    assert said in convert(CONF.replace(old, new), code=1)
+def test_an_error_in_the_file_is_reported(convert, old, new, output):
+    assert output in convert(CONF.replace(old, new), code=1)
 
 
 @needs_tools

@@ -82,7 +82,7 @@ def test_a_value_beyond_the_limits_is_reported():
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "output"),
     [
         ("\nconnect pdu node=1", 'line 2: no line "device pdu AGENT"'),
         ("device a fence_x\nconnect a port=1", "line 2: connect needs node=NODEID"),
@@ -91,8 +91,8 @@ def test_a_value_beyond_the_limits_is_reported():
         ("device a fence_x\nfence_all fence_y", "line 2: fence_all and device lines are mutually exclusive"),
     ],
 )
-def test_an_error_is_reported_with_its_line(text, said):
-    with pytest.raises(ConfigError, match=said) as error:
+def test_an_error_is_reported_with_its_line(text, output):
+    with pytest.raises(ConfigError, match=output) as error:
         converted(text)
     assert "s3cret" not in str(error.value)
 

@@ -13,7 +13,7 @@ from protocol import client
 from protocol.framing import BadMessage
 from tests.support.reports import report
 from tests.unit import samples
-from tests.unit.group_scenes import mounted
+from tests.unit.group_scenarios import mounted
 
 CONFIG = parse('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
 

@@ -8,7 +8,7 @@ from libo2cb.ctl import grow
 
 
 @pytest.mark.parametrize(
-    ("driver", "arguments", "said"),
+    ("driver", "arguments", "output"),
     [
         ("dlm", [], "MOUNTPOINT"),
         ("dlm", ["-L", "", "."], "--size: must not be empty"),
@@ -19,12 +19,12 @@ from libo2cb.ctl import grow
         ("classic", ["."], 'need "dlm"'),
     ],
 )
-def test_a_refusal_names_its_cause(driver, arguments, said, tmp_path, monkeypatch, capsys):  # noqa: PLR0917
+def test_a_refusal_names_its_cause(driver, arguments, output, tmp_path, monkeypatch, capsys):  # noqa: PLR0917
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("os.geteuid", lambda: 0)
     (tmp_path / "toml").write_text(f'[engine]\nkind = "corosync"\n[kernel]\ndriver = "{driver}"\n')
     assert grow.main(["--config", "toml", *arguments]) == 1
-    assert said in capsys.readouterr().err.splitlines()[0]
+    assert output in capsys.readouterr().err.splitlines()[0]
 
 
 @pytest.mark.parametrize("arguments", [[], ["-L", "+1G"]])

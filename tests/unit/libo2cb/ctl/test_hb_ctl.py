@@ -44,9 +44,9 @@ def test_status_prints_the_merged_screen_and_returns_its_exit_code(
 def test_verbose_mode_prints_the_exchanged_records_to_stderr(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.healthy()).start()
     assert run(node, "-I", "--count", "-v") == 0
-    told = capsys.readouterr()
-    assert told.out == "2\n"
-    assert f"o2cb: -> {node.home}/c 256 bytes: REPORT" in told.err.splitlines()
+    reported = capsys.readouterr()
+    assert reported.out == "2\n"
+    assert f"o2cb: -> {node.home}/c 256 bytes: REPORT" in reported.err.splitlines()
 
 
 def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
@@ -213,18 +213,18 @@ def test_one_acknowledgement_covers_two_boots_of_a_node(
     lives = Lost(name="n3", number=3, life="3/unknown"), Lost(name="n3", number=3, life=f"3/{samples.BOOT}")
     node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=lives))).start()
 
-    def heard() -> None:
+    def received() -> None:
         if len(node.words()) == 1:
             left = tuple(lost.model_copy(update={"fenced": True}) for lost in lives) if settled else lives
             node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=left)))
         else:
             node.script.others["FENCED"] = (errno.ENOENT, "No group waits for a fence of n3")
 
-    node.script.on["FENCED"] = heard
+    node.script.on["FENCED"] = received
     assert run(node, "--fenced", "n3", "--yes-i-am-sure") == (0 if settled else 1)
     assert node.words() == ["FENCED", "FENCED"]
-    said = capsys.readouterr()
-    assert "n3 counts as fenced" in said.out if settled else "No group waits" in said.err
+    output = capsys.readouterr()
+    assert "n3 counts as fenced" in output.out if settled else "No group waits" in output.err
 
 
 @pytest.mark.parametrize(("typed", "sent"), [("n3\noff\n", True), ("n3\ny\n", False), ("yes\noff\n", False)])
@@ -252,9 +252,9 @@ def test_without_a_majority_a_fence_acknowledgement_needs_a_further_confirmation
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True, raising=False)
     assert (run(node, "--fenced", "n3") == 0) is sent
     assert node.words() == (["FENCED"] if sent else [])
-    said = capsys.readouterr()
-    assert "n3 and the other absent nodes may be running with it" in said.err
-    assert ("recovery still waits for quorum" in said.out) == (sent and not lowered)
+    output = capsys.readouterr()
+    assert "n3 and the other absent nodes may be running with it" in output.err
+    assert ("recovery still waits for quorum" in output.out) == (sent and not lowered)
 
 
 def test_replace_asks_both_daemons_or_the_one_named(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
@@ -277,12 +277,12 @@ def test_a_configuration_error_is_reported_and_hides_no_daemon(node: Node, capsy
     node.tells(samples.healthy()).start()
     node.config.write_text(f"{node.config.read_text()}[cluster]\nprot = 7777\n[log]\nlevel = 3\n")
     assert run(node, "-I") == 2
-    said = capsys.readouterr().out.splitlines()
-    assert said[0] == "ACTION  no daemon can start with this configuration  [config_invalid]"
-    assert 'cluster.prot: unknown key (did you mean "port"?)' in said[1]
-    assert "log.level" in said[2]
-    assert said[3].startswith("  do   correct it")
-    assert said[4] == screens.status(samples.healthy())[0].removeprefix("OK  ")
+    output = capsys.readouterr().out.splitlines()
+    assert output[0] == "ACTION  no daemon can start with this configuration  [config_invalid]"
+    assert 'cluster.prot: unknown key (did you mean "port"?)' in output[1]
+    assert "log.level" in output[2]
+    assert output[3].startswith("  do   correct it")
+    assert output[4] == screens.status(samples.healthy())[0].removeprefix("OK  ")
     assert run(node, "-I", "--json") == 2
     assert json.loads(capsys.readouterr().out)["verdict"] == "ACTION"
     assert run(node, "-I", "--count") == 1
@@ -298,8 +298,8 @@ def test_a_configuration_too_incomplete_to_find_the_daemons_is_reported(
 ) -> None:
     node.config.write_text(text)
     assert run(node, "-I") == 2
-    said = capsys.readouterr().out
-    assert said.startswith(
+    output = capsys.readouterr().out
+    assert output.startswith(
         f"ACTION  no daemon can start with this configuration  [config_invalid]\n  why  {node.config} line "
     )
 
@@ -315,19 +315,19 @@ def test_with_the_classic_driver_ocfs2_controld_is_not_queried(
         f'[sockets]\nclients = "{tmp_path}/c"\nordering = "{tmp_path}/o"\nrun = "{tmp_path}/run"\n'
     )
 
-    def said(*arguments: str) -> tuple[int, str]:
+    def output(*arguments: str) -> tuple[int, str]:
         code = hb_ctl.main([*arguments, "--config", str(config)])
         return code, "".join(capsys.readouterr())
 
-    assert said("-I", "--count") == (0, "1\n")
-    code, text = said("--fenced", "n2")
+    assert output("-I", "--count") == (0, "1\n")
+    code, text = output("--fenced", "n2")
     assert code == 1
     assert "needs no acknowledgement" in text
-    code, text = said("--replace")
+    code, text = output("--replace")
     assert code == 1
     assert "o2cb_controld does not answer" in text
     assert "ocfs2_controld" not in text
-    code, text = said("-I")
+    code, text = output("-I")
     assert code == 3
     assert "ocfs2_controld" not in text
     assert "systemctl start o2cb_controld; until then mounts keep working" in text

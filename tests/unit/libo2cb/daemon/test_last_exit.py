@@ -32,10 +32,10 @@ def test_error_record_stays_until_a_run_is_ready_or_exits_normally(tmp_path: Pat
 
 def test_exception_is_recorded_and_reraised(tmp_path: Path) -> None:
     refusal = ConfigurationError("libquorum.so.5", says="cannot be loaded", do="install it")
-    for error, said in ((refusal, str(refusal)), (KeyError("x"), "internal error, see its log: KeyError('x')")):
+    for error, output in ((refusal, str(refusal)), (KeyError("x"), "internal error, see its log: KeyError('x')")):
         with pytest.raises(type(error)), LastExit(tmp_path, NAME):
             raise error
-        assert cause(tmp_path) == said
+        assert cause(tmp_path) == output
 
 
 def test_killed_daemon_is_recognized_by_its_stale_pid_file(tmp_path: Path) -> None:

@@ -184,8 +184,8 @@ def test_dropped_lines_are_counted_and_reported_once_there_is_room() -> None:
         for number in range(5000):
             logger.write(log(Event.VIEW, number=number))
         lost = logger.dropped
-        told = logger._told
-        assert lost > told
+        reported = logger._told
+        assert lost > reported
         read_views(reading, 5000 - lost)
         while not logger._writer.has_room():
             pass
@@ -194,8 +194,8 @@ def test_dropped_lines_are_counted_and_reported_once_there_is_room() -> None:
         text = b""
         while b'"exiting"' not in text or not text.endswith(b"\n"):
             text += os.read(reading, 1 << 16)
-        said, ready, exiting = map(json.loads, text.splitlines()[-3:])
-        assert (said["event"], said["count"], said["level"]) == ("logs_dropped", lost - told, "warning")
+        output, ready, exiting = map(json.loads, text.splitlines()[-3:])
+        assert (output["event"], output["count"], output["level"]) == ("logs_dropped", lost - reported, "warning")
         assert (ready["event"], exiting["event"]) == ("ready", "exiting"), "the loss should be reported once"
         assert logger.close(60)
 

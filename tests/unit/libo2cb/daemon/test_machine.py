@@ -9,12 +9,12 @@ from o2cb_controld import controller as nodes
 from ocfs2_controld import controller as groups
 from ocfs2_controld.core.filesystem import Local
 from protocol.frozen import FrozenMap
-from tests.simulation.nemesis import Broken, Run
+from tests.simulation.scheduler import InvariantViolation, Run
 
 
-@pytest.mark.parametrize("mind", [nodes, groups], ids=["o2cb_controld", "ocfs2_controld"])
-def test_no_step_of_a_simulation_modifies_its_input_state(mind, monkeypatch):
-    step, taken = mind.step, 0
+@pytest.mark.parametrize("controller", [nodes, groups], ids=["o2cb_controld", "ocfs2_controld"])
+def test_no_step_of_a_simulation_modifies_its_input_state(controller, monkeypatch):
+    step, taken = controller.step, 0
 
     def watched(state, now, what):
         nonlocal taken
@@ -23,9 +23,9 @@ def test_no_step_of_a_simulation_modifies_its_input_state(mind, monkeypatch):
         assert repr(state) == before
         return after
 
-    monkeypatch.setattr(mind, "step", watched)
+    monkeypatch.setattr(controller, "step", watched)
     for seed in range(6):
-        with suppress(Broken):  # other tests check the invariants
+        with suppress(InvariantViolation):  # other tests check the invariants
             Run(seed, steps=150).go()
     assert taken > 1000
 

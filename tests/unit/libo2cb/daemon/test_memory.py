@@ -53,8 +53,8 @@ assert gc.get_freeze_count() == 0 and not gc.callbacks
 @pytest.mark.parametrize(("call", "level"), [("memory.level(work())", True), ("work()", False)])
 def test_full_collections_cover_only_new_objects_and_stop_when_idle(call: str, level: bool) -> None:
     program = (sys.executable, "-c", _WORK.format(call=call))
-    said = subprocess.run(program, check=True, capture_output=True, text=True).stdout
-    worked, at_rest, looked_at = map(int, said.split())
+    output = subprocess.run(program, check=True, capture_output=True, text=True).stdout
+    worked, at_rest, looked_at = map(int, output.split())
     assert at_rest <= 1
     if level:
         assert worked >= 15
@@ -97,9 +97,9 @@ def test_transient_interned_names_do_not_grow_memory(call: str, level: bool) -> 
 @pytest.mark.parametrize(("call", "arenas"), [("memory.tune()", 1), ("", 5)])
 def test_threads_share_one_arena(call: str, arenas: int) -> None:
     program = (sys.executable, "-c", _ARENAS.format(call=call))
-    said = subprocess.run(program, check=True, capture_output=True, text=True).stderr
-    if "Arena 0:" not in said:
+    output = subprocess.run(program, check=True, capture_output=True, text=True).stderr
+    if "Arena 0:" not in output:
         pytest.skip("libc is not glibc")
-    assert said.count("Arena ") <= arenas
+    assert output.count("Arena ") <= arenas
     if arenas > 1:
-        assert said.count("Arena ") > 1, "the control run should have several arenas"
+        assert output.count("Arena ") > 1, "the control run should have several arenas"

@@ -35,21 +35,21 @@ def fill(path: str) -> None:
             other.sendto(b"WATCHDOG=1", path)
 
 
-def heard(manager: socket.socket) -> list[str]:
+def notifications(manager: socket.socket) -> list[str]:
     """The notifications since the last call, without the filler."""
-    said = []
+    messages = []
     with contextlib.suppress(BlockingIOError):
         while True:
-            said += manager.recv(4096).decode().split("\n")
-    return [each for each in said if each != "WATCHDOG=1"]
+            messages += manager.recv(4096).decode().split("\n")
+    return [each for each in messages if each != "WATCHDOG=1"]
 
 
 async def until(manager: socket.socket, *wanted: str) -> None:
-    said: list[str] = []
+    messages: list[str] = []
     async with asyncio.timeout(PATIENCE):
-        while said != list(wanted):
+        while messages != list(wanted):
             await asyncio.sleep(0.01)
-            said += heard(manager)
+            messages += notifications(manager)
 
 
 def test_ready_and_status_arrive_once_although_the_manager_was_busy(manager: socket.socket) -> None:
@@ -59,12 +59,12 @@ def test_ready_and_status_arrive_once_although_the_manager_was_busy(manager: soc
         ours.ready()
         ours.schedule_update()
         await asyncio.sleep(0.05)
-        assert heard(manager) == [], "the queue should have been full"
+        assert notifications(manager) == [], "the queue should have been full"
         await until(manager, "READY=1", "STATUS=OK")
         ours.ready()
         ours.schedule_update()
         await asyncio.sleep(0.05)
-        assert heard(manager) == [], "each should be sent once"
+        assert notifications(manager) == [], "each should be sent once"
         ours.close()
 
     asyncio.run(run())
@@ -77,7 +77,7 @@ def test_status_update_is_delayed_under_load_but_not_forever(manager: socket.soc
         await until(manager, "STATUS=OK")
         began = loop.time()
         async with asyncio.timeout(PATIENCE):
-            while not heard(manager):
+            while not notifications(manager):
                 ours.schedule_update()
                 await asyncio.sleep(0)
         assert loop.time() - began > 10 * notify.MIN_INTERVAL
@@ -110,9 +110,9 @@ def test_final_notification_blocks_until_it_is_accepted(manager: socket.socket) 
     saying.start()
     saying.join(0.1)
     assert saying.is_alive()
-    said = heard(manager)  # it may arrive while the queue is being read
+    output = notifications(manager)  # it may arrive while the queue is being read
     saying.join(PATIENCE)
-    assert said + heard(manager) == ["READY=1", "STATUS=not needed"]
+    assert output + notifications(manager) == ["READY=1", "STATUS=not needed"]
 
 
 def test_nothing_is_sent_or_awaited_without_a_manager(monkeypatch: pytest.MonkeyPatch) -> None:

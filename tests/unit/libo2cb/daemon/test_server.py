@@ -365,8 +365,8 @@ def test_unread_last_reply_times_out(tmp_path: Path) -> None:
 
 def test_handler_exception_closes_only_its_connection(tmp_path: Path) -> None:
     async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
-        told: list[dict[str, Any]] = []
-        asyncio.get_running_loop().set_exception_handler(lambda _loop, context: told.append(context))
+        reported: list[dict[str, Any]] = []
+        asyncio.get_running_loop().set_exception_handler(lambda _loop, context: reported.append(context))
 
         def broken(connection: Connection, text: bytes) -> None:
             if text == b"bad":
@@ -379,7 +379,7 @@ def test_handler_exception_closes_only_its_connection(tmp_path: Path) -> None:
             assert await read(bad) == b""
             assert await ask(good, b"x") == b"x"
         assert handler.closed_connections[0].cause is StreamEnd.HANDLER_FAILED
-        assert str(told[0]["exception"]) == "a mistake"
+        assert str(reported[0]["exception"]) == "a mistake"
 
     run(tmp_path, scenario)
 

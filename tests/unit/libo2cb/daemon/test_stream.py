@@ -134,7 +134,7 @@ class ServerMachine(RuleBasedStateMachine):
         self.settle()
 
     @rule(client=clients)
-    def say_the_last(self, client: Client) -> None:
+    def send_last_record(self, client: Client) -> None:
         client.send(encode(b"END"))
         self.settle()
 

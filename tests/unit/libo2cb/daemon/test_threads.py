@@ -24,7 +24,7 @@ async def within(answer: "asyncio.Future[R]") -> R:
 
 def test_calls_are_made_and_answered_in_their_order_by_one_thread() -> None:
     async def scenario() -> None:
-        worker, made, told = Worker("w"), list[int](), list[int]()
+        worker, made, reported = Worker("w"), list[int](), list[int]()
         threads: set[int] = set()
 
         def call(number: int) -> int:
@@ -34,10 +34,10 @@ def test_calls_are_made_and_answered_in_their_order_by_one_thread() -> None:
 
         answers = [worker.do(partial(call, number)) for number in range(200)]
         for answer in answers:
-            answer.add_done_callback(lambda a: told.append(a.result()))
+            answer.add_done_callback(lambda a: reported.append(a.result()))
         await within(asyncio.gather(*answers))
         await asyncio.sleep(0)
-        assert made == told == list(range(200))
+        assert made == reported == list(range(200))
         assert len(threads) == 1
         worker.close()
 

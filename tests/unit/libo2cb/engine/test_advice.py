@@ -36,9 +36,9 @@ THREE = (*TWO, ConfiguredNode(3, "n3", "10.0.0.3"))
     ],
 )
 def test_each_fencing_kind_gets_its_advice(nodes: int, kind: str, two_node: bool, words: list[str]) -> None:
-    said = advice(nodes, kind, two_node=two_node)
-    assert len(said) == len(words)
-    assert all(word in sentence for word, sentence in zip(words, said, strict=True))
+    output = advice(nodes, kind, two_node=two_node)
+    assert len(output) == len(words)
+    assert all(word in sentence for word, sentence in zip(words, output, strict=True))
 
 
 def notes(state: State, event: MembershipEvent) -> tuple[State, list[object]]:
@@ -47,18 +47,18 @@ def notes(state: State, event: MembershipEvent) -> tuple[State, list[object]]:
 
 
 def test_notes_are_logged_at_start_and_on_change_and_appear_in_the_report() -> None:
-    state, said = notes(
+    state, output = notes(
         State("links", 7777, fencing="manual"), EngineUp("prod", 1, TWO, two_node=True, notes=("n2 is its host's not",))
     )
     both = advice(2, "manual", two_node=True)
-    assert said == ["n2 is its host's not", *both]
-    state, said = notes(state, Configured(TWO, two_node=True, notes=("n2 is its host's not",)))
-    assert said == []
-    state, said = notes(state, Configured(TWO, two_node=True, notes=("another",)))
-    assert said == ["another"]
+    assert output == ["n2 is its host's not", *both]
+    state, output = notes(state, Configured(TWO, two_node=True, notes=("n2 is its host's not",)))
+    assert output == []
+    state, output = notes(state, Configured(TWO, two_node=True, notes=("another",)))
+    assert output == ["another"]
     assert build(state, 0.0, Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 0.0)).notes == ("another", *both)
-    state, said = notes(state, Configured(THREE))
-    assert said == []
+    state, output = notes(state, Configured(THREE))
+    assert output == []
     assert build(state, 0.0, Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 0.0)).notes == advice(
         3, "manual", two_node=False
     )
@@ -76,12 +76,12 @@ def test_status_shows_notes_and_the_classic_driver() -> None:
     [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, ""), (FencingKind.NONE, f"; {UNSAFE}")],
 )
 def test_every_mount_is_warned_that_recovery_is_not_automatic(kind: FencingKind, warning: str) -> None:
-    desk = ManualCluster(fencing=kind)
-    first, second = desk.call(), desk.call()
+    cluster = ManualCluster(fencing=kind)
+    first, second = cluster.call(), cluster.call()
     first.mount()
-    desk.settle()
+    cluster.settle()
     assert first.statuses == [(0, f"OK{warning}")]
-    desk.mounted("/mnt")
+    cluster.mounted("/mnt")
     first.result()
     second.mount()
     assert second.statuses == [(114, f"Already mounted, go ahead{warning}")]

@@ -73,8 +73,8 @@ def process(run: Callable[[], None]) -> int:
         finally:
             os._exit(1)
     os.close(writer)
-    with os.fdopen(reader, "rb") as told:
-        assert told.read(1) == b"!", "the child failed"
+    with os.fdopen(reader, "rb") as reported:
+        assert reported.read(1) == b"!", "the child failed"
     return child
 
 
@@ -355,13 +355,13 @@ def test_receive_stops_after_the_message_that_carries_a_descriptor(locks: LockDi
         send_with_descriptor(left, record("B"), lock.fileno())
         send_with_descriptor(left, record("C"), lock.fileno())
     left.send(record("D"))
-    told = []
+    reported = []
     for _ in range(3):
         data, descriptors, flags = receive(right, 100 * RECORD)
-        told.append((data, len(descriptors), flags & socket.MSG_CTRUNC))
+        reported.append((data, len(descriptors), flags & socket.MSG_CTRUNC))
         for descriptor in descriptors:
             descriptor.close()
-    assert told == [(record("A") + record("B"), 1, 0), (record("C"), 1, 0), (record("D"), 0, 0)]
+    assert reported == [(record("A") + record("B"), 1, 0), (record("C"), 1, 0), (record("D"), 0, 0)]
 
 
 @pytest.mark.parametrize("together", [True, False])

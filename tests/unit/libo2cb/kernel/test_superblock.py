@@ -75,8 +75,8 @@ def make(path: Path, *options: str, journal: int = 4) -> Path:
 
 def stats(path: Path) -> dict[str, str]:
     """What debugfs.ocfs2 reports for the image. It cannot open a path with a space."""
-    said = subprocess.run(["debugfs.ocfs2", "-R", "stats", str(path)], check=True, capture_output=True).stdout
-    text = os.fsdecode(said)
+    output = subprocess.run(["debugfs.ocfs2", "-R", "stats", str(path)], check=True, capture_output=True).stdout
+    text = os.fsdecode(output)
 
     def find(pattern: str) -> str:
         found = re.search(pattern, text, re.MULTILINE)

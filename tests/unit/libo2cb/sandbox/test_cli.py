@@ -131,9 +131,9 @@ def test_sandbox_goes_through_up_kill_start_and_down(box: Box) -> None:
     box.ok("down")
     assert not any(p.alive() for p in everything)
     assert "does not answer" in box.refused("status")
-    told = [(x["op"], x.get("boot")) for x in box.history() if x.get("node") == 2 and "boot" in x]
+    reported = [(x["op"], x.get("boot")) for x in box.history() if x.get("node") == 2 and "boot" in x]
     second_life = status["n2"]["boot"]
-    assert told == [(op, life) for life in (first_life, second_life) for op in ("boot", "power_off", "dead")]
+    assert reported == [(op, life) for life in (first_life, second_life) for op in ("boot", "power_off", "dead")]
 
 
 def test_power_off_is_verified_even_without_a_hub(box: Box) -> None:

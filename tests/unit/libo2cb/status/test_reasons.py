@@ -14,11 +14,11 @@ from libo2cb.status.schema import Wait
 from libo2cb.status.verdict import Verdict, exit_code, findings
 from protocol.health import Kind
 from tests.support.reports import report
-from tests.unit import group_scenes, node_scenes, samples
+from tests.unit import group_scenarios, node_scenarios, samples
 
 ROOT = Path(__file__).parents[4]
-GROUP_SCENES = "lost_by_hand fence_fails fence_runs engine_away no_quorum engine_hangs no_seat no_o2cb daemon_away"
-NODE_SCENES = "renumbered taken_out of_one_address port_taken no_tree beats_outside readdressed still_connected"
+GROUP_SCENARIOS = "lost_by_hand fence_fails fence_runs engine_away no_quorum engine_hangs no_seat no_o2cb daemon_away"
+NODE_SCENARIOS = "renumbered taken_out of_one_address port_taken no_tree beats_outside readdressed still_connected"
 
 
 def unseen_node():
@@ -27,31 +27,31 @@ def unseen_node():
     return [Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,), fencing=manual))]
 
 
-def scene(name):
+def scenario(name):
     """Return a function that gives the facts of all nodes in a situation."""
     if name == "unseen_node":
         return unseen_node
-    if name in NODE_SCENES.split():
-        node = getattr(node_scenes, name)()
+    if name in NODE_SCENARIOS.split():
+        node = getattr(node_scenarios, name)()
         node.after(6.0)
         return lambda: [node.facts()]
-    world = getattr(group_scenes, name)()
-    return lambda: [Facts(ocfs2=report(world, number)) for number, node in world.nodes.items() if node.ocfs2]
+    cluster = getattr(group_scenarios, name)()
+    return lambda: [Facts(ocfs2=report(cluster, number)) for number, node in cluster.nodes.items() if node.ocfs2]
 
 
-def judged(everywhere):
+def all_findings(everywhere):
     found = [findings(facts) for facts in everywhere]
     return [(exit_code(each), [(x.verdict, x.code, x.needs_operator) for x in each]) for each in found]
 
 
-@pytest.mark.parametrize("name", ["unseen_node", *GROUP_SCENES.split(), *NODE_SCENES.split()])
+@pytest.mark.parametrize("name", ["unseen_node", *GROUP_SCENARIOS.split(), *NODE_SCENARIOS.split()])
 def test_rewording_every_cause_and_remedy_changes_no_verdict(name, monkeypatch):
-    ask, record = scene(name), reason.Reason
-    before = judged(ask())
+    ask, record = scenario(name), reason.Reason
+    before = all_findings(ask())
     assert any(code for code, _ in before)
     for text in ("", "reworded", "ocfs2_ctl fence ack, not yet"):
         monkeypatch.setattr(reason, "Reason", lambda code, *_, text=text, **rest: record(code, text, text, **rest))
-        assert judged(ask()) == before
+        assert all_findings(ask()) == before
         assert not text or any(x.mentions(text) for facts in ask() for x in findings(facts))
 
 

@@ -65,10 +65,10 @@ def test_a_queued_node_shows_what_links_it_or_else_the_daemons_reason() -> None:
         return next(line for line in lines if line.startswith("n3 ")).partition("6 s: ")[2]
 
     held = ", held by ocfs2_controld pid 4711"
-    said = "removal of n3: ocfs2_controld holds its node-entry lock for a filesystem"
+    output = "removal of n3: ocfs2_controld holds its node-entry lock for a filesystem"
     assert shown() == f"backup still uses it{held}"
     assert shown(links=(samples.VM, samples.BK)) == f"vm-images backup still use it{held}"
-    assert shown(links=()) == shown(tree="unfit") == said + held
+    assert shown(links=()) == shown(tree="unfit") == output + held
 
 
 def test_protocol_violations_and_refused_signals_are_shown_by_daemon() -> None:

@@ -65,9 +65,9 @@ def test_invalid_arguments_are_refused_before_any_request(
 ) -> None:
     """An empty name usually comes from an unset shell variable. It must not mean all, or the current directory."""
     assert MAINS[tool](arguments) == 1
-    said = capsys.readouterr().err
-    assert says in said
-    assert "usage: " in said
+    output = capsys.readouterr().err
+    assert says in output
+    assert "usage: " in output
 
 
 def test_confirmation_flag_cannot_be_abbreviated(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
@@ -80,9 +80,9 @@ def test_confirmation_flag_cannot_be_abbreviated(node: Node, capsys: pytest.Capt
 @pytest.mark.parametrize("tool", MAINS)
 def test_help_goes_to_stdout_with_exit_code_0(tool: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert MAINS[tool](["--help"]) == 0
-    told = capsys.readouterr()
-    assert told.out.startswith("usage: ")
-    assert told.err == ""
+    reported = capsys.readouterr()
+    assert reported.out.startswith("usage: ")
+    assert reported.err == ""
 
 
 def test_commands_work_with_closed_standard_streams(node: Node) -> None:
@@ -153,9 +153,9 @@ def test_powered_off_node_is_reported_without_system_call_details(
         "mount table: no OCFS2 mount",
     ]
     assert hb_ctl.main(["-I", "-u", UUID, "--config", config]) == 3
-    told = capsys.readouterr().out
-    assert "not readable: there is no kernel tree" in told
-    assert "no region" not in told, "the regions cannot be known"
+    reported = capsys.readouterr().out
+    assert "not readable: there is no kernel tree" in reported
+    assert "no region" not in reported, "the regions cannot be known"
     assert hb_ctl.main(["-I", "--count", "--config", config]) == 3
     assert capsys.readouterr().out == ""
 
@@ -168,9 +168,9 @@ def test_label_cannot_inject_terminal_escapes(node: Node, capsys: pytest.Capture
     config = str(node.config)
     assert hb_ctl.main(["--fenced", "n3", "--yes-i-am-sure", "--config", config]) == 0
     assert hb_ctl.main(["--node-up", "n2", "-u", samples.VM, "--config", config]) == 0
-    told = capsys.readouterr().out
-    assert told.count("\\x1b[2Jvm") == 2
-    assert "\x1b" not in told
+    reported = capsys.readouterr().out
+    assert reported.count("\\x1b[2Jvm") == 2
+    assert "\x1b" not in reported
 
 
 def test_manager_can_take_a_failed_node_neither_up_nor_down(node: Node) -> None:

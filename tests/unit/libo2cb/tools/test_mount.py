@@ -59,8 +59,8 @@ def test_mount_enters_the_table_and_reports_to_the_daemon(node: Node) -> None:
 
 def test_verbose_mount_traces_messages_and_kernel_calls(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.start()
-    code, heard = ended(mounting(node, image(node), "/srv/demo", "-v"))
-    lines = heard.splitlines()
+    code, received = ended(mounting(node, image(node), "/srv/demo", "-v"))
+    lines = received.splitlines()
     assert code == 0
     assert f"o2cb: -> {node.home}/c 256 bytes: MOUNT ocfs2 {UUID} demo {image(node)} ocfs2" in lines
     assert f'ocfs2: mount("{image(node)}", "/srv/demo", "ocfs2") = 0' in lines
@@ -82,9 +82,9 @@ def test_already_joined_group_is_not_an_error(node: Node) -> None:
 def test_the_daemons_refusal_reaches_the_user(node: Node) -> None:
     node.script.mount = (errno.EINVAL, "Invalid cluster name: this is prod")
     node.start()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert said == (
+    assert output == (
         "mount.ocfs2: demo was not mounted on /srv/demo: Invalid cluster name: this is prod"
         " (EINVAL (Invalid argument))\n"
     )
@@ -97,18 +97,18 @@ def test_kernel_error_is_reported_to_the_daemon(node: Node) -> None:
     other.write_bytes(IMAGE.read_bytes())
     node.mounts.enter(str(other), "/srv/demo", UUID)
     node.start()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert "EBUSY" in said
+    assert "EBUSY" in output
     assert node.seen[-1] == client.MountResult("ocfs2", UUID, errno.EBUSY, "ocfs2")
 
 
 def test_duplicate_mount_fails_without_a_request(node: Node) -> None:
     node.start()
     node.mounts.enter(image(node), "/srv/demo", UUID)
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert "is already mounted on /srv/demo" in said
+    assert "is already mounted on /srv/demo" in output
     assert node.seen == []
 
 
@@ -119,9 +119,9 @@ def test_mount_process_belongs_to_its_node_and_fails_while_that_is_off(node: Nod
     process.kill()
     ended(process)
     NodeHome(node.home).mark.unlink()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert "is off; power it on" in said
+    assert "is off; power it on" in output
     assert unmount(node, "/srv/demo") == 32
 
 
@@ -140,10 +140,10 @@ def test_volume_of_another_stack_mounts_after_the_advised_command(node: Node) ->
     subprocess.run(make, check=True, capture_output=True, stdin=subprocess.DEVNULL)
     node.kernel.create_cluster("demo")
     node.start()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert '"pcmk"' in said
-    [line] = re.findall("`(.*?)`", said)
+    assert '"pcmk"' in output
+    [line] = re.findall("`(.*?)`", output)
     subprocess.run(shlex.split(line), input="y\n", text=True, check=True, capture_output=True)
     assert read_superblock(image(node)).cluster == "demo"
     assert ended(mounting(node, image(node), "/srv/demo"))[0] == 0
@@ -154,9 +154,9 @@ def test_volume_of_another_cluster_is_refused_with_the_relabel_command(node: Nod
     node.script.region = False
     node.script.mount = (errno.EINVAL, "Invalid cluster name: the volume belongs to cluster demo, this node to shop")
     node.start()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert f"relabel it with `o2cluster --update=cman,shop,none {image(node)}`" in said
+    assert f"relabel it with `o2cluster --update=cman,shop,none {image(node)}`" in output
 
 
 def test_on_a_real_kernel_the_online_command_is_advised_first(node: Node) -> None:
@@ -172,9 +172,9 @@ def test_on_a_real_kernel_the_online_command_is_advised_first(node: Node) -> Non
 
 @pytest.mark.parametrize("arguments", [[], ["/dev/x"], ["/dev/x", "/srv", "more"], ["-Q", "/dev/x", "/srv"]])
 def test_wrong_arguments_print_the_usage(node: Node, arguments: list[str]) -> None:
-    code, said = ended(mounting(node, *arguments))
+    code, output = ended(mounting(node, *arguments))
     assert code == 1
-    assert "usage: mount.ocfs2 DEVICE DIRECTORY" in said
+    assert "usage: mount.ocfs2 DEVICE DIRECTORY" in output
 
 
 @pytest.mark.parametrize(
@@ -235,20 +235,20 @@ def test_daemon_exit_during_a_mount_is_reported(node: Node) -> None:
     process = mounting(node, image(node), "/srv/demo")
     node.expect(lambda: node.words() == ["MOUNT"])
     node.hang_up()
-    code, said = ended(process)
+    code, output = ended(process)
     assert code == 32
-    assert "demo was not mounted" in said
-    assert "closed without a reply" in said
+    assert "demo was not mounted" in output
+    assert "closed without a reply" in output
 
 
 def test_without_a_daemon_a_mount_says_what_to_start(node: Node) -> None:
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert "start ocfs2_controld" in said
+    assert "start ocfs2_controld" in output
     LastExit(node.home / "run", "ocfs2_controld").record("its name is empty")
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert re.search("start ocfs2_controld, which exited at .* UTC: its name is empty", said)
+    assert re.search("start ocfs2_controld, which exited at .* UTC: its name is empty", output)
 
 
 def test_waiting_mount_shows_its_reason_and_then_the_outcome(node: Node) -> None:
@@ -259,9 +259,9 @@ def test_waiting_mount_shows_its_reason_and_then_the_outcome(node: Node) -> None
     process = mounting(node, image(node), "/srv/demo")
     node.expect(lambda: any(message.word == "REPORT" for message in node.seen))
     node.release(errno.ETIMEDOUT, "n2 still links n4's old address")
-    code, said = ended(process)
+    code, output = ended(process)
     assert code == 32
-    lines = said.splitlines()
+    lines = output.splitlines()
     assert lines[0] == "mount.ocfs2: joining demo in cluster demo"
     assert "for n2, which joins first" in lines[1]
     assert "gives up in 293 s; Ctrl-C leaves nothing behind" in lines[1]
@@ -275,8 +275,8 @@ def test_a_signal_while_it_waits_leaves_nothing_behind(node: Node, number: signa
     process = mounting(node, image(node), "/srv/demo")
     node.expect(lambda: node.words() == ["MOUNT"])
     process.send_signal(number)
-    code, said = ended(process)
-    assert (code, said) == (8, "mount.ocfs2: interrupted; nothing is mounted and nothing is left behind\n")
+    code, output = ended(process)
+    assert (code, output) == (8, "mount.ocfs2: interrupted; nothing is mounted and nothing is left behind\n")
     node.expect(lambda: node.closed == 1)
     assert node.words() == ["MOUNT"]
     assert node.mounts.mounts() == []
@@ -317,8 +317,8 @@ def test_a_signal_after_the_mount_comes_too_late_and_the_user_is_told(node: Node
     process.append(mounting(node, image(node), "/srv/demo"))
     node.expect(lambda: node.words() == ["MOUNT"])
     node.release(0, "OK")
-    code, said = ended(process[0])
-    assert (code, said) == (
+    code, output = ended(process[0])
+    assert (code, output) == (
         0,
         "mount.ocfs2: SIGTERM came too late: demo is mounted on /srv/demo; umount undoes it\n",
     )
@@ -331,17 +331,17 @@ def test_pause_variable_works_only_in_the_sandbox(node: Node) -> None:
     node.config.write_text(text, "utf-8")
     node.start()
     process = mounting(node, image(node), str(node.home), OCFS2_MOUNT_PAUSE="after-status")
-    code, said = ended(process)  # mount(2) fails: an image is no device, or ocfs2 or root is missing
-    assert (code, said[:18]) == (32, "mount.ocfs2: mount")
+    code, output = ended(process)  # mount(2) fails: an image is no device, or ocfs2 or root is missing
+    assert (code, output[:18]) == (32, "mount.ocfs2: mount")
     assert [message.word for message in node.seen] == ["MOUNT", "MRESULT"]
 
 
 def test_mount_stays_although_the_daemon_refuses_the_result(node: Node) -> None:
     node.script.others["MRESULT"] = (errno.EINVAL, "Client is not attached")
     node.start()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 0
-    assert "demo is mounted on /srv/demo, and the daemon will notice that by itself" in said
+    assert "demo is mounted on /srv/demo, and the daemon will notice that by itself" in output
     assert len(node.mounts.mounts()) == 1
 
 
@@ -349,9 +349,9 @@ def test_region_removed_after_the_reply_fails_the_mount_as_on_a_real_kernel(node
     """The daemon answers 0 and dies; its successor finds a region that nobody uses, and leaves; then mount(2) comes."""
     node.script.region = False
     node.start()
-    code, said = ended(mounting(node, image(node), "/srv/demo"))
+    code, output = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert f"EINVAL (Invalid argument): no heartbeat region {UUID} exists on this node" in said
+    assert f"EINVAL (Invalid argument): no heartbeat region {UUID} exists on this node" in output
     assert node.seen[-1] == client.MountResult("ocfs2", UUID, errno.EINVAL, "ocfs2")
     assert node.mounts.mounts() == []
 

@@ -49,8 +49,8 @@ def test_lock_pins_the_node_until_its_descriptor_is_closed(tmp_path: Path) -> No
 def test_unusable_fence_command_is_reported_before_it_is_needed(tmp_path: Path, program: str) -> None:
     async def scenario(lab: Lab, peer: Peer) -> None:
         for _ in range(2):
-            told = [note for note in (await peer.report()).notes if "fencing.command" in note]
-            assert len(told) == (program != "/bin/true")
+            reported = [note for note in (await peer.report()).notes if "fencing.command" in note]
+            assert len(reported) == (program != "/bin/true")
             lab.engine.sink(Configured(NODES))
 
     assert play(tmp_path, scenario, fencing=program) == 0
@@ -101,11 +101,11 @@ def test_hung_kernel_call_blocks_only_other_kernel_changes(tmp_path: Path, monke
             message, _ = await peer.hear()
             assert isinstance(message, ordering.Queued)
             assert [n.tree for n in (await peer.report()).nodes] == ["ok", "ok"]
-        while not isinstance((heard := await peer.hear())[0], ordering.Locked):
-            assert isinstance(heard[0], ordering.Queued)
-        assert heard[1].descriptor is not None
+        while not isinstance((received := await peer.hear())[0], ordering.Locked):
+            assert isinstance(received[0], ordering.Queued)
+        assert received[1].descriptor is not None
         assert [n.identity for n in lab.kernel.nodes("prod")][1] == N2
-        heard[1].descriptor.close()
+        received[1].descriptor.close()
 
     assert play(tmp_path, scenario) == 0
 
@@ -134,9 +134,9 @@ def test_lock_is_taken_inline_but_never_ahead_of_queued_kernel_calls(
             free = lab.locks.exclusive(1)
             assert free is not None, "the grant should wait behind the rmdir"
             free.close()
-        while not isinstance((heard := await peer.hear())[0], ordering.Locked):
+        while not isinstance((received := await peer.hear())[0], ordering.Locked):
             pass
-        peer.drop(heard[1])
+        peer.drop(received[1])
 
     assert play(tmp_path, scenario) == 0
 

@@ -7,8 +7,8 @@ import pytest
 from libo2cb.status.finding import Verdict
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import exit_code
-from o2cb_controld import events as told
-from tests.unit.node_scenes import (
+from o2cb_controld import events as ev
+from tests.unit.node_scenarios import (
     Node,
     a_dead_node_is_linked,
     another_was_renumbered,
@@ -33,7 +33,7 @@ from tests.unit.node_scenes import (
 
 
 @pytest.mark.parametrize(
-    ("scene", "words"),
+    ("scenario", "words"),
     [
         (renumbered, "systemctl restart corosync"),
         (another_was_renumbered, "restart"),
@@ -54,19 +54,19 @@ from tests.unit.node_scenes import (
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
 )
-def test_state_that_needs_an_operator_reports_action_and_a_remedy(scene: Callable[[], Node], words: str) -> None:
-    node = scene()
+def test_state_that_needs_an_operator_reports_action_and_a_remedy(scenario: Callable[[], Node], words: str) -> None:
+    node = scenario()
     found = node.after(6.0)
     assert found[0].verdict is Verdict.ACTION, status(node.facts())
     assert exit_code(found) == 2
-    told_to = [text for finding in found for key, text in finding.lines if key == "do"]
-    assert any(words in text for text in told_to), status(node.facts())
+    remedies_of = [text for finding in found for key, text in finding.lines if key == "do"]
+    assert any(words in text for text in remedies_of), status(node.facts())
     assert Verdict.CHANGING not in {finding.verdict for finding in found}, "one problem is reported twice"
 
 
-@pytest.mark.parametrize("scene", [still_connected, a_dead_node_is_linked, changes_places], ids=lambda s: s.__name__)
-def test_transient_state_is_reported_as_changing(scene: Callable[[], Node]) -> None:
-    found = scene().after(6.0)
+@pytest.mark.parametrize("scenario", [still_connected, a_dead_node_is_linked, changes_places], ids=lambda s: s.__name__)
+def test_transient_state_is_reported_as_changing(scenario: Callable[[], Node]) -> None:
+    found = scenario().after(6.0)
     assert {finding.verdict for finding in found} == {Verdict.CHANGING}
     assert exit_code(found) == 1
 
@@ -79,13 +79,13 @@ def test_transient_state_needs_an_operator_after_a_minute() -> None:
 
 
 def test_restart_clears_the_entries_of_another_cluster_but_replace_does_not() -> None:
-    assert of_another_cluster().tell(told.Signal("SIGTERM")).standing is None
-    assert of_another_cluster().tell(told.Replace()).standing
+    assert of_another_cluster().tell(ev.Signal("SIGTERM")).standing is None
+    assert of_another_cluster().tell(ev.Replace()).standing
     assert not of_another_cluster().state.totals.surprises, "the engine's membership event is not unexpected"
 
 
 def test_remedy_is_logged_once() -> None:
     node = no_tree()
     node.after(20.0)
-    (said,) = [cause for cause in node.logged if "; do: " in cause]
-    assert said.endswith("do: modprobe ocfs2_nodemanager, with configfs mounted on /sys/kernel/config")
+    (output,) = [cause for cause in node.logged if "; do: " in cause]
+    assert output.endswith("do: modprobe ocfs2_nodemanager, with configfs mounted on /sys/kernel/config")

@@ -1,5 +1,5 @@
 from libo2cb.engine.port import Configured
-from tests.unit.node_scenes import ALL, a_dead_node_is_linked, with_node
+from tests.unit.node_scenarios import ALL, a_dead_node_is_linked, with_node
 
 
 def test_a_wait_keeps_its_age_when_a_removal_becomes_a_change_of_address():

@@ -16,9 +16,9 @@ from ocfs2_controld.status.waits import waits
 from protocol.handshake import Version
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import CALL_TIMEOUT, MSGWAIT, Method
-from tests.cluster.world import O2CB, OCFS2, uuid
+from tests.cluster.simulated import O2CB, OCFS2, uuid
 from tests.simulation.administration import Administration
-from tests.simulation.nemesis import begin
+from tests.simulation.scheduler import begin
 from tests.support.reports import report
 
 
@@ -27,26 +27,26 @@ class Cluster(Administration):
 
     def __init__(self, size, method, mounted=None, older=()):
         self.log = []
-        world = HealthyNodes(size, method, 0, tell=self.log.append, two_node=True)
-        world.versions = dict.fromkeys(older, Version(1, 3))
-        super().__init__(world, self.log.append)
-        begin(world)
-        for n in world.nodes if mounted is None else mounted:
+        cluster = HealthyNodes(size, method, 0, tell=self.log.append, two_node=True)
+        cluster.versions = dict.fromkeys(older, Version(1, 3))
+        super().__init__(cluster, self.log.append)
+        begin(cluster)
+        for n in cluster.nodes if mounted is None else mounted:
             self.on_mount(n, "F", hold=False)
             self.on_seconds(1)
         self.log.clear()
 
     def runs(self, n):
-        return self.world.nodes[n].kernel.runs(uuid("F"))
+        return self.cluster.nodes[n].kernel.runs(uuid("F"))
 
     def is_on(self, n):
-        return self.world.nodes[n].power
+        return self.cluster.nodes[n].power
 
     def fences(self):
         return [line for line in self.log if "ocfs2: fence " in line]
 
     def waits(self, n):
-        return "\n".join(f"{w.what}: {w.why}; {w.do}" for w in waits(self.world.nodes[n].ocfs2, self.world.now))
+        return "\n".join(f"{w.what}: {w.why}; {w.do}" for w in waits(self.cluster.nodes[n].ocfs2, self.cluster.now))
 
     def replace_daemons(self, *nodes):
         for n in nodes:
@@ -66,7 +66,7 @@ class Cluster(Administration):
 @pytest.mark.parametrize("hands_over", [True, False])
 def test_a_removed_node_that_the_kernel_links_needs_its_fence_after_all_daemons_restart(hands_over):
     cluster = Cluster(3, Method.MANUAL)
-    cluster.world.hands_over = hands_over
+    cluster.cluster.hands_over = hands_over
     cluster.cut_off_and_remove(3)
     cluster.replace_daemons(1, 2)
     cluster.on_seconds(100)
@@ -78,7 +78,7 @@ def test_a_removed_node_that_the_kernel_links_needs_its_fence_after_all_daemons_
 
 def test_a_removed_node_is_still_linked_when_a_node_without_the_volume_builds_the_table():
     cluster = Cluster(4, Method.MANUAL, mounted=(2, 4))
-    cluster.world.hands_over = False
+    cluster.cluster.hands_over = False
     cluster.cut_off_and_remove(4)
     for n, seconds in ((1, 1), (3, 2), (2, 3)):
         cluster.on_replace(n, (OCFS2,), seconds)
@@ -99,7 +99,7 @@ def test_a_first_mount_waits_for_a_removed_node_that_had_the_volume_alone():
 @pytest.mark.parametrize("restart", [False, True])
 def test_the_fence_goes_to_the_old_name_after_the_node_id_is_reused(restart):
     cluster = Cluster(3, Method.POWER)
-    cluster.world.devices_unreachable = True
+    cluster.cluster.devices_unreachable = True
     cluster.cut_off_and_remove(3)
     if restart:
         cluster.replace_daemons(1, 2)
@@ -107,7 +107,7 @@ def test_the_fence_goes_to_the_old_name_after_the_node_id_is_reused(restart):
     cluster.on_add_node(same_name=False)
     cluster.on_seconds(10)
     assert not cluster.runs(1)
-    cluster.world.devices_unreachable = False
+    cluster.cluster.devices_unreachable = False
     cluster.on_seconds(200)
     assert set(cluster.fences()) == {"n1 ocfs2: fence n3"}
     assert cluster.runs(1)
@@ -116,11 +116,11 @@ def test_the_fence_goes_to_the_old_name_after_the_node_id_is_reused(restart):
 
 def test_a_machine_that_takes_the_name_is_not_fenced_in_place_of_the_old_one():
     cluster = Cluster(3, Method.POWER)
-    cluster.world.devices_unreachable = True
+    cluster.cluster.devices_unreachable = True
     cluster.cut_off_and_remove(3)
     cluster.on_heal()
     cluster.on_add_node(same_name=True)
-    cluster.world.devices_unreachable = False
+    cluster.cluster.devices_unreachable = False
     cluster.on_seconds(200)
     assert not cluster.runs(1)
     assert "another machine has taken the name or address of n3" in cluster.waits(1)
@@ -137,11 +137,11 @@ def test_the_fence_of_a_replaced_machine_does_not_count_for_its_successor():
     cluster.on_switch_reboots(5)
     cluster.on_power_loss(3, connecting=False)
     cluster.on_seconds(10)
-    cluster.world.strays.clear()
+    cluster.cluster.strays.clear()
     cluster.on_acknowledge(1, 3, honest=True)  # by the name n3
     cluster.on_seconds(1)
     assert cluster.runs(1)
-    assert [lost.name for lost in report(cluster.world, 1).unfenced] == [cluster.world.hosts[3].name]
+    assert [lost.name for lost in report(cluster.cluster, 1).unfenced] == [cluster.cluster.hosts[3].name]
 
 
 def test_a_reboot_of_the_same_machine_ends_its_previous_boot():
@@ -167,8 +167,8 @@ def test_sbd_does_not_count_for_a_node_that_has_given_it_up():
 
 def test_sbd_does_not_count_for_a_node_whose_sbd_has_stopped():
     cluster = Cluster(3, Method.SBD)
-    cluster.world.set_sbd(3, runs=False)
-    cluster.world.ocfs2(3, DisksWatched(()))
+    cluster.cluster.set_sbd(3, runs=False)
+    cluster.cluster.ocfs2(3, DisksWatched(()))
     cluster.on_seconds(1)
     cluster.on_partition((3,))
     cluster.on_seconds(100)
@@ -179,7 +179,7 @@ def test_sbd_does_not_count_for_a_node_whose_sbd_has_stopped():
 def test_sbd_counts_for_a_node_that_has_announced_it_or_runs_an_earlier_release(older):
     cluster = Cluster(2, Method.SBD, mounted=(1,), older=older)
     if older:
-        cluster.world.ocfs2(2, DisksWatched(()))
+        cluster.cluster.ocfs2(2, DisksWatched(()))
         cluster.replace_daemons(1)
     cluster.on_power_loss(2, connecting=False)
     cluster.on_seconds(MSGWAIT + 31)
@@ -204,12 +204,12 @@ def test_no_disk_is_reserved_while_the_corosync_of_a_mounted_node_may_be_restart
     cluster.on_set_up_reservations((1, 1, 1))
     cluster.on_restart_corosync(3, 10)
     cluster.on_seconds(5)
-    assert not cluster.world.san.disks[0].reserved
+    assert not cluster.cluster.san.disks[0].reserved
     if not returns:
         cluster.on_power_loss(3, connecting=False)
     cluster.on_seconds(60)
     keys = {1, 2, 3} if returns else {1, 2}
-    assert [(disk.reserved, disk.keys) for disk in cluster.world.san.disks] == [(True, keys)]
+    assert [(disk.reserved, disk.keys) for disk in cluster.cluster.san.disks] == [(True, keys)]
 
 
 @pytest.mark.parametrize("steps", range(8, 32, 4))
@@ -235,7 +235,7 @@ def test_no_disk_is_reserved_while_the_daemon_of_a_mounted_node_is_down():
     cluster.on_seconds(5)
     assert "n2 may have a mount" in cluster.waits(1)
     cluster.on_seconds(10)
-    assert [(disk.reserved, disk.keys) for disk in cluster.world.san.disks] == [(True, {1, 2})]
+    assert [(disk.reserved, disk.keys) for disk in cluster.cluster.san.disks] == [(True, {1, 2})]
 
 
 # A fence harms only its target.
@@ -248,7 +248,7 @@ def test_a_scsi_fence_keeps_the_key_of_a_node_whose_corosync_restarts():
     cluster.on_seconds(1)
     cluster.on_restart_corosync(2, 10)
     cluster.on_seconds(20)
-    assert cluster.world.san.disks[0].keys == {1, 2, 3, 4}
+    assert cluster.cluster.san.disks[0].keys == {1, 2, 3, 4}
     assert cluster.runs(2)
 
 
@@ -259,7 +259,7 @@ def test_a_scsi_fence_stops_when_its_caller_loses_quorum():
     cluster.on_seconds(1)
     cluster.on_restart_corosync(2, 10)
     cluster.on_seconds(5)
-    assert cluster.world.san.disks[0].keys == {1, 2, 3}
+    assert cluster.cluster.san.disks[0].keys == {1, 2, 3}
 
 
 def test_a_scsi_fence_that_is_slow_to_end_does_not_remove_the_key_of_the_next_boot():
@@ -268,18 +268,18 @@ def test_a_scsi_fence_that_is_slow_to_end_does_not_remove_the_key_of_the_next_bo
     cluster.on_power_loss(3, connecting=False)
     cluster.on_seconds(1)
     for _ in range(2):  # it reads the disk and removes the key, but has not read the result yet
-        cluster.world.do(("agent", "1", "0"))
-    cluster.world.poll(1)
+        cluster.cluster.do(("agent", "1", "0"))
+    cluster.cluster.poll(1)
     cluster.on_boot(3)
     cluster.on_seconds(20)
-    assert cluster.world.san.disks[0].keys == {1, 2, 3}
+    assert cluster.cluster.san.disks[0].keys == {1, 2, 3}
 
 
 def test_a_node_whose_switch_port_is_closed_does_not_fence_back():
     cluster = Cluster(2, Method.PORT)
     cluster.on_partition((2,))
     cluster.on_seconds(100)
-    assert cluster.world.hosts[1].port_open
+    assert cluster.cluster.hosts[1].port_open
     assert not cluster.is_on(2)
 
 
@@ -312,7 +312,7 @@ def test_neither_of_two_nodes_resets_for_a_call_that_may_still_fail(outage, call
 
 def declared_off_while_paused(cluster):
     """n2 is paused and acknowledged, and n1 cannot finish the recovery because its o2cb_controld is down."""
-    cluster.world.harm(2, "paused")
+    cluster.cluster.harm(2, "paused")
     cluster.on_hang(2, ())
     cluster.on_seconds(0.1)
     cluster.on_kill(1, O2CB)
@@ -357,7 +357,7 @@ def test_a_restart_of_corosync_after_the_storage_has_lost_its_keys_resets_nobody
 )
 def test_a_new_daemon_waits_for_a_corosync_that_restarts(before, during, hands_over):
     cluster = Cluster(3, Method.POWER)
-    cluster.world.hands_over, cluster.world.join_delay = hands_over, 0.0
+    cluster.cluster.hands_over, cluster.cluster.join_delay = hands_over, 0.0
     for n in during:
         cluster.on_replace(n, (OCFS2,), 2)
     cluster.on_restart_corosync(3, 20)
@@ -380,7 +380,7 @@ def test_a_new_daemon_waits_for_a_corosync_that_restarts_together_with_that_of_i
 def test_a_hold_keeps_its_deadline_when_the_daemons_are_replaced():
     cluster = Cluster(3, Method.POWER)
     cluster.on_engine_stop(3)
-    cluster.world.harm(3, "its corosync stays down")
+    cluster.cluster.harm(3, "its corosync stays down")
     cluster.on_seconds(20)
     cluster.replace_daemons(1, 2)
     cluster.on_seconds(7)
@@ -405,7 +405,7 @@ def test_new_daemons_know_that_a_node_was_fenced():
     cluster.on_mount(1, "G", hold=False)
     cluster.on_seconds(1)
     assert cluster.runs(1)
-    assert cluster.world.nodes[1].mounts["G"]
+    assert cluster.cluster.nodes[1].mounts["G"]
 
 
 def test_a_remembered_fence_does_not_count_after_the_ring_has_changed():
@@ -416,14 +416,14 @@ def test_a_remembered_fence_does_not_count_after_the_ring_has_changed():
     cluster.on_seconds(1)
     cluster.on_partition((3,))
     cluster.on_seconds(40)
-    assert [lost.name for lost in report(cluster.world, 1).unfenced] == ["n3"]
+    assert [lost.name for lost in report(cluster.cluster, 1).unfenced] == ["n3"]
 
 
 def test_a_mounted_volume_that_did_not_wait_for_an_unseen_node_does_not_after_a_restart():
     cluster = with_one_node_off()
     cluster.on_switch_reboots(5)
     cluster.on_seconds(10)
-    assert report(cluster.world, 1).unfenced
+    assert report(cluster.cluster, 1).unfenced
     cluster.replace_daemons(1, 2)
     assert cluster.runs(1)
 
@@ -431,11 +431,11 @@ def test_a_mounted_volume_that_did_not_wait_for_an_unseen_node_does_not_after_a_
 @pytest.mark.parametrize("lowered_first", [True, False])
 def test_a_new_daemon_knows_that_the_votes_of_two_nodes_were_lowered(lowered_first):
     cluster = Cluster(2, Method.POWER)
-    world = cluster.world
+    sim = cluster.cluster
     cluster.on_partition((1,))
-    world.power_off(1)
-    world.power_off(2)
-    world.engine.engines[1] = replace(world.engine.engines[1], whole=False)
+    sim.power_off(1)
+    sim.power_off(2)
+    sim.engine.engines[1] = replace(sim.engine.engines[1], whole=False)
     cluster.on_boot(1)
     cluster.on_seconds(1)
     if lowered_first:
@@ -459,7 +459,7 @@ def test_a_minority_with_lowered_votes_is_not_told_to_power_the_majority_off():
     cluster.on_seconds(1)
     cluster.on_lower_votes(3)
     cluster.on_seconds(10)
-    lines = [text for finding in findings(Facts(ocfs2=report(cluster.world, 3))) for _, text in finding.lines]
+    lines = [text for finding in findings(Facts(ocfs2=report(cluster.cluster, 3))) for _, text in finding.lines]
     assert "expected votes were lowered, so n1 may be running with quorum and is not fenced automatically" in lines
     assert [line for line in lines if "fence ack" in line] == [
         f"if {name} is powered off: ocfs2_ctl fence ack {name}" for name in ("n1", "n2")
@@ -472,13 +472,13 @@ def test_status_is_ok_while_nothing_waits_for_the_fence_of_an_absent_node():
     cluster.on_seconds(10)
     cluster.on_switch_reboots(2)
     cluster.on_seconds(40)
-    status = report(cluster.world, 1)
+    status = report(cluster.cluster, 1)
     assert exit_code(findings(Facts(ocfs2=status))) == 0
     assert "n3 is absent, and is fenced before the next first mount of a volume" in status.notes
 
 
 def test_the_check_names_a_peer_of_an_earlier_release():
-    lines = check_daemons(Facts(ocfs2=report(Cluster(3, Method.POWER, older=(2,)).world, 1)), engine_told=False)
+    lines = check_daemons(Facts(ocfs2=report(Cluster(3, Method.POWER, older=(2,)).cluster, 1)), engine_told=False)
     assert [line.do for line in lines if "earlier release" in line.what] == ["update ocfs2-controld on n2"]
 
 
@@ -487,20 +487,20 @@ def test_the_check_names_a_peer_of_an_earlier_release():
 
 def test_survivors_whose_kernels_are_slow_to_remove_a_node_are_not_expelled():
     cluster = Cluster(5, Method.POWER)
-    cluster.world.connecting = {(2, 5), (3, 5)}
-    cluster.world.connect_seconds = (127.0, 127.0)
+    cluster.cluster.connecting = {(2, 5), (3, 5)}
+    cluster.cluster.connect_seconds = (127.0, 127.0)
     cluster.on_power_loss(5, connecting=False)
     cluster.on_seconds(60)
-    assert "the kernel of n2 is busy with the removal of n5" in report(cluster.world, 1).groups[0].waits_for
+    assert "the kernel of n2 is busy with the removal of n5" in report(cluster.cluster, 1).groups[0].waits_for
     cluster.on_seconds(100)
     assert all(map(cluster.runs, (1, 2, 3, 4)))
 
 
 def test_a_kernel_that_stays_stuck_costs_its_node_but_never_the_quorum():
     cluster = Cluster(5, Method.POWER)
-    cluster.world.connecting = {(2, 5), (3, 5)}
-    cluster.world.connect_seconds = (9000.0, 9000.0)
-    cluster.world.harm(2, "stuck")
+    cluster.cluster.connecting = {(2, 5), (3, 5)}
+    cluster.cluster.connect_seconds = (9000.0, 9000.0)
+    cluster.cluster.harm(2, "stuck")
     cluster.on_power_loss(5, connecting=False)
     cluster.on_seconds(3 * (30 + KERNEL_SECONDS))
     assert [n for n in range(1, 6) if cluster.is_on(n)] == [1, 3, 4]

@@ -12,9 +12,9 @@ from ocfs2_controld.core.events import ClientOpened, ClientRequest, FencingReadi
 from protocol.client import Fence
 from protocol.handshake import Version
 from protocol.identity import Ring
-from tests.cluster.world import World
+from tests.cluster.simulated import SimulatedCluster
 from tests.support.reports import cluster, report
-from tests.unit.group_scenes import mounted
+from tests.unit.group_scenarios import mounted
 
 
 def after(counting, *memberships):
@@ -60,68 +60,68 @@ def test_only_root_can_have_a_node_fenced():
 
 
 def test_a_mount_waits_until_the_fence_method_is_ready():
-    world = mounted()
-    world.ocfs2(3, FencingReadiness("sbd", "sbd is not running", may_fence=True))
-    world.client(3, "F")
-    world.wait(10)
-    assert not world.nodes[3].mounts
-    world.ocfs2(3, FencingReadiness("sbd"))
-    world.settle()
-    assert world.nodes[3].mounts
+    sim = mounted()
+    sim.ocfs2(3, FencingReadiness("sbd", "sbd is not running", may_fence=True))
+    sim.client(3, "F")
+    sim.wait(10)
+    assert not sim.nodes[3].mounts
+    sim.ocfs2(3, FencingReadiness("sbd"))
+    sim.settle()
+    assert sim.nodes[3].mounts
 
 
 def test_a_node_that_is_not_ready_fences_only_if_its_method_allows():
     for may_fence, actor in ((True, 1), (False, 3)):
-        world = mounted()
-        world.ocfs2(1, FencingReadiness("sbd", "not ready", may_fence=may_fence))
-        world.power_off(2)
-        world.settle()
-        assert world.fences == [(actor, 2)]
+        sim = mounted()
+        sim.ocfs2(1, FencingReadiness("sbd", "not ready", may_fence=may_fence))
+        sim.power_off(2)
+        sim.settle()
+        assert sim.fences == [(actor, 2)]
 
 
 def test_an_announced_fence_is_taken_back_by_a_node_that_can_no_longer_fence():
-    world = mounted()
-    world.held = {"n1 ocfs2_controld.channel"}
-    world.power_off(2)
-    while not world.nodes[1].ocfs2.fences:
-        world.settle()
-        world.do(("deliver", "1", "ocfs2_controld", "channel"))
-    world.ocfs2(1, FencingReadiness("scsi", "its key is missing"))
-    world.held = set()
-    world.settle()
-    assert world.fences == [(3, 2)]
+    sim = mounted()
+    sim.held = {"n1 ocfs2_controld.channel"}
+    sim.power_off(2)
+    while not sim.nodes[1].ocfs2.fences:
+        sim.settle()
+        sim.do(("deliver", "1", "ocfs2_controld", "channel"))
+    sim.ocfs2(1, FencingReadiness("scsi", "its key is missing"))
+    sim.held = set()
+    sim.settle()
+    assert sim.fences == [(3, 2)]
 
 
 def test_an_older_peer_is_not_sent_a_message_that_it_does_not_know():
-    world = World(3)
-    world.versions[3] = Version(1, 2)
-    for number in world.nodes:
-        world.power_on(number)
-    world.settle()
-    world.client(2, "F")
-    world.settle()
-    world.ocfs2(1, FencingReadiness("scsi", "not registered"))
-    world.power_off(2)
-    world.settle()
-    assert not world.nodes[3].ocfs2.fencing.unable
+    sim = SimulatedCluster(3)
+    sim.versions[3] = Version(1, 2)
+    for number in sim.nodes:
+        sim.power_on(number)
+    sim.settle()
+    sim.client(2, "F")
+    sim.settle()
+    sim.ocfs2(1, FencingReadiness("scsi", "not registered"))
+    sim.power_off(2)
+    sim.settle()
+    assert not sim.nodes[3].ocfs2.fencing.unable
 
 
 def test_a_restart_of_corosync_is_survived_once_every_peer_holds_the_fence():
-    world = World(3)
-    world.restart, world.versions[3] = 30.0, Version(1, 2)
-    for number in world.nodes:
-        world.power_on(number)
-    assert not report(world, 1).survives_corosync_restart
-    world.settle()
-    assert not report(world, 1).survives_corosync_restart
-    world.kill_ocfs2(3)
-    world.settle()
-    assert not report(world, 1).survives_corosync_restart
-    del world.versions[3]
-    world.start_ocfs2(3)
-    world.settle()
-    assert report(world, 1).survives_corosync_restart
-    world.engine.stop_engine(2)
-    world.settle()
-    assert report(world, 1).survives_corosync_restart
+    sim = SimulatedCluster(3)
+    sim.restart, sim.versions[3] = 30.0, Version(1, 2)
+    for number in sim.nodes:
+        sim.power_on(number)
+    assert not report(sim, 1).survives_corosync_restart
+    sim.settle()
+    assert not report(sim, 1).survives_corosync_restart
+    sim.kill_ocfs2(3)
+    sim.settle()
+    assert not report(sim, 1).survives_corosync_restart
+    del sim.versions[3]
+    sim.start_ocfs2(3)
+    sim.settle()
+    assert report(sim, 1).survives_corosync_restart
+    sim.engine.stop_engine(2)
+    sim.settle()
+    assert report(sim, 1).survives_corosync_restart
     assert not report(mounted(), 1).survives_corosync_restart, "the hold is off"

@@ -22,14 +22,14 @@ def test_mounts_wait_until_the_method_is_ready_and_again_when_it_is_not(tmp_path
     monkeypatch.setattr(readiness, "INTERVAL_SECONDS", 0)
 
     async def watch():
-        told = asyncio.Queue()
-        host = host_of((), tmp_path, post=told.put_nowait)
+        reported = asyncio.Queue()
+        host = host_of((), tmp_path, post=reported.put_nowait)
         plugin = readiness.ReadinessWatch(PluginSlot(host, PluginSpec("sbd", "", bool, "")))
         await plugin.start()
-        first = told.get_nowait()
+        first = reported.get_nowait()
         plugin.update(state_of(A))
-        return [first] + [await asyncio.wait_for(told.get(), 60) for _ in range(3)]
+        return [first] + [await asyncio.wait_for(reported.get(), 60) for _ in range(3)]
 
-    told = asyncio.run(watch())
-    assert [(bool(each.why), each.do) for each in told] == [(True, ""), (True, "start it"), (False, ""), (True, "")]
-    assert all(each.may_fence for each in told)
+    reported = asyncio.run(watch())
+    assert [(bool(each.why), each.do) for each in reported] == [(True, ""), (True, "start it"), (False, ""), (True, "")]
+    assert all(each.may_fence for each in reported)

@@ -2,29 +2,29 @@
 
 import pytest
 
-from tests.cluster.world import uuid
-from tests.transcripts.cluster_story import Story
+from tests.cluster.simulated import uuid
+from tests.transcripts.cluster_commands import Interpreter
 
 BEFORE_ITS_STATEMENT = "hold n2 ocfs2.membership; start n2 ocfs2; kill n2 ocfs2; release n2 ocfs2.membership"
 BEFORE_ITS_START = "hold n2 ocfs2 reads; start n2 ocfs2; kill n2 ocfs2; release n2 ocfs2 reads"
 
 
 def play(lines):
-    story = Story()
+    scenario = Interpreter()
     for line in f"set driver dlm; set grace 30; running 3 F n1 n2 n3; {lines}".split(";"):
-        story.command(line)
-    return story.world
+        scenario.command(line)
+    return scenario.cluster
 
 
-def lost(world):
-    return {life.node for life in world.nodes[1].ocfs2.group(uuid("F")).lost}
+def lost(cluster):
+    return {life.node for life in cluster.nodes[1].ocfs2.group(uuid("F")).lost}
 
 
 @pytest.mark.parametrize("crash", [BEFORE_ITS_STATEMENT, BEFORE_ITS_START], ids=["statement", "start"])
 @pytest.mark.parametrize(("seconds", "is_lost"), [(29, False), (31, True)])
 def test_the_grace_time_counts_from_the_first_crash(crash, seconds, is_lost):
-    world = play("kill n2 ocfs2; fail n3; fenced n3" + f"; wait 4; {crash}" * 7 + f"; wait {seconds - 28}")
-    assert (2 in lost(world)) == is_lost
+    cluster = play("kill n2 ocfs2; fail n3; fenced n3" + f"; wait 4; {crash}" * 7 + f"; wait {seconds - 28}")
+    assert (2 in lost(cluster)) == is_lost
 
 
 @pytest.mark.parametrize("before", ["wait 1", "fail n3"], ids=["at rest", "while a fence is pending"])

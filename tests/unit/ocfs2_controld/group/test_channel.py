@@ -48,7 +48,7 @@ from protocol.group import (
     ViewMember,
 )
 from protocol.identity import Life, NodeIdentity, Ring
-from tests.support.group_events import NEW, NODES, OLD, member, started, statement, told, view
+from tests.support.group_events import NEW, NODES, OLD, feed, member, started, statement, view
 
 A, B, C = (Life(n, f"boot{n}") for n in (1, 2, 3))
 F = "F" * 32
@@ -56,7 +56,7 @@ F = "F" * 32
 
 def running() -> State:
     """The same after the first change."""
-    state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)), *(statement(n, view(OLD, 1, 2, 3)) for n in (1, 2, 3)))
+    state, _ = feed(started(), ChannelRing(OLD, (1, 2, 3)), *(statement(n, view(OLD, 1, 2, 3)) for n in (1, 2, 3)))
     assert state.complete
     return state
 
@@ -69,25 +69,25 @@ def test_no_state_exchange_or_quorum_between_a_failure_and_the_next_ring() -> No
     # n3 dies. The CPG group reports that first, its ring later, and the quorum service last. For a while all of n1's
     # ring numbers agree, but are stale, and a change in that ring would have quorum.
     down = ChannelMembers((member(1), member(2)), (), ((member(3), Reason.NODEDOWN),))
-    state, done = told(running(), down, *(statement(n, view(OLD, 1, 2)) for n in (1, 2)))
+    state, done = feed(running(), down, *(statement(n, view(OLD, 1, 2)) for n in (1, 2)))
     assert state.view is None
     assert not spoken(done), "a state message was sent for a stale ring"
     assert not state.complete
     assert not state.has_quorum
-    state, done = told(state, ChannelRing(NEW, (1, 2)))
+    state, done = feed(state, ChannelRing(NEW, (1, 2)))
     assert [w.view for w in spoken(done) if isinstance(w, Statement)] == [view(NEW, 1, 2)]
-    state, _ = told(state, *(statement(n, view(NEW, 1, 2)) for n in (1, 2)))
+    state, _ = feed(state, *(statement(n, view(NEW, 1, 2)) for n in (1, 2)))
     assert state.complete
     assert not state.has_quorum, "the last quorum event is for another ring"
-    state, _ = told(state, Members(NEW, True, (1, 2), (), (3,)))
+    state, _ = feed(state, Members(NEW, True, (1, 2), (), (3,)))
     assert state.has_quorum
 
 
 def test_a_daemon_is_ready_when_the_first_change_is_complete_and_not_before() -> None:
-    state, done = told(started(), ChannelRing(OLD, (1, 2, 3)))
+    state, done = feed(started(), ChannelRing(OLD, (1, 2, 3)))
     assert not any(isinstance(a, do.Ready) and a.ready for a in done), "n1 does not know its own groups yet"
     assert not state.ready
-    state, done = told(state, *(statement(n, view(OLD, 1, 2, 3)) for n in (1, 2, 3)))
+    state, done = feed(state, *(statement(n, view(OLD, 1, 2, 3)) for n in (1, 2, 3)))
     assert [a.ready for a in done if isinstance(a, do.Ready)] == [True]
 
 
@@ -130,8 +130,8 @@ def test_group_with_a_stale_start_stops_before_restarting() -> None:
     state = replace(running(), table=GroupTable(groups=FrozenMap({F: group})), locals=FrozenMap({F: running_by}))
     turn = Step(state, 0.0)
     phases.settle(turn, F)
-    said = [a.event for a in turn.actions if isinstance(a, Log)]
-    assert said[:2] == [Logged.GROUP_STOPPED, Logged.GROUP_STARTED]
+    messages = [a.event for a in turn.actions if isinstance(a, Log)]
+    assert messages[:2] == [Logged.GROUP_STOPPED, Logged.GROUP_STARTED]
     assert turn.state.local(F).started == group.start
     assert Started(F, group.start) in turn.messages
 
@@ -142,8 +142,8 @@ OTHER = "protocol 2.0 is incompatible with our version, 1.0"
 def test_newcomer_that_cannot_decode_its_peers_exits() -> None:
     # n1 has another major version than n2 and n3. If it expelled them, it would be alone with the engine's quorum, and
     # would fence both before its first mount.
-    state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
-    state, done = told(state, BadMessageDelivered(ViewMember(2, 102), OTHER))
+    state, _ = feed(started(), ChannelRing(OLD, (1, 2, 3)))
+    state, done = feed(state, BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert not any(isinstance(w, Expel) for w in spoken(done))
     assert do.LeaveChannel() in done
     why = f"this daemon cannot talk to the running cluster: a message from n2 cannot be decoded: {OTHER}"
@@ -153,10 +153,10 @@ def test_newcomer_that_cannot_decode_its_peers_exits() -> None:
 
 
 def test_established_member_expels_a_peer_that_it_cannot_decode() -> None:
-    _, done = told(running(), BadMessageDelivered(ViewMember(2, 102), OTHER))
+    _, done = feed(running(), BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert [w.member for w in spoken(done) if isinstance(w, Expel)] == [ViewMember(2, 102)]
     assert not any(isinstance(a, do.Exit) for a in done)
-    _, done = told(
+    _, done = feed(
         running(), BadMessageDelivered(ViewMember(1, 101), OTHER), BadMessageDelivered(ViewMember(9, 109), OTHER)
     )
     assert not spoken(done), "it must expel neither itself nor a nonmember"
@@ -168,27 +168,27 @@ def test_newcomer_cannot_expel_an_established_member() -> None:
     now = View(OLD, (ViewMember(1, 101), ViewMember(2, 102), new))
     left = ChannelMembers((member(1), member(2)), (), ((member(3), Reason.PROCDOWN),))
     members = (member(1), member(2), ChannelMember(3, 999))
-    state, _ = told(running(), left, ChannelMembers(members, ((members[2], Reason.JOIN),), ()))
+    state, _ = feed(running(), left, ChannelMembers(members, ((members[2], Reason.JOIN),), ()))
     assert state.view == now
     expelled = Envelope(None, (Expel(now, ViewMember(2, 102), "it sent a message that cannot be decoded"),))
-    state, _ = told(state, MessageDelivered(new, expelled))
+    state, _ = feed(state, MessageDelivered(new, expelled))
     assert not state.channel.expelled
-    state, _ = told(state, MessageDelivered(ViewMember(1, 101), expelled))
+    state, _ = feed(state, MessageDelivered(ViewMember(1, 101), expelled))
     assert state.channel.expelled == {ViewMember(2, 102)}, "a member with a table may expel"
 
 
 def test_engine_configuration_is_stored() -> None:
     up = EngineUp("demo", 1, NODES[:2], two_node=True)
-    state, _ = told(controller.begin(Settings("boot1", "run1", 101, LINKS)), up)
+    state, _ = feed(controller.begin(Settings("boot1", "run1", 101, LINKS)), up)
     assert state.engine.two_node
-    state, _ = told(state, Configured(NODES))
+    state, _ = feed(state, Configured(NODES))
     assert not state.engine.two_node
 
 
 @pytest.mark.parametrize("number", [0, 255, 300, 174260255])
 def test_invalid_node_number_is_not_announced_as_configured(number: int) -> None:
     odd = ConfiguredNode(number, "odd", "10.0.0.99")
-    _, done = told(started(), Configured((*NODES, odd), two_node=False), ChannelRing(OLD, (1, 2, 3)))
+    _, done = feed(started(), Configured((*NODES, odd), two_node=False), ChannelRing(OLD, (1, 2, 3)))
     (word,) = spoken(done)
     assert isinstance(word, Statement)
     assert word.configured == (1, 2, 3)

@@ -41,8 +41,8 @@ def asked_for(identity: NodeIdentity) -> Step:
 )
 def test_unencodable_node_is_refused_locally_and_other_locks_are_requested(identity: NodeIdentity, why: str) -> None:
     turn = asked_for(identity)
-    said = [a.message for a in turn.actions if isinstance(a, do.SendOrdering)]
-    assert [ordering.parse(ordering.encode(m).rstrip(b"\0")) for m in said] == said == [ordering.Lock(1, GOOD)]
+    messages = [a.message for a in turn.actions if isinstance(a, do.SendOrdering)]
+    assert [ordering.parse(ordering.encode(m).rstrip(b"\0")) for m in messages] == messages == [ordering.Lock(1, GOOD)]
     ((key, (errno, text)),) = turn.state.locks.refused.items()
     assert (key, errno) == (identity.key, EINVAL)
     assert why in text

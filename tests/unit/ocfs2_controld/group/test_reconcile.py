@@ -10,89 +10,91 @@ from ocfs2_controld.group import views
 from ocfs2_controld.group.reconcile import Outcome
 from protocol.frozen import replace
 from protocol.group import Statement, View
-from tests.cluster.judged import Judged
-from tests.cluster.world import uuid
+from tests.cluster.checked import CheckedCluster
+from tests.cluster.simulated import uuid
 
 F = uuid("F")
 
 
 @pytest.fixture
-def world() -> Judged:
+def cluster() -> CheckedCluster:
     """Of three nodes n1 and n2 have F mounted, and n2's daemon has just been killed."""
-    world = Judged(3)
-    for n in world.nodes:
-        world.power_on(n)
-    world.settle()
+    cluster = CheckedCluster(3)
+    for n in cluster.nodes:
+        cluster.power_on(n)
+    cluster.settle()
     for n in (1, 2):
-        world.client(n, "F")
-        world.settle()
-    world.kill_ocfs2(2)
-    world.settle()
-    return world
+        cluster.client(n, "F")
+        cluster.settle()
+    cluster.kill_ocfs2(2)
+    cluster.settle()
+    return cluster
 
 
-def heard(world: Judged, number: int, monkeypatch: pytest.MonkeyPatch) -> list[Event]:
+def record_events(cluster: CheckedCluster, number: int, monkeypatch: pytest.MonkeyPatch) -> list[Event]:
     """Record what this node's ocfs2_controld logs about its groups from now on."""
-    said: list[Event] = []
-    real = world._note
+    messages: list[Event] = []
+    real = cluster._note
 
     def note(node: object, daemon: str, entry: Log) -> None:
         if getattr(node, "number", 0) == number and entry.event.startswith("group_"):
-            said.append(entry.event)
+            messages.append(entry.event)
         real(node, daemon, entry)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(world, "_note", note)
-    return said
+    monkeypatch.setattr(cluster, "_note", note)
+    return messages
 
 
 def test_group_keeps_running_if_the_kernel_matches_the_last_start(
-    world: Judged, monkeypatch: pytest.MonkeyPatch
+    cluster: CheckedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    here, there = heard(world, 2, monkeypatch), heard(world, 1, monkeypatch)
-    world.start_ocfs2(2)
-    world.settle()
+    here, there = record_events(cluster, 2, monkeypatch), record_events(cluster, 1, monkeypatch)
+    cluster.start_ocfs2(2)
+    cluster.settle()
     assert here == [Event.GROUP_RAN_ON]
     assert there == []
 
 
-def test_missing_link_makes_all_members_start_again(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
-    node = world.nodes[2]
+def test_missing_link_makes_all_members_start_again(cluster: CheckedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = cluster.nodes[2]
     node.kernel = replace(node.kernel, links=node.kernel.links - {(F, "n1")})
-    said = heard(world, 2, monkeypatch)
+    output = record_events(cluster, 2, monkeypatch)
     monkeypatch.setattr(
-        world, "judge", lambda: None
+        cluster, "judge", lambda: None
     )  # until then n2 writes without a link to n1, which the test caused
-    world.start_ocfs2(2)
-    world.settle()
-    assert said == [Event.GROUP_STARTED, Event.GROUP_FINISHED]
+    cluster.start_ocfs2(2)
+    cluster.settle()
+    assert output == [Event.GROUP_STARTED, Event.GROUP_FINISHED]
     assert set(node.linked(F)) == {1, 2}
 
 
-def test_adopted_group_counts_as_stopped_after_quorum_is_lost(world: Judged) -> None:
-    world.held.update({"n1 ocfs2_controld", "n2 ocfs2_controld", "n3 ocfs2_controld"})
-    world.start_ocfs2(2)
-    state = world.nodes[2].ocfs2
+def test_adopted_group_counts_as_stopped_after_quorum_is_lost(cluster: CheckedCluster) -> None:
+    cluster.held.update({"n1 ocfs2_controld", "n2 ocfs2_controld", "n3 ocfs2_controld"})
+    cluster.start_ocfs2(2)
+    state = cluster.nodes[2].ocfs2
     assert state is not None
     assert state.local(F).found_running
-    world.ocfs2(2, Members(world.engine.engines[2].ring, False, (2,), (), (1, 3)))
-    state = world.nodes[2].ocfs2
+    cluster.ocfs2(2, Members(cluster.engine.engines[2].ring, False, (2,), (), (1, 3)))
+    state = cluster.nodes[2].ocfs2
     assert state is not None
     assert not state.local(F).found_running
 
 
-def test_daemon_returning_during_a_failure_must_stop_first(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_daemon_returning_during_a_failure_must_stop_first(
+    cluster: CheckedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """n2's kernel kept running without its daemon.
 
     With a driver that freezes, n1 must not start until that has stopped.
     """
-    world.start_ocfs2(2)
-    world.settle()
-    world.client(3, "F")
-    world.settle()
-    world.kill_ocfs2(2)
-    world.settle()
-    world.power_off(3)
-    world.settle()
+    cluster.start_ocfs2(2)
+    cluster.settle()
+    cluster.client(3, "F")
+    cluster.settle()
+    cluster.kill_ocfs2(2)
+    cluster.settle()
+    cluster.power_off(3)
+    cluster.settle()
     owing: list[set[int]] = []
     real = views.reconcile
 
@@ -102,7 +104,7 @@ def test_daemon_returning_during_a_failure_must_stop_first(world: Judged, monkey
         return outcome
 
     monkeypatch.setattr(views, "reconcile", reconcile)
-    world.start_ocfs2(2)
-    world.settle()
+    cluster.start_ocfs2(2)
+    cluster.settle()
     assert {2} in owing
-    assert set(world.nodes[2].linked(F)) == {1, 2}
+    assert set(cluster.nodes[2].linked(F)) == {1, 2}

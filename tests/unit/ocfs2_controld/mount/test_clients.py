@@ -6,7 +6,7 @@ import pytest
 
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.filesystem import Role, ServiceKind
 from ocfs2_controld.drivers.links.holders import kind_of
 from tests.cluster.manual import Caller, ManualCluster
@@ -27,8 +27,8 @@ class Walk:
     """Clients that do anything at any time, except report a mount that did not happen."""
 
     def __init__(self) -> None:
-        self.desk = ManualCluster()
-        self.callers: list[Caller] = [self.desk.call() for _ in range(3)]
+        self.cluster = ManualCluster()
+        self.callers: list[Caller] = [self.cluster.call() for _ in range(3)]
         self.gone: set[int] = set()
         self.asked: dict[int, int] = {}
         self.mounted: set[int] = set()
@@ -38,7 +38,7 @@ class Walk:
 
     def told(self, caller: Caller) -> str:
         """The service for which this client was told to mount; empty if there is none."""
-        session = self.desk.state.sessions.get(caller.connection)
+        session = self.cluster.state.sessions.get(caller.connection)
         return session.service if session is not None and session.role is Role.MOUNTING else ""
 
     def mount(self, caller: Caller) -> None:
@@ -47,18 +47,18 @@ class Walk:
         if kind_of(service) is not ServiceKind.MOUNT or caller.connection in self.mounted:
             return
         self.mounted.add(caller.connection)
-        points = self.desk.here.mounts.setdefault("F", [])
+        points = self.cluster.here.mounts.setdefault("F", [])
         point = service if service.startswith("/") else f"/mnt/{caller.connection}"
-        self.desk.mounted(*points, *(() if point in points else (point,)))
+        self.cluster.mounted(*points, *(() if point in points else (point,)))
 
     def do(self, op: Op) -> None:
         what, which, service = op
-        desk, points = self.desk, self.desk.here.mounts.setdefault("F", [])
+        cluster, points = self.cluster, self.cluster.here.mounts.setdefault("F", [])
         open_ones = [c for c in self.callers if c.connection not in self.gone]
         caller = open_ones[which % len(open_ones)] if open_ones else None
         match what:
             case "connect":
-                self.callers.append(desk.call(service))
+                self.callers.append(cluster.call(service))
             case "mount" | "other device" if caller is not None:
                 self.requested(caller)
                 if not self.told(caller):
@@ -66,10 +66,10 @@ class Walk:
                 caller.mount(service, device="G" if what == "other device" else None)
             case "result" | "failed" | "wrong result" if caller is not None:
                 self.requested(caller)
-                said = service if what == "wrong result" else self.told(caller)
-                if what != "failed" and said == self.told(caller):
+                output = service if what == "wrong result" else self.told(caller)
+                if what != "failed" and output == self.told(caller):
                     self.mount(caller)
-                caller.result(5 if what == "failed" else 0, said or service)
+                caller.result(5 if what == "failed" else 0, output or service)
             case "unmount" if caller is not None:
                 self.requested(caller)
                 caller.unmount(service)
@@ -79,34 +79,34 @@ class Walk:
                 self.gone.add(caller.connection)
                 caller.close()
             case "kernel unmounts" if points:
-                desk.mounted(*points[1:])
+                cluster.mounted(*points[1:])
             case "busy":
-                desk.here.busy.add("F")
+                cluster.here.busy.add("F")
             case "free":
-                desk.here.busy.clear()
+                cluster.here.busy.clear()
             case "process ends" if caller is not None:
-                desk.ocfs2(1, told.ProcessEnded(caller.peer.pid, caller.peer.started))
+                cluster.ocfs2(1, ev.ProcessEnded(caller.peer.pid, caller.peer.started))
             case "settle":
-                desk.settle()
-            case "one thing" if desk.choices():
-                desk.do(desk.choices()[0])
+                cluster.settle()
+            case "one thing" if cluster.choices():
+                cluster.do(cluster.choices()[0])
             case "wait":
-                desk.wait(2)
+                cluster.wait(2)
             case "long wait":
-                desk.wait(400)
+                cluster.wait(400)
             case "refuse":
-                desk.here.refusals[("LINK", "UNLINK")[which % 2], "n1", ""] = 5
+                cluster.here.refusals[("LINK", "UNLINK")[which % 2], "n1", ""] = 5
             case "let":
-                desk.here.refusals.clear()
+                cluster.here.refusals.clear()
             case _:
                 pass
 
     def end(self) -> None:
         """End all faults, and close, unmount and end everything."""
-        desk = self.desk
-        desk.here.refusals.clear()
-        desk.here.busy.clear()
-        desk.wait(400)
+        cluster = self.cluster
+        cluster.here.refusals.clear()
+        cluster.here.busy.clear()
+        cluster.wait(400)
         for caller in self.callers:
             if caller.connection not in self.gone:
                 assert len(caller.statuses) == self.asked.get(caller.connection, 0), (
@@ -115,13 +115,13 @@ class Walk:
         for caller in self.callers:
             if caller.connection not in self.gone:
                 caller.close()
-        desk.mounted()
-        for service in list(desk.services):
+        cluster.mounted()
+        for service in list(cluster.services):
             if kind_of(service) is ServiceKind.MANUAL:
-                desk.call().unmount(service)
+                cluster.call().unmount(service)
         for caller in self.callers:
-            desk.ocfs2(1, told.ProcessEnded(caller.peer.pid, caller.peer.started))
-        desk.wait(400)
+            cluster.ocfs2(1, ev.ProcessEnded(caller.peer.pid, caller.peer.started))
+        cluster.wait(400)
 
 
 @pytest.mark.parametrize("seed", range(50))
@@ -131,10 +131,10 @@ def test_every_request_has_its_one_answer_and_nothing_is_left_behind(seed: int) 
     for _ in range(100):
         walk.do((r.choice(WHATS), r.randrange(4), r.choice(SERVICES)))
     walk.end()
-    desk = walk.desk
-    assert desk.left, desk.local
-    assert not any(desk.here.refs.values()), "the kernel should have no references left"
-    assert not [a for a in desk.done if isinstance(a, Log) and a.event is Event.SURPRISE]
-    assert not [a for a in desk.done if isinstance(a, do.Exit | do.Reset)]
-    assert not [s for s in desk.state.sessions.values() if s.fs and s.role.name != "FREE"]
-    assert desk.state.service is False, "o2cb_controld is not needed any more"
+    cluster = walk.cluster
+    assert cluster.left, cluster.local
+    assert not any(cluster.here.refs.values()), "the kernel should have no references left"
+    assert not [a for a in cluster.done if isinstance(a, Log) and a.event is Event.SURPRISE]
+    assert not [a for a in cluster.done if isinstance(a, do.Exit | do.Reset)]
+    assert not [s for s in cluster.state.sessions.values() if s.fs and s.role.name != "FREE"]
+    assert cluster.state.service is False, "o2cb_controld is not needed any more"

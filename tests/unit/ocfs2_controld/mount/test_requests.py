@@ -10,24 +10,24 @@ import pytest
 from libo2cb.engine.port import EngineDown
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.filesystem import Usage
 from protocol.client import (
     MountResult,
 )
 from tests.cluster.manual import Caller, F, ManualCluster
-from tests.cluster.world import uuid
+from tests.cluster.simulated import uuid
 
 ALREADY = 114
 TOOLS = ["fsck.ocfs2", "tunefs.ocfs2", "mkfs.ocfs2"]
 MINE = "a region of my own"
 
 
-def told_caller(desk: ManualCluster, service: str = "ocfs2") -> Caller:
+def admitted_caller(cluster: ManualCluster, service: str = "ocfs2") -> Caller:
     """A client whose MOUNT was answered with 0 or 114, and that has not sent MRESULT."""
-    caller = desk.call()
+    caller = cluster.call()
     caller.mount(service)
-    desk.settle()
+    cluster.settle()
     assert caller.codes in ([0], [ALREADY])
     return caller
 
@@ -36,149 +36,149 @@ def told_caller(desk: ManualCluster, service: str = "ocfs2") -> Caller:
 
 
 def test_the_first_mount_waits_for_the_join_and_ends_with_mresult() -> None:
-    desk = ManualCluster()
-    caller = desk.call()
+    cluster = ManualCluster()
+    caller = cluster.call()
     assert caller.mount() == []
-    assert desk.usage() is Usage.JOINING
-    desk.settle()
+    assert cluster.usage() is Usage.JOINING
+    cluster.settle()
     assert caller.statuses == [(0, "OK")]
-    assert desk.here.kernel.links == {(F, "n1")}
-    desk.mounted("/mnt")
+    assert cluster.here.kernel.links == {(F, "n1")}
+    cluster.mounted("/mnt")
     assert caller.result() == [(0, "OK")]
-    assert desk.usage() is Usage.USED
-    assert desk.local.mount_points == ("/mnt",)
-    assert desk.local.label == "F"
+    assert cluster.usage() is Usage.USED
+    assert cluster.local.mount_points == ("/mnt",)
+    assert cluster.local.label == "F"
 
 
 def test_mounter_is_answered_after_all_links_exist() -> None:
-    desk = ManualCluster(2)
-    other = desk.client(2, "F")
-    desk.settle()
-    assert desk.nodes[2].clients.get(other) is None, "its mount is finished"
-    caller = desk.call()
+    cluster = ManualCluster(2)
+    other = cluster.client(2, "F")
+    cluster.settle()
+    assert cluster.nodes[2].clients.get(other) is None, "its mount is finished"
+    caller = cluster.call()
     caller.mount()
     while not caller.codes:
-        desk.do(desk.choices()[0])
-    assert (F, "n1") in desk.nodes[2].kernel.links
-    assert {(F, "n1"), (F, "n2")} <= desk.here.kernel.links
+        cluster.do(cluster.choices()[0])
+    assert (F, "n1") in cluster.nodes[2].kernel.links
+    assert {(F, "n1"), (F, "n2")} <= cluster.here.kernel.links
 
 
 def test_further_mount_gets_114_and_one_unmount_does_not_end_the_others() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    caller = desk.call()
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    caller = cluster.call()
     assert caller.mount() == [(ALREADY, "Already mounted, go ahead")]
-    desk.mounted("/mnt/0", "/mnt/1")
+    cluster.mounted("/mnt/0", "/mnt/1")
     assert caller.result() == [(0, "OK")]
 
-    desk.mounted("/mnt/1")
-    assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
-    desk.settle()
-    assert desk.usage() is Usage.USED
-    assert desk.here.kernel.links
+    cluster.mounted("/mnt/1")
+    assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
+    cluster.settle()
+    assert cluster.usage() is Usage.USED
+    assert cluster.here.kernel.links
 
-    desk.mounted()
-    assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.mounted()
+    assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left
 
 
 def test_repeated_unmount_is_decided_by_the_mount_table() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
     for _ in range(3):
-        assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
-        desk.settle()
-        assert desk.usage() is Usage.USED
-        assert list(desk.services) == ["ocfs2"], "the mount should still be listed"
-    desk.mounted()
-    desk.settle()
-    assert desk.left
+        assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
+        cluster.settle()
+        assert cluster.usage() is Usage.USED
+        assert list(cluster.services) == ["ocfs2"], "the mount should still be listed"
+    cluster.mounted()
+    cluster.settle()
+    assert cluster.left
 
 
 def test_an_unmount_is_answered_at_once_without_quorum() -> None:
-    desk = ManualCluster(3)
-    desk.used("ocfs2")
+    cluster = ManualCluster(3)
+    cluster.used("ocfs2")
     for number in (2, 3):
-        desk.power_off(number)
-    desk.settle()
-    assert not desk.state.engine.quorate
-    desk.mounted()
-    assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
-    desk.settle()
-    assert desk.left, "a leave must not wait for other nodes (invariant 18)"
+        cluster.power_off(number)
+    cluster.settle()
+    assert not cluster.state.engine.quorate
+    cluster.mounted()
+    assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left, "a leave must not wait for other nodes (invariant 18)"
 
 
 def test_a_filesystem_seen_mounted_and_then_gone_is_left_without_an_unmount() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.mounted()
-    desk.settle()
-    assert desk.left
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.mounted()
+    cluster.settle()
+    assert cluster.left
 
 
 @pytest.mark.parametrize("usage", [Usage.MOUNTING, Usage.MOUNTING_AGAIN, Usage.RELEASING], ids=lambda x: x.name)
 def test_a_stopped_group_is_reported_beside_the_wait_for_its_client_or_device(usage):
-    desk = ManualCluster()
+    cluster = ManualCluster()
     if usage is not Usage.MOUNTING:
-        desk.used("ocfs2")
+        cluster.used("ocfs2")
     if usage is Usage.RELEASING:
-        desk.here.busy.add("F")
-        desk.mounted()
+        cluster.here.busy.add("F")
+        cluster.mounted()
     else:
-        told_caller(desk)
-    desk.wait(10)
-    desk.ocfs2(1, EngineDown("it was killed"))
-    desk.wait(6)
-    assert desk.usage() is usage
-    waits = [dict(a.fields)["what"] for a in desk.done if isinstance(a, Log) and a.event is Event.WAITING]
+        admitted_caller(cluster)
+    cluster.wait(10)
+    cluster.ocfs2(1, EngineDown("it was killed"))
+    cluster.wait(6)
+    assert cluster.usage() is usage
+    waits = [dict(a.fields)["what"] for a in cluster.done if isinstance(a, Log) and a.event is Event.WAITING]
     assert [what.split()[0] for what in waits] == ["leave" if usage is Usage.RELEASING else "mount", "the", "START"]
 
 
 def test_lazy_unmount_keeps_the_group_until_the_device_is_free() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.here.busy.add("F")
-    desk.mounted()
-    assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
-    desk.wait(60)
-    assert desk.usage() is Usage.RELEASING
-    assert desk.here.kernel.links == {(F, "n1")}
-    assert desk.local.running
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.here.busy.add("F")
+    cluster.mounted()
+    assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
+    cluster.wait(60)
+    assert cluster.usage() is Usage.RELEASING
+    assert cluster.here.kernel.links == {(F, "n1")}
+    assert cluster.local.running
     assert any(
         isinstance(a, Log) and a.event is Event.WAITING and "somebody holds it" in dict(a.fields)["cause"]  # type: ignore[operator]
-        for a in desk.done
+        for a in cluster.done
     ), "a wait must be logged with its reason (invariant 17)"
-    desk.here.busy.clear()
-    desk.wait(2)
-    assert desk.left
+    cluster.here.busy.clear()
+    cluster.wait(2)
+    assert cluster.left
 
 
 def test_the_device_is_never_opened_exclusively_between_mount_and_its_outcome() -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk)
-    desk.wait(30)
-    desk.mounted("/mnt")
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
+    cluster.wait(30)
+    cluster.mounted("/mnt")
     caller.result()
-    desk.wait(30)
-    assert not [a for a in desk.done if isinstance(a, do.CheckDevice)]
+    cluster.wait(30)
+    assert not [a for a in cluster.done if isinstance(a, do.CheckDevice)]
 
 
 def test_mount_that_reappears_while_the_device_is_awaited_is_kept() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.here.busy.add("F")
-    desk.mounted()
-    waiter = desk.call()
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.here.busy.add("F")
+    cluster.mounted()
+    waiter = cluster.call()
     assert waiter.mount() == []
-    desk.mounted("/mnt")
+    cluster.mounted("/mnt")
     assert waiter.codes == [ALREADY]
-    desk.mounted("/mnt", "/mnt2")
+    cluster.mounted("/mnt", "/mnt2")
     waiter.result()
-    assert desk.usage() is Usage.USED
-    desk.here.busy.clear()
-    desk.wait(5)
-    assert desk.usage() is Usage.USED
+    assert cluster.usage() is Usage.USED
+    cluster.here.busy.clear()
+    cluster.wait(5)
+    assert cluster.usage() is Usage.USED
 
 
 # a mount during a leave
@@ -186,66 +186,66 @@ def test_mount_that_reappears_while_the_device_is_awaited_is_kept() -> None:
 
 @pytest.mark.parametrize("busy", [True, False], ids=["releasing", "leaving"])
 def test_a_mount_during_a_leave_waits_for_the_leave_and_then_joins(busy: bool) -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
     if busy:
-        desk.here.busy.add("F")
-    desk.mounted()
-    assert desk.usage() is (Usage.RELEASING if busy else Usage.LEAVING)
-    waiter, second = desk.call(), desk.call()
+        cluster.here.busy.add("F")
+    cluster.mounted()
+    assert cluster.usage() is (Usage.RELEASING if busy else Usage.LEAVING)
+    waiter, second = cluster.call(), cluster.call()
     assert waiter.mount() == []
     assert second.mount() == [(EBUSY, "Another mount is in progress")]
-    begun = len(desk.done)
-    desk.here.busy.clear()
-    desk.wait(2)
+    begun = len(cluster.done)
+    cluster.here.busy.clear()
+    cluster.wait(2)
     assert waiter.statuses == [(0, "OK")]
-    events = [a.event for a in desk.done[begun:] if isinstance(a, Log)]
+    events = [a.event for a in cluster.done[begun:] if isinstance(a, Log)]
     assert events.index(Event.LEFT) < events.index(Event.JOIN_ASKED)
-    desk.mounted("/mnt")
+    cluster.mounted("/mnt")
     assert waiter.result() == [(0, "OK")]
-    assert desk.usage() is Usage.USED
+    assert cluster.usage() is Usage.USED
 
 
 def test_client_waiting_for_a_leave_may_disconnect() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.here.busy.add("F")
-    desk.mounted()
-    waiter = desk.call()
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.here.busy.add("F")
+    cluster.mounted()
+    waiter = cluster.call()
     waiter.mount()
     waiter.close()
-    desk.here.busy.clear()
-    desk.wait(2)
-    assert desk.left
+    cluster.here.busy.clear()
+    cluster.wait(2)
+    assert cluster.left
     assert waiter.codes == []
 
 
 def test_client_waiting_for_a_leave_learns_at_its_deadline_what_uses_the_device() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.here.busy.add("F")
-    desk.mounted()
-    waiter = desk.call()
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.here.busy.add("F")
+    cluster.mounted()
+    waiter = cluster.call()
     waiter.mount()
-    desk.wait(301)
+    cluster.wait(301)
     assert waiter.codes == [ETIMEDOUT]
     assert "gave up after 300 s" in waiter.statuses[0][1]
     assert "somebody holds it" in waiter.statuses[0][1]
-    desk.here.busy.clear()
-    desk.wait(2)
-    assert desk.left
+    cluster.here.busy.clear()
+    cluster.wait(2)
+    assert cluster.left
 
 
 def test_another_device_with_the_same_uuid_does_not_end_the_wait_for_the_first() -> None:
     """A snapshot of F is mounted while `umount -l` still holds F. The daemon must keep checking F's device."""
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.here.busy.add("F")
-    desk.mounted()
-    desk.done.clear()
-    answer = desk.call().mount(device="snapshot")
-    desk.wait(5)
-    assert {a.path for a in desk.done if isinstance(a, do.CheckDevice)} == {"/dev/F"}
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.here.busy.add("F")
+    cluster.mounted()
+    cluster.done.clear()
+    answer = cluster.call().mount(device="snapshot")
+    cluster.wait(5)
+    assert {a.path for a in cluster.done if isinstance(a, do.CheckDevice)} == {"/dev/F"}
     assert [code for code, _ in answer] == [EINVAL]
 
 
@@ -253,45 +253,45 @@ def test_another_device_with_the_same_uuid_does_not_end_the_wait_for_the_first()
 
 
 def test_clients_of_2007_mount_unmount_and_are_told_apart_by_their_mount_points() -> None:
-    desk = ManualCluster()
-    desk.used("/mnt/a")
-    again = desk.call().mount("/mnt/a")
+    cluster = ManualCluster()
+    cluster.used("/mnt/a")
+    again = cluster.call().mount("/mnt/a")
     assert again[0][0] == EBUSY
     assert f"Filesystem {F} is already mounted on /mnt/a" in again[0][1]
 
-    second = desk.call()
+    second = cluster.call()
     assert [code for code, _ in second.mount("/mnt/b")] == [ALREADY]
-    desk.mounted("/mnt/a", "/mnt/b")
+    cluster.mounted("/mnt/a", "/mnt/b")
     assert second.result(0, "/mnt/b") == [(0, "OK")]
-    assert sorted(desk.services) == ["/mnt/a", "/mnt/b"]
+    assert sorted(cluster.services) == ["/mnt/a", "/mnt/b"]
 
-    desk.mounted("/mnt/b")
-    assert desk.call("umount.ocfs2").unmount("/mnt/a") == [(0, "OK")]
-    desk.settle()
-    assert desk.usage() is Usage.USED
-    assert sorted(desk.services) == ["/mnt/b"]
-    desk.mounted()
-    assert desk.call("umount.ocfs2").unmount("/mnt/b") == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.mounted("/mnt/b")
+    assert cluster.call("umount.ocfs2").unmount("/mnt/a") == [(0, "OK")]
+    cluster.settle()
+    assert cluster.usage() is Usage.USED
+    assert sorted(cluster.services) == ["/mnt/b"]
+    cluster.mounted()
+    assert cluster.call("umount.ocfs2").unmount("/mnt/b") == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left
 
 
 def test_a_mount_point_that_the_table_no_longer_shows_can_be_mounted_again() -> None:
-    desk = ManualCluster()
-    desk.used("/mnt/a", "/mnt/b")
-    desk.mounted("/mnt/b")
-    again = desk.call()
+    cluster = ManualCluster()
+    cluster.used("/mnt/a", "/mnt/b")
+    cluster.mounted("/mnt/b")
+    again = cluster.call()
     assert [code for code, _ in again.mount("/mnt/a")] == [ALREADY]
-    desk.mounted("/mnt/a", "/mnt/b")
+    cluster.mounted("/mnt/a", "/mnt/b")
     assert again.result(0, "/mnt/a") == [(0, "OK")]
 
 
 def test_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
-    desk = ManualCluster()
-    desk.used("/mnt/a")
-    told_caller(desk, "/mnt/b").close()
-    assert sorted(desk.services) == ["/mnt/a"]
-    assert desk.usage() is Usage.USED
+    cluster = ManualCluster()
+    cluster.used("/mnt/a")
+    admitted_caller(cluster, "/mnt/b").close()
+    assert sorted(cluster.services) == ["/mnt/a"]
+    assert cluster.usage() is Usage.USED
 
 
 # holders: tools, and regions started by hand
@@ -300,160 +300,160 @@ def test_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
 @pytest.mark.parametrize("tool", TOOLS)
 @pytest.mark.parametrize("end", ["unmount", "process"])
 def test_a_tool_holds_until_unmount_or_the_end_of_its_process(tool: str, end: str) -> None:
-    desk = ManualCluster()
-    caller = desk.call(tool)
+    cluster = ManualCluster()
+    caller = cluster.call(tool)
     caller.mount(tool)
-    desk.settle()
+    cluster.settle()
     assert caller.result(0, tool) == [(0, "OK")]
-    watched = [a for a in desk.done if isinstance(a, do.WatchProcess)]
+    watched = [a for a in cluster.done if isinstance(a, do.WatchProcess)]
     assert [(a.pid, a.started) for a in watched] == [(caller.peer.pid, caller.peer.started)]
     caller.close()
-    desk.settle()
-    assert desk.usage() is Usage.USED, "closing the connection must not end the tool's hold"
+    cluster.settle()
+    assert cluster.usage() is Usage.USED, "closing the connection must not end the tool's hold"
     if end == "unmount":
-        assert desk.call(tool).unmount(tool) == [(0, "OK")]
+        assert cluster.call(tool).unmount(tool) == [(0, "OK")]
     else:
-        desk.ocfs2(1, told.ProcessEnded(caller.peer.pid, caller.peer.started + 1))
-        desk.settle()
-        assert desk.usage() is Usage.USED, "another process with the same pid"
-        desk.ocfs2(1, told.ProcessEnded(caller.peer.pid, caller.peer.started))
-    desk.settle()
-    assert desk.left
+        cluster.ocfs2(1, ev.ProcessEnded(caller.peer.pid, caller.peer.started + 1))
+        cluster.settle()
+        assert cluster.usage() is Usage.USED, "another process with the same pid"
+        cluster.ocfs2(1, ev.ProcessEnded(caller.peer.pid, caller.peer.started))
+    cluster.settle()
+    assert cluster.left
 
 
 def test_second_tool_is_told_the_pid_of_the_running_one() -> None:
-    desk = ManualCluster()
-    desk.used("fsck.ocfs2")
-    code, text = desk.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
+    cluster = ManualCluster()
+    cluster.used("fsck.ocfs2")
+    code, text = cluster.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
     assert code == EBUSY
     assert "fsck.ocfs2" in text
     assert "pid" in text
 
 
 def test_tool_can_report_a_dlm_failure_as_a_com_err_code() -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk, "fsck.ocfs2")
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster, "fsck.ocfs2")
     assert caller.result(-1485330940, "fsck.ocfs2") == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.settle()
+    assert cluster.left
 
 
 def test_manual_region_ends_only_by_unmount() -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk, MINE)
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster, MINE)
     assert caller.result(0, MINE) == [(0, "OK")]
     caller.close()
-    desk.ocfs2(1, told.ProcessEnded(caller.peer.pid, caller.peer.started))
-    desk.wait(1000)
-    assert desk.usage() is Usage.USED
-    assert desk.call("ocfs2_hb_ctl").unmount("somebody else's")[0][0] == ENOENT
-    assert desk.call("ocfs2_hb_ctl").unmount(MINE) == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.ocfs2(1, ev.ProcessEnded(caller.peer.pid, caller.peer.started))
+    cluster.wait(1000)
+    assert cluster.usage() is Usage.USED
+    assert cluster.call("ocfs2_hb_ctl").unmount("somebody else's")[0][0] == ENOENT
+    assert cluster.call("ocfs2_hb_ctl").unmount(MINE) == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left
 
 
 def test_mounts_and_holders_each_keep_the_group() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2", "fsck.ocfs2", MINE)
-    desk.mounted()
-    assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")], "it comes from inside the last umount(2)"
-    assert desk.call("ocfs2_hb_ctl").unmount()[0][0] == ENOENT
-    assert sorted(desk.services) == sorted([MINE, "fsck.ocfs2"])
-    assert desk.call("fsck.ocfs2").unmount("fsck.ocfs2") == [(0, "OK")]
-    desk.settle()
-    assert desk.usage() is Usage.USED
-    assert desk.call().unmount(MINE) == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster = ManualCluster()
+    cluster.used("ocfs2", "fsck.ocfs2", MINE)
+    cluster.mounted()
+    assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")], "it comes from inside the last umount(2)"
+    assert cluster.call("ocfs2_hb_ctl").unmount()[0][0] == ENOENT
+    assert sorted(cluster.services) == sorted([MINE, "fsck.ocfs2"])
+    assert cluster.call("fsck.ocfs2").unmount("fsck.ocfs2") == [(0, "OK")]
+    cluster.settle()
+    assert cluster.usage() is Usage.USED
+    assert cluster.call().unmount(MINE) == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left
 
 
 # clients that die, and answers that cannot be delivered
 
 
-@pytest.mark.parametrize("heard", [True, False], ids=["join said", "join not said"])
+@pytest.mark.parametrize("heard", [True, False], ids=["join sent", "join not sent"])
 def test_a_client_that_dies_before_its_status_leaves_nothing(heard: bool) -> None:
-    desk = ManualCluster() if heard else ManualCluster(1, up=())
+    cluster = ManualCluster() if heard else ManualCluster(1, up=())
     if not heard:
-        desk.start_ocfs2(1)
-        desk.here.power = True
-    caller = desk.call()
+        cluster.start_ocfs2(1)
+        cluster.here.power = True
+    caller = cluster.call()
     assert caller.mount() == []
     caller.close()
-    desk.settle()
-    assert F not in desk.state.locals
-    assert F not in desk.here.kernel.regions
+    cluster.settle()
+    assert F not in cluster.state.locals
+    assert F not in cluster.here.kernel.regions
     assert caller.codes == []
 
 
 def test_a_withdrawal_that_comes_too_late_ends_in_a_leave() -> None:
-    desk = ManualCluster(2)
-    desk.client(2, "F")
-    desk.settle()
-    caller = desk.call()
+    cluster = ManualCluster(2)
+    cluster.client(2, "F")
+    cluster.settle()
+    caller = cluster.call()
     caller.mount()
-    while (F, "n1") not in desk.nodes[2].kernel.links:
-        desk.do(desk.choices()[0])
+    while (F, "n1") not in cluster.nodes[2].kernel.links:
+        cluster.do(cluster.choices()[0])
     caller.close()
-    desk.settle()
-    assert desk.left
-    assert (F, "n1") not in desk.nodes[2].kernel.links
+    cluster.settle()
+    assert cluster.left
+    assert (F, "n1") not in cluster.nodes[2].kernel.links
     assert caller.codes == []
 
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_a_client_that_dies_after_its_status_is_resolved_by_the_kernel(mounted: bool) -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk)
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
     if mounted:
-        desk.here.mounts["F"] = ["/mnt"]
+        cluster.here.mounts["F"] = ["/mnt"]
     caller.close()
-    desk.settle()
+    cluster.settle()
     if mounted:
-        assert desk.usage() is Usage.USED
-        assert list(desk.services) == ["ocfs2"]
-        desk.mounted()
-        desk.settle()
-    assert desk.left
+        assert cluster.usage() is Usage.USED
+        assert list(cluster.services) == ["ocfs2"]
+        cluster.mounted()
+        cluster.settle()
+    assert cluster.left
 
 
 @pytest.mark.parametrize("mounted", [True, False])
 @pytest.mark.parametrize("service", ["ocfs2", "/mnt/b", "fsck.ocfs2"])
 def test_client_dying_after_114_does_not_affect_the_others(mounted: bool, service: str) -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    caller = told_caller(desk, service)
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    caller = admitted_caller(cluster, service)
     if mounted:
-        desk.here.mounts["F"].append("/mnt/b")
+        cluster.here.mounts["F"].append("/mnt/b")
     caller.close()
-    desk.settle()
-    assert desk.usage() is Usage.USED
-    assert "fsck.ocfs2" not in desk.services, "a tool holds only after its MRESULT"
-    assert desk.call().mount()[0][0] == ALREADY, "the next client should be served"
+    cluster.settle()
+    assert cluster.usage() is Usage.USED
+    assert "fsck.ocfs2" not in cluster.services, "a tool holds only after its MRESULT"
+    assert cluster.call().mount()[0][0] == ALREADY, "the next client should be served"
 
 
 def test_mount_may_appear_in_the_table_after_the_client_has_exited() -> None:
     """The device is still in use, so the group is kept until the table is read, and then permanently."""
-    desk = ManualCluster()
-    caller = told_caller(desk)
-    desk.here.busy.add("F")
-    desk.ocfs2(1, told.ClientClosed(caller.connection))
-    assert desk.usage() is Usage.RELEASING
-    desk.mounted("/mnt")
-    desk.wait(5)
-    assert desk.usage() is Usage.USED
-    assert desk.here.kernel.links
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
+    cluster.here.busy.add("F")
+    cluster.ocfs2(1, ev.ClientClosed(caller.connection))
+    assert cluster.usage() is Usage.RELEASING
+    cluster.mounted("/mnt")
+    cluster.wait(5)
+    assert cluster.usage() is Usage.USED
+    assert cluster.here.kernel.links
 
 
 def test_client_exit_after_mresult_changes_nothing() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    caller = desk.call()
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    caller = cluster.call()
     caller.mount()
     caller.result()
     caller.close()
-    desk.settle()
-    assert desk.usage() is Usage.USED
-    assert caller.connection not in desk.state.sessions
+    cluster.settle()
+    assert cluster.usage() is Usage.USED
+    assert caller.connection not in cluster.state.sessions
 
 
 # MRESULT
@@ -461,43 +461,43 @@ def test_client_exit_after_mresult_changes_nothing() -> None:
 
 @pytest.mark.parametrize("code", [19, -1485330940, 2**31 - 1, -(2**31)])
 def test_a_first_mount_that_failed_is_left_and_mresult_never_echoes_its_error(code: int) -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk)
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
     assert caller.result(code) == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.settle()
+    assert cluster.left
 
 
 def test_a_further_mount_that_failed_keeps_the_first() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    assert told_caller(desk).result(5) == [(0, "OK")]
-    desk.settle()
-    assert desk.usage() is Usage.USED
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    assert admitted_caller(cluster).result(5) == [(0, "OK")]
+    cluster.settle()
+    assert cluster.usage() is Usage.USED
 
 
 def test_mount_that_is_gone_before_its_mresult_is_left() -> None:
     """A mounts, B unmounts at once, and only then A's MRESULT 0 arrives. The table decides (invariant 12)."""
-    desk = ManualCluster()
-    caller = told_caller(desk)
-    desk.mounted("/mnt")
-    desk.mounted()
-    desk.call("ocfs2_hb_ctl").unmount()
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
+    cluster.mounted("/mnt")
+    cluster.mounted()
+    cluster.call("ocfs2_hb_ctl").unmount()
     assert caller.result() == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.settle()
+    assert cluster.left
 
 
 def test_mount_that_no_table_shows_is_trusted_until_unmount() -> None:
     """The daemon cannot see a mount in another mount namespace."""
-    desk = ManualCluster()
-    caller = told_caller(desk)
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
     assert caller.result() == [(0, "OK")]
-    desk.wait(1000)
-    assert desk.usage() is Usage.USED
-    assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
-    desk.settle()
-    assert desk.left
+    cluster.wait(1000)
+    assert cluster.usage() is Usage.USED
+    assert cluster.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left
 
 
 @pytest.mark.parametrize(
@@ -510,33 +510,33 @@ def test_mount_that_no_table_shows_is_trusted_until_unmount() -> None:
     ],
 )
 def test_mismatched_mresult_is_refused_and_the_operation_stays_open(message: MountResult, code: int) -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk)
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
     for _ in range(3):
         assert [c for c, _ in caller.send(message)] == [code]
-        assert desk.usage() is Usage.MOUNTING
-    desk.mounted("/mnt")
+        assert cluster.usage() is Usage.MOUNTING
+    cluster.mounted("/mnt")
     assert caller.result() == [(0, "OK")]
-    assert desk.usage() is Usage.USED
+    assert cluster.usage() is Usage.USED
 
 
 def test_an_mresult_with_a_bad_number_leaves_the_operation_open() -> None:
-    desk = ManualCluster()
-    caller = told_caller(desk)
+    cluster = ManualCluster()
+    caller = admitted_caller(cluster)
     text = "Invalid error code string: zz"
     assert caller.garble(EINVAL, text) == [(EINVAL, text)]
     assert caller.result() == [(0, "OK")]
 
 
 def test_an_mresult_without_its_mount_is_answered_22() -> None:
-    desk = ManualCluster()
-    assert desk.call().result() == [(EINVAL, "Client is not attached to a mountgroup")]
-    caller = desk.call()
+    cluster = ManualCluster()
+    assert cluster.call().result() == [(EINVAL, "Client is not attached to a mountgroup")]
+    caller = cluster.call()
     caller.mount()
     assert caller.result() == [(EINVAL, "MRESULT before the answer to MOUNT")]
-    desk.settle()
+    cluster.settle()
     assert caller.codes == [EINVAL, 0], "its MOUNT should still be answered"
-    assert desk.call().result()[0][0] == EINVAL, "another connection cannot send the result"
+    assert cluster.call().result()[0][0] == EINVAL, "another connection cannot send the result"
     caller.result(5)
     assert caller.result()[0][0] == EINVAL, "a second MRESULT should be refused"
 
@@ -544,48 +544,48 @@ def test_an_mresult_without_its_mount_is_answered_22() -> None:
 # busy
 
 
-@pytest.mark.parametrize("waits", [True, False], ids=["waiting", "told"])
+@pytest.mark.parametrize("waits", [True, False], ids=["waiting", "answered"])
 def test_one_connection_mounts_one_thing_at_a_time(waits: bool) -> None:
-    desk = ManualCluster()
-    caller = desk.call()
+    cluster = ManualCluster()
+    caller = cluster.call()
     caller.mount()
     if not waits:
-        desk.settle()
+        cluster.settle()
     assert caller.mount(fs="G") == [(EBUSY, "Another mount is in progress")]
-    assert uuid("G") not in desk.state.locals
-    desk.settle()
+    assert uuid("G") not in cluster.state.locals
+    cluster.settle()
     assert caller.codes == ([EBUSY, 0] if waits else [0, EBUSY])
     assert caller.result() == [(0, "OK")]
     assert caller.mount(fs="G") == []
-    desk.settle()
+    cluster.settle()
     assert caller.codes[-1] == 0, "a connection can mount again afterwards"
 
 
 def test_one_of_500_concurrent_first_mounts_wins_and_the_others_get_16() -> None:
-    desk = ManualCluster()
-    callers = [desk.call() for _ in range(500)]
+    cluster = ManualCluster()
+    callers = [cluster.call() for _ in range(500)]
     at_once = [c.mount() for c in callers]
     assert at_once[0] == []
     assert at_once[1:] == [[(EBUSY, "Another mount is in progress")]] * 499
-    desk.settle()
+    cluster.settle()
     assert callers[0].codes == [0]
     assert all(c.codes == [EBUSY] for c in callers[1:])
     for c in callers[1:]:
         c.close()
-    assert desk.usage() is Usage.MOUNTING
+    assert cluster.usage() is Usage.MOUNTING
     assert callers[0].result() == [(0, "OK")]
 
 
 def test_an_unmount_does_not_take_over_a_mount_in_progress() -> None:
-    desk = ManualCluster()
-    caller = desk.call()
+    cluster = ManualCluster()
+    caller = cluster.call()
     caller.mount()
     busy = [(EBUSY, "Another mount is in progress")]
-    assert desk.call().unmount() == busy
-    desk.settle()
-    assert desk.call().unmount() == busy
-    desk.mounted("/mnt")
+    assert cluster.call().unmount() == busy
+    cluster.settle()
+    assert cluster.call().unmount() == busy
+    cluster.mounted("/mnt")
     assert caller.result() == [(0, "OK")]
-    second = told_caller(desk)
-    assert desk.call().unmount() == busy
+    second = admitted_caller(cluster)
+    assert cluster.call().unmount() == busy
     assert second.result() == [(0, "OK")]

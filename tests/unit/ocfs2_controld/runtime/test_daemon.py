@@ -32,7 +32,7 @@ from libo2cb.sandbox.kernel.home import boot, set_fault
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from libo2cb.threads import MAX_IDLE, in_thread
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone, ProcessEnded
 from ocfs2_controld.drivers.links.kernel import RegionCalls
@@ -59,7 +59,7 @@ VOLUME = Path(power.__file__).with_name("volume.img")
 
 
 @pytest.fixture
-def hands(tmp_path: Path) -> RegionCalls:
+def executor(tmp_path: Path) -> RegionCalls:
     """A kernel with two complete nodes and one that has no attributes."""
     boot(tmp_path)
     kernel = TreeKernel(SandboxFs(tmp_path))
@@ -79,67 +79,67 @@ LINKED = (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), CallKern
 UNLINKED = (CallKernel(Call.UNLINK, F, 1), CallKernel(Call.UNLINK, F, 2), CallKernel(Call.REMOVE_REGION, F))
 
 
-def test_kernel_calls_are_made_in_order_and_read_back(hands: RegionCalls) -> None:
-    assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
-    assert hands.kernel.links("demo", F) == ["node 1", "node 2"]
-    hands.carry_out("demo", [CallKernel(Call.MAKE_REGION, G)])
-    assert hands.found().regions == FrozenMap({F: (1, 2), G: ()})
-    assert codes(hands.carry_out("demo", UNLINKED)) == [0, 0, 0]
-    assert hands.kernel.regions("demo") == [G]
+def test_kernel_calls_are_made_in_order_and_read_back(executor: RegionCalls) -> None:
+    assert codes(executor.carry_out("demo", LINKED)) == [0, 0, 0]
+    assert executor.kernel.links("demo", F) == ["node 1", "node 2"]
+    executor.carry_out("demo", [CallKernel(Call.MAKE_REGION, G)])
+    assert executor.found().regions == FrozenMap({F: (1, 2), G: ()})
+    assert codes(executor.carry_out("demo", UNLINKED)) == [0, 0, 0]
+    assert executor.kernel.regions("demo") == [G]
 
 
-def test_repeated_kernel_calls_succeed(hands: RegionCalls) -> None:
-    hands.carry_out("demo", LINKED)
-    assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
-    hands.carry_out("demo", UNLINKED)
-    assert codes(hands.carry_out("demo", UNLINKED)) == [0, 0, 0]
+def test_repeated_kernel_calls_succeed(executor: RegionCalls) -> None:
+    executor.carry_out("demo", LINKED)
+    assert codes(executor.carry_out("demo", LINKED)) == [0, 0, 0]
+    executor.carry_out("demo", UNLINKED)
+    assert codes(executor.carry_out("demo", UNLINKED)) == [0, 0, 0]
 
 
-def test_a_number_without_a_complete_node_is_refused(hands: RegionCalls) -> None:
-    hands.carry_out("demo", LINKED)
-    (done,) = hands.carry_out("demo", [CallKernel(Call.LINK, F, 3)])
+def test_a_number_without_a_complete_node_is_refused(executor: RegionCalls) -> None:
+    executor.carry_out("demo", LINKED)
+    (done,) = executor.carry_out("demo", [CallKernel(Call.LINK, F, 3)])
     assert done.errno == errno.ENOENT
     assert "no complete node" in done.why
     assert (done.call, done.fs, done.number) == (Call.LINK, F, 3)
 
 
-def test_node_number_is_looked_up_again_after_its_directory_changed(hands: RegionCalls) -> None:
-    assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
-    hands.carry_out("demo", UNLINKED)
+def test_node_number_is_looked_up_again_after_its_directory_changed(executor: RegionCalls) -> None:
+    assert codes(executor.carry_out("demo", LINKED)) == [0, 0, 0]
+    executor.carry_out("demo", UNLINKED)
     for name in ("node 1", "node 2"):
-        hands.kernel.remove_node("demo", name)
+        executor.kernel.remove_node("demo", name)
     # Number 2 is the directory that number 1 was, and number 1 is a new one.
-    o2cb_add_node(hands.kernel, "demo", NodeIdentity(2, "10.0.0.12", 7777, "node 1"))
-    o2cb_add_node(hands.kernel, "demo", NodeIdentity(1, "10.0.0.11", 7777, "another"))
-    assert codes(hands.carry_out("demo", LINKED[:2])) == [0, 0]
-    assert hands.kernel.links("demo", F) == ["another"]
-    assert codes(hands.carry_out("demo", LINKED[2:])) == [0]
-    assert hands.kernel.links("demo", F) == ["another", "node 1"]
+    o2cb_add_node(executor.kernel, "demo", NodeIdentity(2, "10.0.0.12", 7777, "node 1"))
+    o2cb_add_node(executor.kernel, "demo", NodeIdentity(1, "10.0.0.11", 7777, "another"))
+    assert codes(executor.carry_out("demo", LINKED[:2])) == [0, 0]
+    assert executor.kernel.links("demo", F) == ["another"]
+    assert codes(executor.carry_out("demo", LINKED[2:])) == [0]
+    assert executor.kernel.links("demo", F) == ["another", "node 1"]
 
 
-def test_refused_call_is_reported_and_the_next_one_is_made(hands: RegionCalls, tmp_path: Path) -> None:
+def test_refused_call_is_reported_and_the_next_one_is_made(executor: RegionCalls, tmp_path: Path) -> None:
     set_fault(tmp_path, "symlink", "*/node 1", errno.EPERM)
-    done = hands.carry_out("demo", LINKED)
+    done = executor.carry_out("demo", LINKED)
     assert codes(done) == [0, errno.EPERM, 0]
     assert "EPERM" in done[1].why
-    (full,) = hands.carry_out("demo", [CallKernel(Call.REMOVE_REGION, F)])
+    (full,) = executor.carry_out("demo", [CallKernel(Call.REMOVE_REGION, F)])
     assert full.errno == errno.ENOTEMPTY
 
 
-def test_link_with_another_name_is_not_reported_as_removed(hands: RegionCalls, tmp_path: Path) -> None:
-    hands.carry_out("demo", LINKED[:1])
+def test_link_with_another_name_is_not_reported_as_removed(executor: RegionCalls, tmp_path: Path) -> None:
+    executor.carry_out("demo", LINKED[:1])
     SandboxFs(tmp_path).symlink("demo/node/node 1", f"demo/heartbeat/{F}/alias")
-    assert hands.found().regions[F] == (1,)
-    (done,) = hands.carry_out("demo", [CallKernel(Call.UNLINK, F, 1)])
+    assert executor.found().regions[F] == (1,)
+    (done,) = executor.carry_out("demo", [CallKernel(Call.UNLINK, F, 1)])
     assert done.errno == errno.ENOENT
     assert "manually" in done.why
 
 
-def test_unreadable_tree_is_an_error_and_not_empty(hands: RegionCalls, tmp_path: Path) -> None:
-    hands.carry_out("demo", LINKED)
+def test_unreadable_tree_is_an_error_and_not_empty(executor: RegionCalls, tmp_path: Path) -> None:
+    executor.carry_out("demo", LINKED)
     set_fault(tmp_path, "listdir", "demo/heartbeat*", errno.EIO)
     with pytest.raises(KernelRefusal):
-        hands.found()
+        executor.found()
 
 
 # Devices.
@@ -195,9 +195,9 @@ def test_mount_that_goes_during_startup_is_reported_as_gone(tmp_path: Path, volu
 
     async def scenario() -> None:
         mounted = MountMonitor(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None)
-        assert await mounted.read() == told.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
+        assert await mounted.read() == ev.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
         table.leave("/mnt/a")  # before the watch starts, and before the controller has the first table
-        assert await mounted.changes_before([]) == [told.MountsRead(EMPTY)]
+        assert await mounted.changes_before([]) == [ev.MountsRead(EMPTY)]
         assert await mounted.changes_before([]) == []
 
     asyncio.run(scenario())
@@ -379,43 +379,43 @@ def test_process_exit_is_reported_once_even_if_it_came_before_the_watch() -> Non
 
 def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) -> None:
     async def scenario() -> None:
-        heard: asyncio.Queue[told.Event] = asyncio.Queue()
+        received: asyncio.Queue[ev.Event] = asyncio.Queue()
         notes: list[object] = []
         granter = Granter(tmp_path)
-        neighbour = OrderingClient(granter.server.name, US, heard.put_nowait, notes.append)
+        neighbour = OrderingClient(granter.server.name, US, received.put_nowait, notes.append)
 
-        async def following() -> told.Event:
-            return await asyncio.wait_for(heard.get(), DEADLINE)
+        async def following() -> ev.Event:
+            return await asyncio.wait_for(received.get(), DEADLINE)
 
         neighbour.start()
         down = await following()
-        assert isinstance(down, told.OrderingDown)
+        assert isinstance(down, ev.OrderingDown)
         granter.server.listen()
-        assert await following() == told.OrderingUp()
+        assert await following() == ev.OrderingUp()
         to = await asyncio.wait_for(granter.connected.get(), DEADLINE)
         key = (3, "10.0.0.13", 7777)
 
         granter.send(to, ordering.Locked(1), 3)
-        assert await following() == told.OrderingReceived(ordering.Locked(1), descriptor=True)
+        assert await following() == ev.OrderingReceived(ordering.Locked(1), descriptor=True)
         neighbour.next_descriptor()
         neighbour.keep(key)
         neighbour.drop()  # there is no other
         assert not granter.is_free(3)
         granter.send(to, ordering.Locked(2), 4)
-        assert await following() == told.OrderingReceived(ordering.Locked(2), descriptor=True)
+        assert await following() == ev.OrderingReceived(ordering.Locked(2), descriptor=True)
         neighbour.next_descriptor()
         neighbour.drop()
         assert granter.is_free(4)
         granter.send(to, ordering.Waiting(5, "a change is queued"), 5)
-        assert await following() == told.OrderingReceived(ordering.Waiting(5, "a change is queued"), descriptor=False)
+        assert await following() == ev.OrderingReceived(ordering.Waiting(5, "a change is queued"), descriptor=False)
         assert granter.is_free(5)
         granter.send(to, ordering.Locked(3))
-        assert await following() == told.OrderingReceived(ordering.Locked(3), descriptor=False)
+        assert await following() == ev.OrderingReceived(ordering.Locked(3), descriptor=False)
         neighbour.close_lock(key)
         assert granter.is_free(3)
         to.send(b"NONSENSE".ljust(RECORD, b"\0"))
         granter.send(to, ordering.Queued(4, "later"))
-        assert await following() == told.OrderingReceived(ordering.Queued(4, "later"), descriptor=False)
+        assert await following() == ev.OrderingReceived(ordering.Queued(4, "later"), descriptor=False)
         assert len(notes) == 2  # LOCKED without its lock, and nonsense
 
         granter.send(to, ordering.Locked(5), 3)
@@ -424,7 +424,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
         neighbour.keep(key)
         to.close()
         gone = await following()
-        assert isinstance(gone, told.OrderingDown)
+        assert isinstance(gone, ev.OrderingDown)
         # A lock is a descriptor, so it outlives the connection, and ends with us.
         assert not granter.is_free(3)
         neighbour.close()
@@ -438,7 +438,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
 # Clients.
 
 
-class Desk:
+class ClientSocket:
     """The client socket, and the events that the controller would get."""
 
     def __init__(
@@ -447,7 +447,7 @@ class Desk:
         trusted: frozenset[int] = US,
         refusal: Callable[[], tuple[int, str] | None] = lambda: None,
     ) -> None:
-        self.told: asyncio.Queue[told.Event] = asyncio.Queue()
+        self.told: asyncio.Queue[ev.Event] = asyncio.Queue()
         self.notes: list[object] = []
         self.name = str(name)
         self.clients = ClientServer(
@@ -460,7 +460,7 @@ class Desk:
             refusal=refusal,
         )
 
-    async def following(self) -> told.Event:
+    async def following(self) -> ev.Event:
         event = await asyncio.wait_for(self.told.get(), DEADLINE)
         self.clients.resume_after([event])
         return event
@@ -470,7 +470,7 @@ class Desk:
         sock.setblocking(False)
         sock.connect(self.name)
         opened = await self.following()
-        assert isinstance(opened, told.ClientOpened)
+        assert isinstance(opened, ev.ClientOpened)
         return sock, opened.connection
 
 
@@ -489,14 +489,16 @@ async def answers(sock: socket.socket, count: int) -> list[client.ClientMessage]
     return found
 
 
-def at_desk(path: Path, scenario: Callable[[Desk], Awaitable[None]], trusted: frozenset[int] = US) -> None:
+def with_client_socket(
+    path: Path, scenario: Callable[[ClientSocket], Awaitable[None]], trusted: frozenset[int] = US
+) -> None:
     async def whole() -> None:
-        desk = Desk(path / "clients", trusted)
-        desk.clients.server.listen()
+        sockets = ClientSocket(path / "clients", trusted)
+        sockets.clients.server.listen()
         try:
-            await scenario(desk)
+            await scenario(sockets)
         finally:
-            await desk.clients.finish()
+            await sockets.clients.finish()
 
     asyncio.run(whole())
 
@@ -506,40 +508,40 @@ def mount(device: Path) -> client.Mount:
 
 
 def test_mount_is_passed_on_with_its_device_and_later_requests_stay_in_order(tmp_path: Path, volume: Path) -> None:
-    async def scenario(desk: Desk) -> None:
-        sock, number = await desk.connect()
+    async def scenario(sockets: ClientSocket) -> None:
+        sock, number = await sockets.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, mount(volume), unmount, mount(tmp_path / "none"), client.ListClusters())
         device = str(identify(str(volume)))
-        assert await desk.following() == told.ClientRequest(number, mount(volume), device, None, "demo")
-        assert await desk.following() == told.ClientRequest(number, unmount)
-        failed = await desk.following()
-        assert isinstance(failed, told.ClientRequest)
+        assert await sockets.following() == ev.ClientRequest(number, mount(volume), device, None, "demo")
+        assert await sockets.following() == ev.ClientRequest(number, unmount)
+        failed = await sockets.following()
+        assert isinstance(failed, ev.ClientRequest)
         assert failed.problem is not None
         assert failed.device is None
         assert client.Item("the answer to LISTCLUSTERS") in await answers(sock, 3)
         sock.close()
-        assert await desk.following() == told.ClientClosed(number)
+        assert await sockets.following() == ev.ClientClosed(number)
 
-    at_desk(tmp_path, scenario)
+    with_client_socket(tmp_path, scenario)
 
 
 def test_mounts_carry_the_kernels_refusal_while_it_cannot_serve_them(tmp_path: Path, volume: Path) -> None:
     refusals: list[tuple[int, str] | None] = [(errno.EPERM, "this kernel takes no links"), None]
 
     async def scenario() -> None:
-        desk = Desk(tmp_path / "clients", refusal=lambda: refusals.pop(0))
-        desk.clients.server.listen()
-        sock, number = await desk.connect()
+        sockets = ClientSocket(tmp_path / "clients", refusal=lambda: refusals.pop(0))
+        sockets.clients.server.listen()
+        sock, number = await sockets.connect()
         try:
             await send(sock, mount(volume), mount(volume))
             refusal = (errno.EPERM, "this kernel takes no links")
-            assert await desk.following() == told.ClientRequest(number, mount(volume), None, refusal)
+            assert await sockets.following() == ev.ClientRequest(number, mount(volume), None, refusal)
             device = str(identify(str(volume)))
-            assert await desk.following() == told.ClientRequest(number, mount(volume), device, None, "demo")
+            assert await sockets.following() == ev.ClientRequest(number, mount(volume), device, None, "demo")
         finally:
             sock.close()
-            await desk.clients.finish()
+            await sockets.clients.finish()
 
     asyncio.run(scenario())
 
@@ -556,28 +558,28 @@ def test_unresponsive_device_blocks_only_its_own_client(
 
     monkeypatch.setattr(clients_module, "resolve_device", slow)
 
-    async def scenario(desk: Desk) -> None:
-        slow_sock, slow_number = await desk.connect()
-        dead_sock, dead_number = await desk.connect()
+    async def scenario(sockets: ClientSocket) -> None:
+        slow_sock, slow_number = await sockets.connect()
+        dead_sock, dead_number = await sockets.connect()
         await send(slow_sock, mount(Path("/dev/dead")), client.ListClusters())
         await send(dead_sock, mount(Path("/dev/dead")))
-        sock, number = await desk.connect()
+        sock, number = await sockets.connect()
         await send(sock, mount(volume))
-        said = await desk.following()
-        assert isinstance(said, told.ClientRequest)
-        assert said.connection == number
+        output = await sockets.following()
+        assert isinstance(output, ev.ClientRequest)
+        assert output.connection == number
         dead_sock.close()
-        assert await desk.following() == told.ClientClosed(dead_number)
+        assert await sockets.following() == ev.ClientClosed(dead_number)
         go.set()
-        said = await desk.following()
-        assert isinstance(said, told.ClientRequest)
-        assert (said.connection, said.message.word) == (slow_number, "MOUNT")
+        output = await sockets.following()
+        assert isinstance(output, ev.ClientRequest)
+        assert (output.connection, output.message.word) == (slow_number, "MOUNT")
         assert client.Item("the answer to LISTCLUSTERS") in await answers(slow_sock, 3)
-        assert desk.told.empty()  # nothing more is reported for the client that left
+        assert sockets.told.empty()  # nothing more is reported for the client that left
         for each in (sock, slow_sock):
             each.close()
 
-    at_desk(tmp_path, scenario)
+    with_client_socket(tmp_path, scenario)
 
 
 def test_untrusted_client_causes_no_device_lookup(
@@ -585,102 +587,102 @@ def test_untrusted_client_causes_no_device_lookup(
 ) -> None:
     monkeypatch.setattr(clients_module, "resolve_device", lambda _path: pytest.fail("looked"))
 
-    async def scenario(desk: Desk) -> None:
+    async def scenario(sockets: ClientSocket) -> None:
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        sock.connect(desk.name)
-        opened = await desk.following()
-        assert isinstance(opened, told.ClientOpened)
+        sock.connect(sockets.name)
+        opened = await sockets.following()
+        assert isinstance(opened, ev.ClientOpened)
         assert not opened.peer.trusted
         assert (opened.peer.pid, opened.peer.uid) == (os.getpid(), os.geteuid())
         assert opened.peer.started == float(Process.current().started)
         sock.setblocking(False)
         await send(sock, mount(volume))
-        assert await desk.following() == told.ClientRequest(opened.connection, mount(volume))
+        assert await sockets.following() == ev.ClientRequest(opened.connection, mount(volume))
         sock.close()
 
-    at_desk(tmp_path, scenario, trusted=frozenset({os.geteuid() + 1}))
+    with_client_socket(tmp_path, scenario, trusted=frozenset({os.geteuid() + 1}))
 
 
 def test_reports_are_answered_at_once_but_after_earlier_replies(tmp_path: Path) -> None:
-    async def scenario(desk: Desk) -> None:
-        sock, number = await desk.connect()
+    async def scenario(sockets: ClientSocket) -> None:
+        sock, number = await sockets.connect()
         await send(sock, client.Report())
         found = await answers(sock, 3)
         assert found[1] == client.Item("the answer to REPORT")
-        assert desk.told.empty()
+        assert sockets.told.empty()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, unmount, client.Report(), client.ListClusters())
-        said = await asyncio.wait_for(desk.told.get(), DEADLINE)
-        assert said == told.ClientRequest(number, unmount)
-        desk.clients.status(number, 0, "the answer to UNMOUNT")
-        desk.clients.resume_after([said])
+        output = await asyncio.wait_for(sockets.told.get(), DEADLINE)
+        assert output == ev.ClientRequest(number, unmount)
+        sockets.clients.status(number, 0, "the answer to UNMOUNT")
+        sockets.clients.resume_after([output])
         found = await answers(sock, 7)
         assert found[0] == client.Status(0, "the answer to UNMOUNT")
         assert [found[2], found[5]] == [client.Item("the answer to REPORT"), client.Item("the answer to LISTCLUSTERS")]
         sock.close()
 
-    at_desk(tmp_path, scenario)
+    with_client_socket(tmp_path, scenario)
 
 
 def test_lists_are_answered_while_the_controller_waits_for_the_kernel(tmp_path: Path) -> None:
-    async def scenario(desk: Desk) -> None:
-        busy, number = await desk.connect()
-        sock, _ = await desk.connect()
+    async def scenario(sockets: ClientSocket) -> None:
+        busy, number = await sockets.connect()
+        sock, _ = await sockets.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(busy, unmount)  # the controller takes it only below
         asked = (client.ListFs("ocfs2", "demo"), client.ListMounts("ocfs2", F), client.ListClusters())
         await send(sock, *asked)
         texts = [m.text for m in await answers(sock, 9) if isinstance(m, client.Item)]
         assert texts == [f"the answer to {each.word}" for each in asked]
-        assert await desk.following() == told.ClientRequest(number, unmount)
-        assert desk.told.empty()
+        assert await sockets.following() == ev.ClientRequest(number, unmount)
+        assert sockets.told.empty()
         for each in (busy, sock):
             each.close()
 
-    at_desk(tmp_path, scenario)
+    with_client_socket(tmp_path, scenario)
 
 
 def test_client_flooding_a_busy_controller_is_refused_and_closed(tmp_path: Path) -> None:
-    async def scenario(desk: Desk) -> None:
-        sock, number = await desk.connect()
-        other, other_number = await desk.connect()
+    async def scenario(sockets: ClientSocket) -> None:
+        sock, number = await sockets.connect()
+        other, other_number = await sockets.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, *[unmount] * (MAX_WAITING + 1))
         (refused,) = await answers(sock, 1)
         assert isinstance(refused, client.Status)
         assert refused.code == errno.EBUSY
-        assert [len(desk.notes), desk.told.qsize()] == [1, MAX_WAITING + 1]  # and the end of the connection
-        assert desk.clients.server.violations == {Violation.TOO_MANY_REQUESTS: 1}
+        assert [len(sockets.notes), sockets.told.qsize()] == [1, MAX_WAITING + 1]  # and the end of the connection
+        assert sockets.clients.server.violations == {Violation.TOO_MANY_REQUESTS: 1}
         await send(other, unmount)
-        seen = [await desk.following() for _ in range(MAX_WAITING + 2)]
-        assert told.ClientClosed(number) in seen
-        assert seen[-1] == told.ClientRequest(other_number, unmount)
+        seen = [await sockets.following() for _ in range(MAX_WAITING + 2)]
+        assert ev.ClientClosed(number) in seen
+        assert seen[-1] == ev.ClientRequest(other_number, unmount)
         for each in (sock, other):
             each.close()
 
-    at_desk(tmp_path, scenario)
+    with_client_socket(tmp_path, scenario)
 
 
 def test_garbage_is_reported_as_a_bad_request(tmp_path: Path) -> None:
-    async def scenario(desk: Desk) -> None:
-        sock, number = await desk.connect()
+    async def scenario(sockets: ClientSocket) -> None:
+        sock, number = await sockets.connect()
         await asyncio.get_running_loop().sock_sendall(sock, b"\xff\xfe nonsense".ljust(RECORD, b"\0"))
-        garbled = await desk.following()
-        assert isinstance(garbled, told.BadClientRequest)
+        garbled = await sockets.following()
+        assert isinstance(garbled, ev.BadClientRequest)
         assert (garbled.connection, garbled.code) == (number, errno.EINVAL)
         sock.close()
 
-    at_desk(tmp_path, scenario)
+    with_client_socket(tmp_path, scenario)
 
 
 def test_last_replies_are_delivered_before_the_close(tmp_path: Path) -> None:
     async def whole() -> None:
-        desk = Desk(tmp_path / "clients")
-        desk.clients.server.listen()
-        sock, number = await desk.connect()
+        sockets = ClientSocket(tmp_path / "clients")
+        sockets.clients.server.listen()
+        sock, number = await sockets.connect()
         for _ in range(4000):
-            desk.clients.status(number, 0, "OK")
-        ending = asyncio.create_task(desk.clients.finish())
+            sockets.clients.status(number, 0, "OK")
+        ending = asyncio.create_task(sockets.clients.finish())
         assert len(await answers(sock, 4000)) == 4000
         await asyncio.wait_for(ending, DEADLINE)
         assert await asyncio.get_running_loop().sock_recv(sock, 1) == b""
@@ -722,8 +724,8 @@ def test_hung_call_does_not_prevent_exit() -> None:
     program = (
         "import asyncio, threading\n"
         "from libo2cb.threads import in_thread\n"
-        "async def scene():\n"
+        "async def scenario():\n"
         "    in_thread(threading.Event().wait)\n"
-        "asyncio.run(scene())\n"
+        "asyncio.run(scenario())\n"
     )
     assert subprocess.run((sys.executable, "-c", program), timeout=DEADLINE, check=False).returncode == 0

@@ -13,7 +13,7 @@ from ocfs2_controld.runtime.handover_file import FILE, HandoverFile, decode, enc
 from protocol.frozen import FrozenMap
 from protocol.group import Inheritance, Machine
 from protocol.identity import Life, Ring
-from tests.unit.group_scenes import mounted
+from tests.unit.group_scenarios import mounted
 
 VERSION_1 = b"""{"version": 1, "boot": "b", "cluster": "demo",
 "machines": [[[3, "c"], "n3", "10.0.0.3", "9f", ["disk"], false]], "holds": [[3, 130.0, "PEER_RESTART"]],

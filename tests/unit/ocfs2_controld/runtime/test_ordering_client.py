@@ -28,9 +28,9 @@ def free(locks: LockDirectory, number: int) -> bool:
 
 
 def test_grant_arriving_while_another_is_stored_is_not_confused_with_it(tmp_path: Path) -> None:
-    told: list[OrderingUp | OrderingDown | OrderingReceived] = []
+    reported: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
-    neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
+    neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), reported.append, lambda _: None)
 
     come(neighbour, locks, 1)
     neighbour.next_descriptor()
@@ -54,9 +54,9 @@ def test_grant_arriving_while_another_is_stored_is_not_confused_with_it(tmp_path
 
 
 def test_descriptor_that_the_controller_does_not_keep_is_closed(tmp_path: Path) -> None:
-    told: list[OrderingUp | OrderingDown | OrderingReceived] = []
+    reported: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
-    neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
+    neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), reported.append, lambda _: None)
     come(neighbour, locks, 1)
     come(neighbour, locks, 2)
     neighbour.next_descriptor()
@@ -65,5 +65,5 @@ def test_descriptor_that_the_controller_does_not_keep_is_closed(tmp_path: Path) 
     neighbour.next_descriptor()
     neighbour.next_descriptor()  # nothing more has arrived, so a descriptor that was not kept is closed
     assert free(locks, 2)
-    assert all(isinstance(event, OrderingReceived) and event.descriptor for event in told)
+    assert all(isinstance(event, OrderingReceived) and event.descriptor for event in reported)
     neighbour.close()

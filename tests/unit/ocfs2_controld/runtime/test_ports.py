@@ -37,11 +37,11 @@ def test_dlm_handshake_matches_the_kernels_transport_and_port(tmp_path: Path) ->
     config = configured(tmp_path, "dlm")
     choose_tree(config, choose_kernel(config)).create_cluster("demo")
     protocol, port = (int(SandboxDlm(tmp_path).read(f"{CLUSTER}/{name}")) for name in ("protocol", "tcp_port"))
-    said = decode(settings(config, DLM, Logger(Origin("ocfs2_controld", "1"))).blocks)[LOCK_MANAGER]
-    assert said.decode() == f"dlm {Transport(protocol).name.lower()} {port}"
+    output = decode(settings(config, DLM, Logger(Origin("ocfs2_controld", "1"))).blocks)[LOCK_MANAGER]
+    assert output.decode() == f"dlm {Transport(protocol).name.lower()} {port}"
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
 def test_other_drivers_send_no_lock_manager_block(tmp_path: Path, driver: str) -> None:
-    said = settings(configured(tmp_path, driver), LINKS, Logger(Origin("ocfs2_controld", "1"))).blocks
-    assert LOCK_MANAGER not in decode(said)
+    output = settings(configured(tmp_path, driver), LINKS, Logger(Origin("ocfs2_controld", "1"))).blocks
+    assert LOCK_MANAGER not in decode(output)

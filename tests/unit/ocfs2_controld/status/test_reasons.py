@@ -11,51 +11,51 @@ from libo2cb.status.verdict import START_ENGINE, Verdict, findings
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.status import reasons
 from protocol.identity import Life
-from tests.cluster.world import World, uuid
-from tests.support.group_events import OLD, started, statement, told, view
+from tests.cluster.simulated import SimulatedCluster, uuid
+from tests.support.group_events import OLD, feed, started, statement, view
 from tests.support.reports import cluster, report
 from tests.unit import samples
-from tests.unit.group_scenes import mounted
+from tests.unit.group_scenarios import mounted
 
 
-def hung() -> World:
+def hung() -> SimulatedCluster:
     """The engine of n3 has begun to hang, and a client there asks for G."""
-    world = cluster(3)
-    world.settle()
-    world.engine.hang(3)
-    world.client(3, "G")
-    world.settle()
-    return world
+    sim = cluster(3)
+    sim.settle()
+    sim.engine.hang(3)
+    sim.client(3, "G")
+    sim.settle()
+    return sim
 
 
 def test_corosync_is_not_blamed_within_its_own_timeouts() -> None:
-    world = hung()
-    state = world.nodes[3].ocfs2
+    sim = hung()
+    state = sim.nodes[3].ocfs2
     state.engine = replace(state.engine, detection=66.0)
-    world.wait(25)
-    found = findings(Facts(ocfs2=report(world, 3)))
+    sim.wait(25)
+    found = findings(Facts(ocfs2=report(sim, 3)))
     assert {finding.verdict for finding in found} == {Verdict.CHANGING}
     assert all(finding.tells("corosync takes up to 66 s") for finding in found)
-    world.wait(42)
-    assert findings(Facts(ocfs2=report(world, 3)))[0].tells("KILL corosync")
+    sim.wait(42)
+    assert findings(Facts(ocfs2=report(sim, 3)))[0].tells("KILL corosync")
 
 
 def test_on_o2cb_the_wait_is_not_blamed_on_corosync() -> None:
-    world = hung()
-    state = world.nodes[3].ocfs2
+    sim = hung()
+    state = sim.nodes[3].ocfs2
     state.engine = replace(state.engine, detection=66.0, votes=Votes(single_partition=True))
-    world.wait(25)
-    assert findings(Facts(ocfs2=report(world, 3)))[0].tells("O2CB takes up to 66 s")
+    sim.wait(25)
+    assert findings(Facts(ocfs2=report(sim, 3)))[0].tells("O2CB takes up to 66 s")
 
 
 def test_a_hung_engine_is_named_once_a_message_is_undelivered_for_too_long() -> None:
-    world = hung()
-    world.wait(4)
-    (group,) = report(world, 3).groups
+    sim = hung()
+    sim.wait(4)
+    (group,) = report(sim, 3).groups
     assert group.waits_for == "its turn to join"
-    assert report(world, 3).waits == ()
-    world.wait(2)
-    found = report(world, 3)
+    assert report(sim, 3).waits == ()
+    sim.wait(2)
+    found = report(sim, 3)
     (group,) = found.groups
     assert group.waits_for == "the membership layer: it has not delivered this node's messages for 6 s; it may be hung"
     (wait,) = [w for w in found.waits if not w.fs]
@@ -67,40 +67,40 @@ def test_a_hung_engine_is_named_once_a_message_is_undelivered_for_too_long() -> 
 
 
 def test_a_delivered_message_ends_the_wait() -> None:
-    world = hung()
-    world.wait(6)
-    world.engine.resume(3)
-    world.settle()
-    assert report(world, 3).waits == ()
-    assert [g.state for g in report(world, 3).groups if g.fs == uuid("G")] == ["running"]
+    sim = hung()
+    sim.wait(6)
+    sim.engine.resume(3)
+    sim.settle()
+    assert report(sim, 3).waits == ()
+    assert [g.state for g in report(sim, 3).groups if g.fs == uuid("G")] == ["running"]
 
 
 def test_an_undelivered_own_state_exchange_message_is_a_wait_for_the_engine() -> None:
-    state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
+    state, _ = feed(started(), ChannelRing(OLD, (1, 2, 3)))
     own = "the membership layer: it has not delivered this node's messages"
     assert reasons.exchange_wait(state, 0.0).why == own
-    state, _ = told(state, statement(2, view(OLD, 1, 2, 3)))
+    state, _ = feed(state, statement(2, view(OLD, 1, 2, 3)))
     assert reasons.exchange_wait(state, 0.0).why == own
-    state, _ = told(state, statement(1, view(OLD, 1, 2, 3)))
+    state, _ = feed(state, statement(1, view(OLD, 1, 2, 3)))
     assert reasons.exchange_wait(state, 0.0).why == "an answer from ocfs2_controld on n3"
 
 
 def test_a_name_with_a_space_is_quoted_in_advised_commands() -> None:
-    world = cluster(1, fencing=FencingKind.MANUAL)
-    world.settle()
-    state = world.nodes[1].ocfs2
+    sim = cluster(1, fencing=FencingKind.MANUAL)
+    sim.settle()
+    state = sim.nodes[1].ocfs2
     assert state is not None
     assert reasons.fence_wait(state, Life(12, ""), 0.0).do.endswith("then:  ocfs2_ctl fence ack 'nodeid 12'")
 
 
 def test_without_its_engine_a_node_is_told_to_start_it_and_not_to_look_for_others() -> None:
-    world = cluster(3)
-    world.manual_fences = True
-    world.client(1, "F")
-    world.settle()
-    world.engine.crash(1)
-    world.settle()
-    found = Facts(ocfs2=report(world, 1))
+    sim = cluster(3)
+    sim.manual_fences = True
+    sim.client(1, "F")
+    sim.settle()
+    sim.engine.crash(1)
+    sim.settle()
+    found = Facts(ocfs2=report(sim, 1))
     stopped = findings(found)[0]
     assert stopped.verdict is Verdict.STOPPED
     assert stopped.head.startswith("F on n1: the membership layer is unavailable")
@@ -108,19 +108,19 @@ def test_without_its_engine_a_node_is_told_to_start_it_and_not_to_look_for_other
     assert [text for key, text in stopped.lines if key == "do"] == [START_ENGINE]
     assert _daemon(found, 2) == "unknown"
     # Other waits for the engine are not reported again.
-    world.wait(6)
-    assert report(world, 1).waits
-    assert [f.verdict for f in findings(Facts(ocfs2=report(world, 1)))] == [Verdict.STOPPED]
+    sim.wait(6)
+    assert report(sim, 1).waits
+    assert [f.verdict for f in findings(Facts(ocfs2=report(sim, 1)))] == [Verdict.STOPPED]
 
 
 def test_a_group_whose_members_have_all_failed_is_on_no_node() -> None:
-    world = cluster(3)
-    world.manual_fences = True
-    world.client(3, "F")
-    world.settle()
-    world.power_off(3)
-    world.settle()
-    assert findings(Facts(ocfs2=report(world, 1)))[0].head.endswith(
+    sim = cluster(3)
+    sim.manual_fences = True
+    sim.client(3, "F")
+    sim.settle()
+    sim.power_off(3)
+    sim.settle()
+    assert findings(Facts(ocfs2=report(sim, 1)))[0].head.endswith(
         "on no remaining node: n3 has failed and is not yet fenced"
     )
 
@@ -136,12 +136,12 @@ def test_a_node_that_never_left_is_not_shown_as_returned() -> None:
 
 
 def test_a_leave_that_the_kernel_refuses_names_the_remaining_link() -> None:
-    world = mounted()
-    world.nodes[1].refusals["UNLINK", "n1", ""] = EPERM
-    world.umount(1, "F")
-    world.wait(7)
-    (wait,) = report(world, 1).waits
+    sim = mounted()
+    sim.nodes[1].refusals["UNLINK", "n1", ""] = EPERM
+    sim.umount(1, "F")
+    sim.wait(7)
+    (wait,) = report(sim, 1).waits
     assert (wait.what, wait.why) == ("leave of F", "EPERM")  # and not that a region with a link is not empty
-    world.nodes[1].refusals.clear()
-    world.wait(6)
-    assert report(world, 1).groups[0].here is False
+    sim.nodes[1].refusals.clear()
+    sim.wait(6)
+    assert report(sim, 1).groups[0].here is False

@@ -9,9 +9,9 @@ from libo2cb.status.finding import Finding, Verdict
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import findings
 from ocfs2_controld.runtime.queries import FirstSeen
-from tests.cluster.world import World
+from tests.cluster.simulated import SimulatedCluster
 from tests.support.reports import report
-from tests.unit.group_scenes import (
+from tests.unit.group_scenarios import (
     daemon_away,
     engine_away,
     engine_hangs,
@@ -25,12 +25,12 @@ from tests.unit.group_scenes import (
 )
 
 
-def told_to(found: tuple[Finding, ...]) -> list[str]:
+def remedies_of(found: tuple[Finding, ...]) -> list[str]:
     return [text for finding in found for key, text in finding.lines if key == "do"]
 
 
 @pytest.mark.parametrize(
-    ("scene", "node", "words"),
+    ("scenario", "node", "words"),
     [
         (lost_by_hand, 1, "ocfs2_ctl fence ack n2"),
         (lost_by_hand, 3, "ocfs2_ctl fence ack n2"),
@@ -44,16 +44,18 @@ def told_to(found: tuple[Finding, ...]) -> list[str]:
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
 )
-def test_a_state_that_needs_an_operator_says_what_to_do(scene: Callable[[], World], node: int, words: str) -> None:
-    facts = Facts(ocfs2=report(scene(), node))
+def test_a_state_that_needs_an_operator_says_what_to_do(
+    scenario: Callable[[], SimulatedCluster], node: int, words: str
+) -> None:
+    facts = Facts(ocfs2=report(scenario(), node))
     found = findings(facts)
     assert found[0].verdict in {Verdict.ACTION, Verdict.STOPPED}, status(facts)
-    assert any(words in text for text in told_to(found)), status(facts)
+    assert any(words in text for text in remedies_of(found)), status(facts)
 
 
-@pytest.mark.parametrize("scene", [fence_runs, daemon_away], ids=lambda s: s.__name__)
-def test_a_state_that_resolves_itself_asks_for_no_action(scene: Callable[[], World]) -> None:
-    facts = Facts(ocfs2=report(scene(), 1))
+@pytest.mark.parametrize("scenario", [fence_runs, daemon_away], ids=lambda s: s.__name__)
+def test_a_state_that_resolves_itself_asks_for_no_action(scenario: Callable[[], SimulatedCluster]) -> None:
+    facts = Facts(ocfs2=report(scenario(), 1))
     waits = facts.ocfs2.waits if facts.ocfs2 else ()
     assert waits
     assert not [wait.do for wait in waits if wait.do], status(facts)
@@ -61,27 +63,27 @@ def test_a_state_that_resolves_itself_asks_for_no_action(scene: Callable[[], Wor
 
 def test_a_failing_fence_asks_for_action_on_all_nodes() -> None:
     """n1 runs the fence; n3 is notified that it has started and that it has failed."""
-    world, seen = fence_runs(), FirstSeen()
+    cluster, seen = fence_runs(), FirstSeen()
 
     def found() -> tuple[Finding, ...]:
-        mind = world.nodes[3].ocfs2
-        assert mind is not None
-        seen.update(mind, world.now)
-        return findings(Facts(ocfs2=report(world, 3, failures=seen.failures)))
+        controller = cluster.nodes[3].ocfs2
+        assert controller is not None
+        seen.update(controller, cluster.now)
+        return findings(Facts(ocfs2=report(cluster, 3, failures=seen.failures)))
 
     assert found()[0].lines[:2] == (
         ("why", "fence command for n2 on n1: attempt 1 is in progress"),
         ("do", "nothing yet: fencing is in progress"),
     )
-    world.fence_done(0, ok=False)
-    world.settle()
+    cluster.fence_done(0, ok=False)
+    cluster.settle()
     assert found()[0].lines[:2] == (
         ("why", 'fence command for n2 on n1: attempt 1 failed, "see the log of n1"'),
         ("do", "power n2 off, make sure that it is off, then:  ocfs2_ctl fence ack n2"),
     )
-    world.wait(6)
+    cluster.wait(6)
     assert found()[0].lines[0] == ("why", "fence command for n2 on n1: attempt 2 is in progress")
-    world.fence_done(0, ok=True)
-    world.settle()
+    cluster.fence_done(0, ok=True)
+    cluster.settle()
     assert not found()
     assert seen.failures == {}

@@ -17,7 +17,7 @@ from ocfs2_controld.status.report_nodes import life_text
 from protocol.handshake import standard, started_of
 from protocol.identity import Life
 from tests.cluster.manual import ManualCluster
-from tests.cluster.world import World, uuid
+from tests.cluster.simulated import SimulatedCluster, uuid
 from tests.support.reports import STARTED, cluster, report
 
 
@@ -27,33 +27,33 @@ def only(found: Ocfs2Report) -> Group:
 
 
 def test_a_peers_uptime_comes_from_its_announced_start_time() -> None:
-    world = cluster(3)
-    state = world.nodes[1].ocfs2
+    sim = cluster(3)
+    state = sim.nodes[1].ocfs2
     started = started_of(standard(7777, started=int(STARTED) - 5000).blocks())
     state.present = state.present.put(2, replace(state.present[2], started=started))
-    peers = [(peer.up, peer.up_at_least) for peer in report(world, 1).nodes]
-    assert peers == [(world.now, False), (world.now + 5000, False), (world.now, True)]
+    peers = [(peer.up, peer.up_at_least) for peer in report(sim, 1).nodes]
+    assert peers == [(sim.now, False), (sim.now + 5000, False), (sim.now, True)]
 
 
 @pytest.fixture
-def mounted() -> World:
+def mounted() -> SimulatedCluster:
     """n1 and n2 have F mounted, and n3 is up. A node that dies is fenced only when the test completes the fence."""
-    world = cluster(3)
-    world.manual_fences = True
-    world.client(1, "F")
-    world.settle()
-    world.client(2, "F")
-    world.settle()
-    return world
+    sim = cluster(3)
+    sim.manual_fences = True
+    sim.client(1, "F")
+    sim.settle()
+    sim.client(2, "F")
+    sim.settle()
+    return sim
 
 
 def test_a_daemon_that_has_just_started_says_what_it_waits_for() -> None:
-    world = World(1)
-    world.nodes[1].power = True
-    world.nodes[1].boots = 1
-    world.engine.start_engine(1)
-    world.start_ocfs2(1)
-    found = report(world, 1)
+    sim = SimulatedCluster(1)
+    sim.nodes[1].power = True
+    sim.nodes[1].boots = 1
+    sim.engine.start_engine(1)
+    sim.start_ocfs2(1)
+    found = report(sim, 1)
     assert not found.ready
     assert found.reason == "the membership layer: it has not answered yet"
     assert not found.engine.up
@@ -62,7 +62,7 @@ def test_a_daemon_that_has_just_started_says_what_it_waits_for() -> None:
     assert found.local is None
 
 
-def test_a_running_group_is_reported(mounted: World) -> None:
+def test_a_running_group_is_reported(mounted: SimulatedCluster) -> None:
     found = report(mounted, 1)
     group = only(found)
     assert found.ready
@@ -88,7 +88,7 @@ def test_a_running_group_is_reported(mounted: World) -> None:
     assert findings(Both(ocfs2=found)) == ()
 
 
-def test_a_group_of_other_nodes_is_shown_as_not_local(mounted: World) -> None:
+def test_a_group_of_other_nodes_is_shown_as_not_local(mounted: SimulatedCluster) -> None:
     group = only(report(mounted, 3))
     assert not group.here
     assert group.state == "running"
@@ -97,7 +97,7 @@ def test_a_group_of_other_nodes_is_shown_as_not_local(mounted: World) -> None:
     assert group.mount_points == ()
 
 
-def test_boot_ids_are_reported_in_full(mounted: World) -> None:
+def test_boot_ids_are_reported_in_full(mounted: SimulatedCluster) -> None:
     """An operator's FENCED repeats the boot id from the report; a shortened one would match no boot."""
     mounted.power_off(2)
     mounted.settle()
@@ -108,7 +108,7 @@ def test_boot_ids_are_reported_in_full(mounted: World) -> None:
     assert life_text(long) == "3/0b0a0d0c-1111-4222-8333-444455556666"
 
 
-def test_a_dead_node_is_reported_until_it_is_fenced(mounted: World) -> None:
+def test_a_dead_node_is_reported_until_it_is_fenced(mounted: SimulatedCluster) -> None:
     mounted.power_off(2)
     mounted.wait(7)
     found = report(mounted, 1)
@@ -141,32 +141,32 @@ def test_a_dead_node_is_reported_until_it_is_fenced(mounted: World) -> None:
     assert "n2 has failed and is not yet fenced" in first.head
 
 
-def test_waits_shorter_than_five_seconds_are_not_reported(mounted: World) -> None:
+def test_waits_shorter_than_five_seconds_are_not_reported(mounted: SimulatedCluster) -> None:
     mounted.power_off(2)
     mounted.wait(4)
     assert report(mounted, 1).waits == ()
 
 
 def test_a_wait_that_ends_and_begins_again_between_ticks_is_logged_again() -> None:
-    desk = ManualCluster(2)
-    desk.client(1, "F")
-    desk.settle()
+    manual = ManualCluster(2)
+    manual.client(1, "F")
+    manual.settle()
     for times in (1, 2):
         # The votes of two more nodes, which are off, are added and removed again, on the same ring.
         for number in (3, 4):
-            desk.engine.add_node(ConfiguredNode(number, f"n{number}", f"10.0.0.{10 + number}"))
-        desk.settle()
-        assert not desk.local.running
-        desk.wait(6)
-        said = [dict(a.fields)["what"] for a in desk.done if isinstance(a, Log) and a.event is Event.WAITING]
-        assert said.count("START of F") == times
+            manual.engine.add_node(ConfiguredNode(number, f"n{number}", f"10.0.0.{10 + number}"))
+        manual.settle()
+        assert not manual.local.running
+        manual.wait(6)
+        messages = [dict(a.fields)["what"] for a in manual.done if isinstance(a, Log) and a.event is Event.WAITING]
+        assert messages.count("START of F") == times
         for number in (3, 4):
-            desk.engine.remove_node(number)
-        desk.settle()
-        assert desk.local.running
+            manual.engine.remove_node(number)
+        manual.settle()
+        assert manual.local.running
 
 
-def test_a_failed_fence_shows_its_error_and_the_next_attempt(mounted: World) -> None:
+def test_a_failed_fence_shows_its_error_and_the_next_attempt(mounted: SimulatedCluster) -> None:
     mounted.power_off(2)
     mounted.settle()
     mounted.fence_done(0, ok=False, text="connection timed out")
@@ -179,7 +179,7 @@ def test_a_failed_fence_shows_its_error_and_the_next_attempt(mounted: World) -> 
     assert "ocfs2_ctl fence ack n2" in screen
 
 
-def test_a_recovered_failure_stays_in_the_report(mounted: World) -> None:
+def test_a_recovered_failure_stays_in_the_report(mounted: SimulatedCluster) -> None:
     mounted.power_off(2)
     mounted.wait(3)
     mounted.fence_done(0, ok=True)
@@ -194,7 +194,7 @@ def test_a_recovered_failure_stays_in_the_report(mounted: World) -> None:
     assert found.last_death.stopped_for == pytest.approx(3)
 
 
-def test_members_that_still_have_to_stop_for_a_failure_are_named(mounted: World) -> None:
+def test_members_that_still_have_to_stop_for_a_failure_are_named(mounted: SimulatedCluster) -> None:
     """n2's daemon is down, and the others keep running until its node counts as failed.
 
     n3 receives no event about that.
@@ -211,7 +211,7 @@ def test_members_that_still_have_to_stop_for_a_failure_are_named(mounted: World)
     assert group.change.owing == ("n3",)
 
 
-def test_a_daemon_that_is_down_shows_the_time_until_its_node_is_fenced(mounted: World) -> None:
+def test_a_daemon_that_is_down_shows_the_time_until_its_node_is_fenced(mounted: SimulatedCluster) -> None:
     mounted.kill_ocfs2(2)
     mounted.client(3, "F")
     mounted.wait(6)
@@ -229,7 +229,7 @@ def test_a_daemon_that_is_down_shows_the_time_until_its_node_is_fenced(mounted: 
     assert next(p for p in found.nodes if p.number == 3).up is not None
 
 
-def test_without_quorum_the_group_stops_and_says_so(mounted: World) -> None:
+def test_without_quorum_the_group_stops_and_says_so(mounted: SimulatedCluster) -> None:
     mounted.power_off(2)
     mounted.power_off(3)
     mounted.settle()
@@ -239,7 +239,7 @@ def test_without_quorum_the_group_stops_and_says_so(mounted: World) -> None:
     assert report(mounted, 1).engine.votes == "1/3"
 
 
-def test_a_waiting_mount_is_shown_as_a_joiner_with_its_deadline(mounted: World) -> None:
+def test_a_waiting_mount_is_shown_as_a_joiner_with_its_deadline(mounted: SimulatedCluster) -> None:
     mounted.power_off(2)
     mounted.settle()
     mounted.client(3, "F")
@@ -256,7 +256,7 @@ def test_a_waiting_mount_is_shown_as_a_joiner_with_its_deadline(mounted: World) 
     assert (theirs.name, theirs.gives_up) == ("n3", None)
 
 
-def test_a_group_that_is_being_left_says_who_uses_the_device(mounted: World) -> None:
+def test_a_group_that_is_being_left_says_who_uses_the_device(mounted: SimulatedCluster) -> None:
     mounted.nodes[1].busy.add("F")
     mounted.umount(1, "F")
     mounted.wait(6)
@@ -270,21 +270,21 @@ def test_a_group_that_is_being_left_says_who_uses_the_device(mounted: World) -> 
 
 
 def test_a_tool_that_holds_the_filesystem_is_named() -> None:
-    world = cluster(1)
-    connection = world.client(1, "F", service="fsck.ocfs2")
-    world.settle()
-    (holder,) = only(report(world, 1)).holders
+    sim = cluster(1)
+    connection = sim.client(1, "F", service="fsck.ocfs2")
+    sim.settle()
+    (holder,) = only(report(sim, 1)).holders
     assert holder.service == "fsck.ocfs2"
     assert holder.pid == 1000 + connection
 
 
 def test_unseen_nodes_block_the_first_mount_and_are_listed() -> None:
-    world = World(3)
-    world.manual_fences = True
+    sim = SimulatedCluster(3)
+    sim.manual_fences = True
     for number in (1, 2):
-        world.power_on(number)
-    world.settle()
-    found = report(world, 1)
+        sim.power_on(number)
+    sim.settle()
+    found = report(sim, 1)
     assert [(x.name, x.life, x.fenced) for x in found.unfenced] == [("n3", "3/", False)]
     unseen = next(p for p in found.nodes if p.number == 3)
     assert (unseen.up, unseen.away, unseen.version) == (None, None, None)
@@ -301,19 +301,19 @@ def test_the_fencing_method_is_described(kind: FencingKind, word: str, alone: bo
 
 
 def test_with_manual_fencing_no_node_acts_and_no_attempt_is_counted() -> None:
-    world = cluster(2, fencing=FencingKind.MANUAL, two_node=True)
-    world.client(1, "F")
-    world.settle()
-    world.client(2, "F")
-    world.settle()
-    world.power_off(2)
-    world.wait(6)
-    lost = only(report(world, 1)).lost
+    sim = cluster(2, fencing=FencingKind.MANUAL, two_node=True)
+    sim.client(1, "F")
+    sim.settle()
+    sim.client(2, "F")
+    sim.settle()
+    sim.power_off(2)
+    sim.wait(6)
+    lost = only(report(sim, 1)).lost
     # Either of two nodes has quorum alone, so an unseen boot of n2 also needs fencing. It is still one node.
-    assert [it.life for it in lost] == [f"2/{world.nodes[2].boot}"]
-    assert "n2 is lost" in (only(report(world, 1)).waits_for or "")
+    assert [it.life for it in lost] == [f"2/{sim.nodes[2].boot}"]
+    assert "n2 is lost" in (only(report(sim, 1)).waits_for or "")
     assert all((it.by, it.attempts, it.next_try) == (None, 0, None) for it in lost)
-    assert any("fence ack n2" in (w.do or "") for w in report(world, 1).waits)
+    assert any("fence ack n2" in (w.do or "") for w in report(sim, 1).waits)
 
 
 STRAY = "the mount group of /mnt/a"
@@ -321,59 +321,59 @@ STRAY = "the mount group of /mnt/a"
 
 def stray() -> ManualCluster:
     """n1 has mounted F without asking the daemon; n2 has mounted it normally."""
-    desk = ManualCluster(2)
-    desk.client(2, "F")
-    desk.settle()
-    desk.mounted("/mnt/a")
-    return desk
+    manual = ManualCluster(2)
+    manual.client(2, "F")
+    manual.settle()
+    manual.mounted("/mnt/a")
+    return manual
 
 
 def test_an_unmanaged_mount_is_reported_after_five_seconds_until_it_is_gone() -> None:
-    desk = stray()
-    desk.wait(4)
-    assert report(desk, 1).waits == ()
-    desk.wait(2)
-    (wait,) = report(desk, 1).waits
+    manual = stray()
+    manual.wait(4)
+    assert report(manual, 1).waits == ()
+    manual.wait(2)
+    (wait,) = report(manual, 1).waits
     assert wait.what == STRAY
     assert uuid("F") in wait.why
-    assert [(it.verdict, it.head) for it in findings(Both(ocfs2=report(desk, 1)))] == [
+    assert [(it.verdict, it.head) for it in findings(Both(ocfs2=report(manual, 1)))] == [
         (Verdict.ACTION, f"{STRAY} waits")
     ]
-    logged = [a for a in desk.done if isinstance(a, Log) and a.event is Event.WAITING]
+    logged = [a for a in manual.done if isinstance(a, Log) and a.event is Event.WAITING]
     assert [(a.level, dict(a.fields)["what"]) for a in logged] == [("warning", STRAY)]
-    desk.mounted()
-    assert report(desk, 1).waits == ()
-    assert not desk.state.unmanaged_mounts
+    manual.mounted()
+    assert report(manual, 1).waits == ()
+    assert not manual.state.unmanaged_mounts
 
 
 def test_a_mount_that_is_registered_later_is_no_longer_unmanaged() -> None:
-    desk = stray()
-    desk.wait(6)
-    caller = desk.call()
+    manual = stray()
+    manual.wait(6)
+    caller = manual.call()
     caller.mount()
-    desk.settle()
+    manual.settle()
     assert caller.codes == [0]
-    assert not desk.state.unmanaged_mounts
+    assert not manual.state.unmanaged_mounts
 
 
 def test_a_restart_keeps_managed_and_unmanaged_mounts_apart() -> None:
-    desk = stray()
-    desk.client(1, "G")
-    desk.settle()
-    desk.kill_ocfs2(1)
-    desk.start_ocfs2(1)
-    desk.settle()
-    assert list(desk.state.unmanaged_mounts) == [uuid("F")]
-    assert list(desk.state.locals) == [uuid("G")]
+    manual = stray()
+    manual.client(1, "G")
+    manual.settle()
+    manual.kill_ocfs2(1)
+    manual.start_ocfs2(1)
+    manual.settle()
+    assert list(manual.state.unmanaged_mounts) == [uuid("F")]
+    assert list(manual.state.locals) == [uuid("G")]
 
 
-def test_the_event_loops_counters_are_reported(mounted: World) -> None:
+def test_the_event_loops_counters_are_reported(mounted: SimulatedCluster) -> None:
     found = report(mounted, 1, signals={"SIGTERM": 3}, violations={"half_record": 2})
     assert found.signals_refused == {"SIGTERM": 3}
     assert found.violations["half_record"] == 2
 
 
-def test_reports_in_every_state_of_a_recovery_match_the_schema(mounted: World) -> None:
+def test_reports_in_every_state_of_a_recovery_match_the_schema(mounted: SimulatedCluster) -> None:
     """At each step of a recovery, the tools' parser accepts the reports of both survivors."""
     mounted.client(3, "F")
     mounted.power_off(2)
@@ -395,18 +395,18 @@ def test_reports_in_every_state_of_a_recovery_match_the_schema(mounted: World) -
 
 
 def test_with_dlm_controld_running_status_names_it_and_advises_no_fence() -> None:
-    world = World(3, fencing=FencingKind.MANUAL)
+    sim = SimulatedCluster(3, fencing=FencingKind.MANUAL)
     for number in (1, 2):
-        world.power_on(number)
-    world.wait(6)
+        sim.power_on(number)
+    sim.wait(6)
 
     def shown(barred: JoinBlock | None, seconds: float = 0.0) -> str:
-        world.nodes[1].ocfs2.join_block = barred
-        return "\n".join(status(Both(ocfs2=report(world, 1, blocked_since=world.now - seconds))))
+        sim.nodes[1].ocfs2.join_block = barred
+        return "\n".join(status(Both(ocfs2=report(sim, 1, blocked_since=sim.now - seconds))))
 
     assert "may still write" in shown(None)
-    said = shown(JoinBlock("dlm_controld runs on n3", confirmed=True))
-    assert said.startswith("ACTION 0 s  no lockspace can be joined: dlm_controld runs on n3")
-    assert "fence ack" not in said
+    output = shown(JoinBlock("dlm_controld runs on n3", confirmed=True))
+    assert output.startswith("ACTION 0 s  no lockspace can be joined: dlm_controld runs on n3")
+    assert "fence ack" not in output
     assert shown(JoinBlock("it may run")).startswith("CHANGING")
     assert shown(JoinBlock("it may run"), 6.0).startswith("ACTION")

@@ -11,8 +11,8 @@ from protocol.identity import Ring
 ONE, TWO, THREE = Ring(5, 1), Ring(9, 1), Ring(13, 1)
 
 
-def all_of(assembler: QuorumTracker, *said: NodeList | Quorate) -> list[Members]:
-    return [event for s in said if (event := assembler.handle(s)) is not None]
+def all_of(assembler: QuorumTracker, *output: NodeList | Quorate) -> list[Members]:
+    return [event for s in output if (event := assembler.handle(s)) is not None]
 
 
 def quorate(ring: Ring) -> Quorate:
@@ -26,8 +26,8 @@ def test_first_ring_is_reported_once_both_callbacks_have_arrived() -> None:
 
 
 def test_order_of_the_two_callbacks_does_not_matter() -> None:
-    said = (NodeList(TWO, (1, 2), (), (3,)), Quorate(TWO, quorate=False))
-    for order in (said, said[::-1]):
+    messages = (NodeList(TWO, (1, 2), (), (3,)), Quorate(TWO, quorate=False))
+    for order in (messages, messages[::-1]):
         assembler = QuorumTracker()
         all_of(assembler, NodeList(ONE, (1, 2, 3), (), ()), quorate(ONE))
         assert all_of(assembler, *order) == [Members(TWO, False, (1, 2), (), (3,))]
@@ -36,8 +36,8 @@ def test_order_of_the_two_callbacks_does_not_matter() -> None:
 def test_a_restart_faster_than_the_token_has_the_node_in_both_lists() -> None:
     assembler = QuorumTracker()
     all_of(assembler, NodeList(ONE, (1, 2, 3), (), ()), quorate(ONE))
-    told = all_of(assembler, NodeList(TWO, (1, 2, 3), (3,), (3,)), quorate(TWO))
-    assert told == [Members(TWO, True, (1, 2, 3), (3,), (3,))]
+    reported = all_of(assembler, NodeList(TWO, (1, 2, 3), (3,), (3,)), quorate(TWO))
+    assert reported == [Members(TWO, True, (1, 2, 3), (3,), (3,))]
 
 
 def test_changes_of_a_superseded_ring_are_kept() -> None:
@@ -91,7 +91,7 @@ def test_joined_and_left_always_lead_from_the_last_event_to_the_current_ring(
 ) -> None:
     assembler = QuorumTracker()
     before: dict[int, int] = {}
-    told: dict[int, int] | None = None
+    reported: dict[int, int] | None = None
     for sequence, (here, counted) in enumerate(rings, 1):
         ring = Ring(sequence, 1)
         joined = tuple(n for n in here if before.get(n) != here[n])
@@ -100,12 +100,12 @@ def test_joined_and_left_always_lead_from_the_last_event_to_the_current_ring(
         assert len(events) == counted
         for event in events:
             assert (event.ring, event.members) == (ring, tuple(sorted(here)))
-            if told is None:
+            if reported is None:
                 assert (event.joined, event.left) == (event.members, ())
             else:
                 # Every reported boot that has ended is in left, and every new boot in joined.
-                assert {n for n in told if here.get(n) != told[n]} <= set(event.left) <= set(told)
-                assert {n for n in here if told.get(n) != here[n]} <= set(event.joined)
-                assert set(told) - set(event.left) | set(event.joined) == set(here)
-            told = dict(here)
+                assert {n for n in reported if here.get(n) != reported[n]} <= set(event.left) <= set(reported)
+                assert {n for n in here if reported.get(n) != here[n]} <= set(event.joined)
+                assert set(reported) - set(event.left) | set(event.joined) == set(here)
+            reported = dict(here)
         before = here

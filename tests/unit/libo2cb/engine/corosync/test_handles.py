@@ -37,8 +37,8 @@ PATIENCE = 20.0
 
 
 def test_generated_declarations_are_up_to_date() -> None:
-    said = "run python -m libo2cb.engine.corosync.build"
-    assert build.generate() == build.TARGET.read_text(encoding="utf-8"), said
+    output = "run python -m libo2cb.engine.corosync.build"
+    assert build.generate() == build.TARGET.read_text(encoding="utf-8"), output
 
 
 def test_neither_compiler_nor_parser_is_imported_at_run_time() -> None:
@@ -186,11 +186,11 @@ def test_each_callback_becomes_a_value() -> None:
         assert list(quorum.take(1)) == [NodeList(Ring(9, 1), (1, 3), (1,), ())], (
             "take should return no more than requested"
         )
-        (said,) = quorum.take(1)
-        assert (said.ring, said.quorate) == (Ring(9, 1), True)
+        (output,) = quorum.take(1)
+        assert (output.ring, output.quorate) == (Ring(9, 1), True)
     key, nothing = FFI.new("char[]", b"nodelist.\xff"), FFI.new("struct cmap_notify_value *", (0, 0, FFI.NULL))[0]
     with opened(Cmap, 7, step(handles._key_changed, 7, 1, 4, key, nothing, nothing, FFI.NULL)) as cmap:
-        assert [said.key for said in cmap.take(9)] == ["nodelist.\udcff"]
+        assert [output.key for output in cmap.take(9)] == ["nodelist.\udcff"]
 
 
 def test_an_exception_in_a_callback_is_raised_where_it_was_dispatched() -> None:
@@ -204,16 +204,16 @@ def test_an_exception_in_a_callback_is_raised_where_it_was_dispatched() -> None:
 def test_lost_connection_raises_and_a_closed_one_yields_nothing_more() -> None:
     message = step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)
     with opened(Cpg, 7, message, lambda: errors.LIBRARY) as cpg:
-        heard = cpg.take(100)
-        assert isinstance(next(heard), Message)
+        received = cpg.take(100)
+        assert isinstance(next(received), Message)
         with pytest.raises(errors.CorosyncError, match="cpg_dispatch failed with CS_ERR_LIBRARY"):
-            next(heard)
+            next(received)
     with opened(Cpg, 7, message, message) as cpg:
-        heard = cpg.take(100)
-        next(heard)
+        received = cpg.take(100)
+        next(received)
         cpg.finalize()
         cpg.finalize()
-        assert list(heard) == []
+        assert list(received) == []
 
 
 @pytest.mark.parametrize(
@@ -428,12 +428,12 @@ def test_corosync_exiting_during_connect_is_reported_once_as_not_running(code: i
     async def run() -> None:
         away = errors.NotConnected("cmap_initialize", errors.LIBRARY, ECONNREFUSED)
         link = Refused(away, errors.CorosyncError("cmap_track_add", code), away)
-        heard: list[str] = []
+        received: list[str] = []
         session: Connector[str] = Connector("w", lambda: link, str)
-        await session.start(heard.append)
+        await session.start(received.append)
         assert await asyncio.to_thread(link.through.wait, PATIENCE)
         await session.close(leave=False)
-        assert heard == [away.sentence()]
+        assert received == [away.sentence()]
 
     asyncio.run(run())
 
@@ -463,11 +463,11 @@ class Keys:
 
 def test_configuration_that_changed_during_the_read_is_never_reported() -> None:
     async def run() -> None:
-        heard: list[MembershipEvent] = []
+        received: list[MembershipEvent] = []
         came = asyncio.Event()
 
         def sink(event: MembershipEvent) -> None:
-            heard.append(event)
+            received.append(event)
             came.set()
 
         worker = Worker("w")
@@ -477,7 +477,7 @@ def test_configuration_that_changed_during_the_read_is_never_reported() -> None:
         link._configuration = nodelist.read({}, 1, "n1", {})
         link._handle_key_change(KeyChanged("config.reload_in_progress"))
         await asyncio.wait_for(came.wait(), PATIENCE)
-        assert [[n.name for n in e.nodes] for e in heard if isinstance(e, Configured)] == [["n1", "n2"]]
+        assert [[n.name for n in e.nodes] for e in received if isinstance(e, Configured)] == [["n1", "n2"]]
         link.detached()
         worker.end()
 
@@ -565,9 +565,9 @@ def test_only_the_configured_engine_is_loaded() -> None:
         print("libo2cb.sandbox.engine.ports" in sys.modules)
     """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    said = done.stdout.splitlines()
-    assert said[0] == said[-1] == "False", "an engine that is not configured should not be imported"
-    assert said[1:-1] in ([], ["LibraryMissing"])
+    output = done.stdout.splitlines()
+    assert output[0] == output[-1] == "False", "an engine that is not configured should not be imported"
+    assert output[1:-1] in ([], ["LibraryMissing"])
 
 
 def test_group_name_and_ring_size_are_limited() -> None:
@@ -578,6 +578,6 @@ def test_group_name_and_ring_size_are_limited() -> None:
 
 def test_the_package_lists_its_modules() -> None:
     package = Path(build.__file__).parent
-    said = (package / "__init__.py").read_text()
+    output = (package / "__init__.py").read_text()
     for path in package.glob("*.py"):
-        assert path.name in said or path.name == "__init__.py"
+        assert path.name in output or path.name == "__init__.py"

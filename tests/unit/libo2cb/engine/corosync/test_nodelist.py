@@ -127,7 +127,7 @@ def test_node_names_are_made_unique() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "host", "said"),
+    ("name", "host", "output"),
     [
         ("db1", "db1", False),
         ("db1", "db1.example.com", False),
@@ -136,9 +136,9 @@ def test_node_names_are_made_unique() -> None:
         ("db1", "", False),
     ],
 )
-def test_name_that_differs_from_the_host_name_is_noted(name: str, host: str, said: bool) -> None:
+def test_name_that_differs_from_the_host_name_is_noted(name: str, host: str, output: bool) -> None:
     _, notes = read(cluster(entry(0, 1, name, "10.0.0.1"), N2), host=host)
-    assert ("its host name is" in notes) is said
+    assert ("its host name is" in notes) is output
 
 
 def test_duplicate_nodeid_keeps_the_first_node_and_names_both() -> None:

@@ -61,19 +61,19 @@ def test_invalid_record_is_refused(text):
 
 def test_racing_writers_read_one_order(connect, tmp_path):
     def race(number):
-        log, heard = logs_[number], []
+        log, received = logs_[number], []
         for each in range(30):
             while True:
-                heard += [record.messages for record in iter(log.read, None)]
+                received += [record.messages for record in iter(log.read, None)]
                 if log.append(message(b"%d.%d" % (number, each) * (2000 if each % 2 else 1))):
                     break
-        return heard
+        return received
 
     with ThreadPoolExecutor() as pool:
         logs_ = list(pool.map(lambda _: connect(), range(3)))
-        heard = list(pool.map(race, range(3)))
+        received = list(pool.map(race, range(3)))
     whole = [
-        part + [record.messages for record in iter(log.read, None)] for part, log in zip(heard, logs_, strict=True)
+        part + [record.messages for record in iter(log.read, None)] for part, log in zip(received, logs_, strict=True)
     ]
     assert whole[0] == whole[1] == whole[2]
     assert len(set(whole[0])) == 90

@@ -22,7 +22,7 @@ from libo2cb.status.facts import Facts
 from ocfs2_controld.plugins.registry import PLUGINS
 from tests.support.reports import report
 from tests.unit import samples
-from tests.unit.group_scenes import mounted
+from tests.unit.group_scenarios import mounted
 from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
 
 ROOT = Path(__file__).parents[5]

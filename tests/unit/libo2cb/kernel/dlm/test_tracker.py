@@ -10,10 +10,10 @@ from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.kernel.dlm.tracker import LockspaceTracker
 
-Said = tuple[str, str]
+Notice = tuple[str, str]
 
 
-def life(name: str, refused: bool = False) -> list[Said]:
+def life(name: str, refused: bool = False) -> list[Notice]:
     """A lockspace's reports from join to leave, as ("event", action) and ("log", text)."""
     join = [("event", f"online {name}"), ("log", f"dlm: {name}: joining the lockspace group...")]
     if refused:
@@ -31,10 +31,10 @@ def life(name: str, refused: bool = False) -> list[Said]:
     ]
 
 
-def truth(said: list[Said], events: int, log: int) -> tuple[str, Waits] | None:
+def truth(output: list[Notice], events: int, log: int) -> tuple[str, Waits] | None:
     """The pending event for a reader that is at these positions in the uevents and the log."""
     waits = None
-    for at, (kind, text) in enumerate(said[:log]):
+    for at, (kind, text) in enumerate(output[:log]):
         if found := re.search("(online|joining|offline|leaving)", text):
             name = text.split()[1].strip(":")
             if at < events or kind == "log":
@@ -44,60 +44,62 @@ def truth(said: list[Said], events: int, log: int) -> tuple[str, Waits] | None:
     return waits
 
 
-def read(told: LockspaceTracker, events: list[str], log: list[str]) -> list[str]:
+def read(reported: LockspaceTracker, events: list[str], log: list[str]) -> list[str]:
     """Feed the tracker the uevents and then the log lines; return what was new."""
-    new = [told.note_uevent(*text.split()) for text in events]
-    told.end_uevents()
-    new += [told.logged(text) for text in log]
+    new = [reported.note_uevent(*text.split()) for text in events]
+    reported.end_uevents()
+    new += [reported.logged(text) for text in log]
     return [event[0] for event in new if event]
 
 
 @pytest.mark.parametrize("seed", range(200))
 def test_pending_event_is_right_after_every_read(seed: int) -> None:
     chance = random.Random(seed)  # noqa: S311 (reproducible from the seed)
-    said = [line for _ in range(6) for line in life(chance.choice("FG"), refused=chance.random() < 0.5)]
-    told, events, log, new = LockspaceTracker(), 0, 0, []
-    while events < len(said) or log < len(said):
+    messages = [line for _ in range(6) for line in life(chance.choice("FG"), refused=chance.random() < 0.5)]
+    reported, events, log, new = LockspaceTracker(), 0, 0, []
+    while events < len(messages) or log < len(messages):
         # Each read gets everything so far, and the kernel continues between the two reads.
-        upto = chance.randint(max(events, log), len(said))
-        heard = [text for kind, text in said[events:upto] if kind == "event"]
-        events, upto = upto, chance.randint(upto, len(said))
-        logged = [text for kind, text in said[log:upto] if kind == "log"]
+        upto = chance.randint(max(events, log), len(messages))
+        received = [text for kind, text in messages[events:upto] if kind == "event"]
+        events, upto = upto, chance.randint(upto, len(messages))
+        logged = [text for kind, text in messages[log:upto] if kind == "log"]
         log = upto
-        new += read(told, heard, logged)
-        assert told.waits == truth(said, events, log)
-    assert new == [text.split()[1] for kind, text in said if kind == "event"], "each event should be new exactly once"
-    assert told.waits is None
+        new += read(reported, received, logged)
+        assert reported.waits == truth(messages, events, log)
+    assert new == [text.split()[1] for kind, text in messages if kind == "event"], (
+        "each event should be new exactly once"
+    )
+    assert reported.waits is None
 
 
 def test_late_starter_learns_the_pending_event_from_the_log() -> None:
-    told = LockspaceTracker()
-    said = [*life("F"), *life("G")[:2]]
-    assert read(told, [], [text for kind, text in said if kind == "log"])[-1] == "G"
-    assert told.waits == ("G", Waits.JOIN)
-    assert not told.ending("F"), "the kernel allows no join until F is gone"
+    reported = LockspaceTracker()
+    messages = [*life("F"), *life("G")[:2]]
+    assert read(reported, [], [text for kind, text in messages if kind == "log"])[-1] == "G"
+    assert reported.waits == ("G", Waits.JOIN)
+    assert not reported.ending("F"), "the kernel allows no join until F is gone"
 
 
 def test_uevent_suffices_when_the_log_was_overwritten() -> None:
-    told = LockspaceTracker()
-    assert read(told, ["online F"], []) == ["F"]
-    told.lost({"F"})
-    assert told.waits == ("F", Waits.JOIN)
-    told.answered(0)
-    assert told.waits is None
-    assert read(told, ["offline F"], []) == ["F"]
-    assert told.waits == ("F", Waits.LEAVE)
+    reported = LockspaceTracker()
+    assert read(reported, ["online F"], []) == ["F"]
+    reported.lost({"F"})
+    assert reported.waits == ("F", Waits.JOIN)
+    reported.answered(0)
+    assert reported.waits is None
+    assert read(reported, ["offline F"], []) == ["F"]
+    assert reported.waits == ("F", Waits.LEAVE)
 
 
 def test_answer_counts_before_the_log_confirms_it() -> None:
-    told = LockspaceTracker()
-    read(told, ["online F"], ["dlm: F: joining the lockspace group..."])
-    told.answered(-13)
-    assert told.waits is None
-    assert told.ending("F")
-    read(told, ["online F"], ["dlm: F: group event done -13"])
-    assert told.waits == ("F", Waits.JOIN), "the same program tries again"
-    assert not told.ending("F")
+    reported = LockspaceTracker()
+    read(reported, ["online F"], ["dlm: F: joining the lockspace group..."])
+    reported.answered(-13)
+    assert reported.waits is None
+    assert reported.ending("F")
+    read(reported, ["online F"], ["dlm: F: group event done -13"])
+    assert reported.waits == ("F", Waits.JOIN), "the same program tries again"
+    assert not reported.ending("F")
 
 
 @pytest.mark.parametrize(
@@ -114,15 +116,15 @@ def test_answer_counts_before_the_log_confirms_it() -> None:
     ],
 )
 def test_recovery_is_tracked_from_start_to_end(end: str, recovering: bool) -> None:
-    told = LockspaceTracker()
-    read(told, [], ["dlm: F: dlm_recover 3", f"dlm: F: {end}"])
-    assert (told.taken("F"), told.recovering("F")) == (1, recovering)
+    reported = LockspaceTracker()
+    read(reported, [], ["dlm: F: dlm_recover 3", f"dlm: F: {end}"])
+    assert (reported.taken("F"), reported.recovering("F")) == (1, recovering)
 
 
 def test_unused_recovery_is_counted() -> None:
-    told = LockspaceTracker()
-    read(told, [], ["dlm: F: unused recovery 1a 2"])
-    assert (told.unused("F"), told.taken("F")) == (1, 0)
+    reported = LockspaceTracker()
+    read(reported, [], ["dlm: F: unused recovery 1a 2"])
+    assert (reported.unused("F"), reported.taken("F")) == (1, 0)
 
 
 def test_only_log_lines_from_the_kernel_are_trusted() -> None:
@@ -149,9 +151,9 @@ def test_lockspace_id_matches_that_of_dlm_controld() -> None:
     ("variable", "clean"), [(b"", True), (b"RELEASE_RECOVER=0\0", True), (b"RELEASE_RECOVER=1\0", False)]
 )
 def test_only_the_uevent_tells_an_unmount_from_a_withdraw(variable, clean):
-    told = LockspaceTracker()
-    told.logged("dlm: shop: leaving the lockspace group...")
-    assert not told.leaves_cleanly("shop")
-    told.note_uevent(*real._event(b"offline@/kernel/dlm/shop\0ACTION=offline\0" + variable + b"LOCKSPACE=shop\0"))
-    assert told.waits == ("shop", Waits.LEAVE)
-    assert told.leaves_cleanly("shop") == clean
+    reported = LockspaceTracker()
+    reported.logged("dlm: shop: leaving the lockspace group...")
+    assert not reported.leaves_cleanly("shop")
+    reported.note_uevent(*real._event(b"offline@/kernel/dlm/shop\0ACTION=offline\0" + variable + b"LOCKSPACE=shop\0"))
+    assert reported.waits == ("shop", Waits.LEAVE)
+    assert reported.leaves_cleanly("shop") == clean

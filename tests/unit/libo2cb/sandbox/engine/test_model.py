@@ -286,8 +286,8 @@ def test_messages_are_totally_ordered_and_delivered_to_the_sender_too() -> None:
     model = cluster()
     model.send(1, OCFS2, b"a")
     model.send(2, OCFS2, b"b")
-    said = [Delivered(member(1), b"a"), Delivered(member(2), b"b")]
-    assert [channel(model, n) for n in ALL] == [said, said, said]
+    messages = [Delivered(member(1), b"a"), Delivered(member(2), b"b")]
+    assert [channel(model, n) for n in ALL] == [messages, messages, messages]
 
 
 @pytest.mark.parametrize("received", [True, False])
@@ -309,8 +309,8 @@ def test_message_read_by_one_survivor_reaches_all() -> None:
     model.deliver(1, OCFS2, Stream.CHANNEL)
     model.process_died(1, OCFS2)
     model.crash(3, unreceived={3})
-    said = [e for e in channel(model, 2) if isinstance(e, Delivered)]
-    assert said == [Delivered(member(3), b"first")], "this holds even if the process that read it has exited"
+    messages = [e for e in channel(model, 2) if isinstance(e, Delivered)]
+    assert messages == [Delivered(member(3), b"first")], "this holds even if the process that read it has exited"
 
 
 def test_a_survivors_own_messages_are_never_lost() -> None:
@@ -525,10 +525,10 @@ OPERATIONS = ("crash", "start", "late", "fast", "hang", "resume", "cut", "heal",
 def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bool]]) -> None:
     """Ring ids ascend, a ring has one membership, and nodes that share two consecutive rings get the same messages."""
     model = cluster()
-    heard: dict[int, list[object]] = {n: [] for n in ALL}
+    received: dict[int, list[object]] = {n: [] for n in ALL}
 
     def read(n: int) -> None:
-        heard[n].extend(channel(model, n))
+        received[n].extend(channel(model, n))
 
     for count, (operation, n, flag) in enumerate(steps):
         try:
@@ -553,7 +553,7 @@ def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bo
                     model.stop_engine(n)
                 case "kill":
                     model.process_died(n, OCFS2)
-                    heard[n].append(ChannelDown("killed"))  # a new process starts, perhaps in the same ring
+                    received[n].append(ChannelDown("killed"))  # a new process starts, perhaps in the same ring
                 case "join":
                     model.listen(n, OCFS2)
                     model.join(n, OCFS2, 1000 + count, ring_first=flag)
@@ -567,7 +567,7 @@ def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bo
         if Key(n, OCFS2, Stream.CHANNEL) in model.ports:
             read(n)
     spans: dict[tuple[Ring, Ring], set[tuple[object, ...]]] = {}
-    for events in heard.values():
+    for events in received.values():
         spells: list[tuple[Ring, list[object]]] = []
         for event in events:
             if isinstance(event, ChannelDown):
@@ -578,13 +578,13 @@ def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bo
                 spells[-1][1].append(event)
         rings = [r for r, _ in spells if r.sequence]
         assert rings == sorted(rings)
-        for (one, said), (two, _) in pairwise(spells):
+        for (one, output), (two, _) in pairwise(spells):
             if one.sequence and two.sequence:
                 assert one != two
-                spans.setdefault((one, two), set()).add(tuple(said))
-    members = {e.ring: e.nodes for n in ALL for e in heard[n] if isinstance(e, ChannelRing)}
-    assert all(e.nodes == members[e.ring] for n in ALL for e in heard[n] if isinstance(e, ChannelRing))
+                spans.setdefault((one, two), set()).add(tuple(output))
+    members = {e.ring: e.nodes for n in ALL for e in received[n] if isinstance(e, ChannelRing)}
+    assert all(e.nodes == members[e.ring] for n in ALL for e in received[n] if isinstance(e, ChannelRing))
     # A process that joined in the middle of a ring has a suffix of the others' messages.
     for said_by in spans.values():
         longest = max(said_by, key=len)
-        assert all(longest[len(longest) - len(said) :] == said for said in said_by)
+        assert all(longest[len(longest) - len(output) :] == output for output in said_by)

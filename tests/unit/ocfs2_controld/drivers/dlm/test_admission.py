@@ -8,103 +8,103 @@ from ocfs2_controld.core.events import Acknowledged, JoinBlock, PortTested, Port
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.status.waits import waits
-from tests.cluster.dlm.judged import DlmJudged
+from tests.cluster.dlm.checked import DlmCheckedCluster
 
 
 def cluster(*on, **options):
-    world = DlmJudged(3, **options)
+    sim = DlmCheckedCluster(3, **options)
     for number in on:
-        world.power_on(number)
-    world.settle()
-    return world
+        sim.power_on(number)
+    sim.settle()
+    return sim
 
 
-def client(world, number):
-    connection = world.client(number, "F")
-    found = world.nodes[number].clients[connection]
-    world.settle()
+def client(sim, number):
+    connection = sim.client(number, "F")
+    found = sim.nodes[number].clients[connection]
+    sim.settle()
     return found
 
 
-def refused(world, number):
-    world.join(number, "F")
-    world.settle()
-    return [x.errno for x in DLM.refused_joins(world.nodes[number].ocfs2)]
+def refused(sim, number):
+    sim.join(number, "F")
+    sim.settle()
+    return [x.errno for x in DLM.refused_joins(sim.nodes[number].ocfs2)]
 
 
 def test_without_quorum_a_join_is_refused_at_once_and_a_mount_waits_outside():
-    world = cluster(1)
-    assert refused(world, 1) == [ENOTCONN]
-    mounter = client(world, 1)
-    world.wait(299)
-    assert not world.nodes[1].kernel.programs
-    assert [wait.why for wait in waits(world.nodes[1].ocfs2, world.now)] == ["quorum (1/3 nodes present)"]
-    world.wait(2)
+    sim = cluster(1)
+    assert refused(sim, 1) == [ENOTCONN]
+    mounter = client(sim, 1)
+    sim.wait(299)
+    assert not sim.nodes[1].kernel.programs
+    assert [wait.why for wait in waits(sim.nodes[1].ocfs2, sim.now)] == ["quorum (1/3 nodes present)"]
+    sim.wait(2)
     assert mounter.answered == [ETIMEDOUT]
 
 
 def test_admission_has_a_node_fenced_that_was_never_seen():
-    world = cluster(1, 2, fencing=FencingKind.MANUAL)
-    mounter = client(world, 1)
-    world.ocfs2(2, Acknowledged(1, 0))
-    world.settle()
+    sim = cluster(1, 2, fencing=FencingKind.MANUAL)
+    mounter = client(sim, 1)
+    sim.ocfs2(2, Acknowledged(1, 0))
+    sim.settle()
     assert mounter.answered == []
-    world.ocfs2(2, Acknowledged(3, 0))
-    world.settle()
-    assert world.nodes[1].mounts["F"]
+    sim.ocfs2(2, Acknowledged(3, 0))
+    sim.settle()
+    assert sim.nodes[1].mounts["F"]
 
 
 def test_a_join_does_not_wait_for_an_operator():
-    world = cluster(1, 2, 3, fencing=FencingKind.MANUAL)
-    client(world, 3)
-    world.power_off(3)
-    world.settle()
-    assert refused(world, 1) == [EAGAIN]
+    sim = cluster(1, 2, 3, fencing=FencingKind.MANUAL)
+    client(sim, 3)
+    sim.power_off(3)
+    sim.settle()
+    assert refused(sim, 1) == [EAGAIN]
 
 
 def test_another_lock_manager_blocks_joins_until_it_is_gone():
-    world = cluster(1, 2, 3)
-    world.ocfs2(1, JoinBlock("it is being looked for"))
-    mounter = client(world, 1)
-    assert (refused(world, 1), mounter.answered) == ([], [])
-    world.ocfs2(1, JoinBlock("it runs on n2", confirmed=True))
-    world.settle()
-    assert (refused(world, 1), mounter.answered) == ([EBUSY], [EBUSY])
-    world.ocfs2(1, JoinBlock(""))
-    assert refused(world, 1) == []
-    assert world.nodes[1].mounts["F"]
+    sim = cluster(1, 2, 3)
+    sim.ocfs2(1, JoinBlock("it is being looked for"))
+    mounter = client(sim, 1)
+    assert (refused(sim, 1), mounter.answered) == ([], [])
+    sim.ocfs2(1, JoinBlock("it runs on n2", confirmed=True))
+    sim.settle()
+    assert (refused(sim, 1), mounter.answered) == ([EBUSY], [EBUSY])
+    sim.ocfs2(1, JoinBlock(""))
+    assert refused(sim, 1) == []
+    assert sim.nodes[1].mounts["F"]
 
 
 def test_a_node_that_runs_dlm_controld_is_not_fenced_for_being_unseen():
-    world = cluster(1, 2)
-    world.ocfs2(1, JoinBlock("it runs on n3", confirmed=True))
-    client(world, 2)  # which has not seen that yet
-    world.wait(100)
-    assert world.nodes[1].ocfs2.table.unseen
-    world.ocfs2(1, JoinBlock(""))
-    world.wait(100)
-    assert not world.nodes[1].ocfs2.table.unseen
+    sim = cluster(1, 2)
+    sim.ocfs2(1, JoinBlock("it runs on n3", confirmed=True))
+    client(sim, 2)  # which has not seen that yet
+    sim.wait(100)
+    assert sim.nodes[1].ocfs2.table.unseen
+    sim.ocfs2(1, JoinBlock(""))
+    sim.wait(100)
+    assert not sim.nodes[1].ocfs2.table.unseen
 
 
 def test_a_join_waits_for_the_port_test_and_fails_with_its_reason():
-    world = cluster(1, 2, 3)
-    world.ocfs2(1, PortTestsOffered(offered=True))
-    node = world.nodes[1]
-    assert refused(world, 1) == []
-    world.ocfs2(1, PortTested("other", "blocked", "open it"))
+    sim = cluster(1, 2, 3)
+    sim.ocfs2(1, PortTestsOffered(offered=True))
+    node = sim.nodes[1]
+    assert refused(sim, 1) == []
+    sim.ocfs2(1, PortTested("other", "blocked", "open it"))
     assert DLM.untested_join(node.ocfs2) is not None
-    world.ocfs2(1, PortTested(DLM.untested_join(node.ocfs2)[0], "blocked", "open it"))
-    world.settle()
+    sim.ocfs2(1, PortTested(DLM.untested_join(node.ocfs2)[0], "blocked", "open it"))
+    sim.settle()
     assert [(x.errno, x.why, x.do) for x in DLM.refused_joins(node.ocfs2)] == [(EHOSTUNREACH, "blocked", "open it")]
 
 
 @pytest.mark.parametrize("plugin_fails", [False, True])
 def test_a_join_goes_ahead_after_the_port_test_or_without_the_plugin(plugin_fails):
-    world = cluster(1, 2, 3)
-    world.ocfs2(1, PortTestsOffered(offered=True))
-    assert refused(world, 1) == []
-    fs, _ = DLM.untested_join(world.nodes[1].ocfs2)
-    assert not world.nodes[1].ocfs2.local(fs).running
-    world.ocfs2(1, PortTestsOffered(offered=False) if plugin_fails else PortTested(fs))
-    world.settle()
-    assert world.nodes[1].ocfs2.local(fs).running
+    sim = cluster(1, 2, 3)
+    sim.ocfs2(1, PortTestsOffered(offered=True))
+    assert refused(sim, 1) == []
+    fs, _ = DLM.untested_join(sim.nodes[1].ocfs2)
+    assert not sim.nodes[1].ocfs2.local(fs).running
+    sim.ocfs2(1, PortTestsOffered(offered=False) if plugin_fails else PortTested(fs))
+    sim.settle()
+    assert sim.nodes[1].ocfs2.local(fs).running

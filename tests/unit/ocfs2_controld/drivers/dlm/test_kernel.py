@@ -18,7 +18,7 @@ def lab(tmp_path):
         yield lab
 
 
-def hands(lab, pause=lambda call, refusal: pytest.fail(f"{call}: {refusal}")):
+def executor(lab, pause=lambda call, refusal: pytest.fail(f"{call}: {refusal}")):
     return LockspaceCalls(lab.lockspaces, lab.nodes, PORT, pause)
 
 
@@ -38,19 +38,19 @@ def test_stop_is_retried_until_it_succeeds(lab, monkeypatch):
     refused = []
     lab.joined()
     monkeypatch.setattr(lab.fs, "write", write)
-    assert errnos(hands(lab, pause), Call.STOP) == []
+    assert errnos(executor(lab, pause), Call.STOP) == []
     assert refused == [EMFILE] * 3
     assert lab.lockspaces.lockspaces()[0].running is Running.STOPPED
 
 
 def test_vanished_lockspace_accepts_stop_and_answer_but_not_start(lab):
-    assert errnos(hands(lab), Call.STOP, Call.ANSWER, Call.START) == [ENOENT]
+    assert errnos(executor(lab), Call.STOP, Call.ANSWER, Call.START) == [ENOENT]
 
 
 def test_join_that_cannot_be_accepted_fails_at_once(lab):
     program = lab.join("F")
     lab.event("F", Waits.JOIN)
-    assert errnos(hands(lab), Call.ANSWER) == [EBUSY]
+    assert errnos(executor(lab), Call.ANSWER) == [EBUSY]
     assert program.answer() == "EIO"
 
 
@@ -58,5 +58,5 @@ def test_half_created_link_is_completed(lab):
     lab.joined()
     lab.lockspaces.stop("F")
     lab.fs.mkdir(f"{CLUSTER}/spaces/F/nodes/2")
-    assert hands(lab).found().lockspaces[0].links == (1, 2)
-    assert errnos(hands(lab), Call.START) == [0]
+    assert executor(lab).found().lockspaces[0].links == (1, 2)
+    assert errnos(executor(lab), Call.START) == [0]

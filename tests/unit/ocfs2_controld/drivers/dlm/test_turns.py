@@ -1,14 +1,14 @@
 """Nodes that mount one volume at the same moment take turns. Each phase of a turn has `timeouts.join`, 10 s."""
 
-from tests.transcripts.cluster_story import Story
+from tests.transcripts.cluster_commands import Interpreter
 
 
 def three_join_and_two_are_slow(*lines):
-    story = Story()
+    scenario = Interpreter()
     slow = ("kill n1 o2cb", "kill n2 o2cb")
     for line in ("set driver dlm", "running 4 F n4", *slow, "join n1 F", "join n2 F", "join n3 F", *lines):
-        story.command(line)
-    return story.world.nodes
+        scenario.command(line)
+    return scenario.cluster.nodes
 
 
 def test_the_turns_of_the_others_do_not_count():
@@ -17,12 +17,12 @@ def test_the_turns_of_the_others_do_not_count():
 
 
 def test_earlier_phases_of_a_join_do_not_count():
-    story = Story()
+    scenario = Interpreter()
     slow_lock = ("kill n1 o2cb", "join n1 F", "wait 8")
     slow_stop = ("hold n2 ocfs2.channel", "start n1 o2cb", "wait 8", "release n2 ocfs2.channel", "wait 1")
     for line in ("set driver dlm", "running 2 F n2", *slow_lock, *slow_stop):
-        story.command(line)
-    assert story.world.nodes[1].mounts.get("F")
+        scenario.command(line)
+    assert scenario.cluster.nodes[1].mounts.get("F")
 
 
 def test_a_turn_that_takes_too_long_fails():

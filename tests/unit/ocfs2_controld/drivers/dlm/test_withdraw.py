@@ -5,27 +5,27 @@ import pytest
 from ocfs2_controld.core.events import Call
 from ocfs2_controld.drivers.dlm.driver import DLM
 from protocol.frozen import FrozenMap, replace
-from tests.cluster.world import uuid
-from tests.transcripts.cluster_story import Story
+from tests.cluster.simulated import uuid
+from tests.transcripts.cluster_commands import Interpreter
 
 
 def play(lines, withdrawing=()):
-    """The world afterwards, and the nodes that unlinked n3 with `release_recover` and without."""
-    story = Story()
+    """The cluster afterwards, and the nodes that unlinked n3 with `release_recover` and without."""
+    scenario = Interpreter()
     for line in ("set driver dlm", "running 3 F n1 n2 n3"):
-        story.command(line)
-    world, asked = story.world, {True: set(), False: set()}
-    world.withdrawing, carry_out = frozenset(withdrawing), world._carry_out
+        scenario.command(line)
+    cluster, asked = scenario.cluster, {True: set(), False: set()}
+    cluster.withdrawing, carry_out = frozenset(withdrawing), cluster._carry_out
 
     def spy(node, call):
         if call.call is Call.UNLINK and call.number == 3 != node.number:
             asked[call.recover].add(node.number)
         return carry_out(node, call)
 
-    world._carry_out = spy
+    cluster._carry_out = spy
     for line in lines.split(";"):
-        story.command(line)
-    return world, asked[True], asked[False]
+        scenario.command(line)
+    return cluster, asked[True], asked[False]
 
 
 @pytest.mark.parametrize(

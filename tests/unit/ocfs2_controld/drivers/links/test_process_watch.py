@@ -19,7 +19,7 @@ from libo2cb.sandbox import power
 from libo2cb.sandbox.kernel.home import boot, clear
 from libo2cb.sandbox.kernel.refs import FILE, LOCK, SandboxRefs
 from ocfs2_controld.core import actions as do
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.filesystem import ServiceKind, Usage
 from ocfs2_controld.drivers.links import holders
 from ocfs2_controld.drivers.links.process_watch import running_tools
@@ -31,118 +31,120 @@ MINE, YOURS = "a region of my own", "another's backup"
 VOLUME = Path(power.__file__).with_name("volume.img")
 
 
-def hold(desk: ManualCluster, *names: str) -> None:
+def hold(cluster: ManualCluster, *names: str) -> None:
     """Hold F by these services, from MOUNT to MRESULT."""
     for name in names:
-        caller = desk.call("ocfs2_hb_ctl")
+        caller = cluster.call("ocfs2_hb_ctl")
         caller.mount(name)
-        desk.settle()
+        cluster.settle()
         assert caller.result(0, name) == [(0, "OK")]
         caller.close()
 
 
-def kept(desk: ManualCluster) -> list[int]:
+def kept(cluster: ManualCluster) -> list[int]:
     """The counts that were written to the kernel, in order."""
-    return [a.count for a in desk.done if isinstance(a, do.KeepRefs)]
+    return [a.count for a in cluster.done if isinstance(a, do.KeepRefs)]
 
 
-def restarted(desk: ManualCluster) -> ManualCluster:
+def restarted(cluster: ManualCluster) -> ManualCluster:
     """Kill the daemon of n1, and start another."""
-    desk.kill_ocfs2(1)
-    desk.settle()
-    desk.start_ocfs2(1)
-    desk.settle()
-    return desk
+    cluster.kill_ocfs2(1)
+    cluster.settle()
+    cluster.start_ocfs2(1)
+    cluster.settle()
+    return cluster
 
 
 # the kernel's count
 
 
 def test_only_manual_holders_are_counted_and_before_the_reply() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2", "fsck.ocfs2")
-    assert kept(desk) == []
-    hold(desk, MINE, YOURS)
-    assert kept(desk) == [1, 2]
-    said = [a if isinstance(a, do.KeepRefs) else a.code for a in desk.done if isinstance(a, do.KeepRefs | do.Answer)]
-    assert said == [114, do.KeepRefs(F, 1), 0, 114, do.KeepRefs(F, 2), 0]
-    caller = desk.call()
+    cluster = ManualCluster()
+    cluster.used("ocfs2", "fsck.ocfs2")
+    assert kept(cluster) == []
+    hold(cluster, MINE, YOURS)
+    assert kept(cluster) == [1, 2]
+    messages = [
+        a if isinstance(a, do.KeepRefs) else a.code for a in cluster.done if isinstance(a, do.KeepRefs | do.Answer)
+    ]
+    assert messages == [114, do.KeepRefs(F, 1), 0, 114, do.KeepRefs(F, 2), 0]
+    caller = cluster.call()
     assert caller.unmount(MINE) == [(0, "OK")]
-    last = [a for a in desk.done if isinstance(a, do.KeepRefs | do.Answer)][-2:]
+    last = [a for a in cluster.done if isinstance(a, do.KeepRefs | do.Answer)][-2:]
     assert last == [do.KeepRefs(F, 1), do.Answer(caller.connection, 0, "OK")]
-    assert desk.call().unmount(YOURS) == [(0, "OK")]
-    assert kept(desk) == [1, 2, 1, 0]
+    assert cluster.call().unmount(YOURS) == [(0, "OK")]
+    assert kept(cluster) == [1, 2, 1, 0]
 
 
 def test_manual_region_outlives_the_daemon_and_is_released_by_any_name() -> None:
     """The kernel keeps only a count, so the daemon cannot know which names it stands for, and does not need to."""
-    desk = ManualCluster()
-    desk.used(MINE, YOURS)
-    restarted(desk)
-    assert desk.usage() is Usage.USED
-    assert desk.here.kernel.links == {(F, "n1")}
+    cluster = ManualCluster()
+    cluster.used(MINE, YOURS)
+    restarted(cluster)
+    assert cluster.usage() is Usage.USED
+    assert cluster.here.kernel.links == {(F, "n1")}
     names = [f"{holders.UNNAMED} #{n}" for n in (1, 2)]
-    assert sorted(desk.services) == names
-    assert desk.call("fsck.ocfs2").unmount("fsck.ocfs2")[0][0] == ENOENT, "a tool is not a manual holder"
-    assert desk.call().unmount()[0][0] == ENOENT, "nor is a mount"
-    assert desk.call().unmount(MINE) == [(0, "OK")]
-    assert list(desk.services) == names[1:]
-    restarted(desk)
-    assert sorted(desk.services) == names[:1]
-    assert desk.call().unmount(YOURS) == [(0, "OK")]
-    desk.settle()
-    assert desk.left
-    assert desk.here.refs == {F: 0}
+    assert sorted(cluster.services) == names
+    assert cluster.call("fsck.ocfs2").unmount("fsck.ocfs2")[0][0] == ENOENT, "a tool is not a manual holder"
+    assert cluster.call().unmount()[0][0] == ENOENT, "nor is a mount"
+    assert cluster.call().unmount(MINE) == [(0, "OK")]
+    assert list(cluster.services) == names[1:]
+    restarted(cluster)
+    assert sorted(cluster.services) == names[:1]
+    assert cluster.call().unmount(YOURS) == [(0, "OK")]
+    cluster.settle()
+    assert cluster.left
+    assert cluster.here.refs == {F: 0}
 
 
 def test_known_name_releases_itself_and_no_unnamed_holder() -> None:
-    desk = ManualCluster()
-    desk.used(MINE)
-    restarted(desk)
-    hold(desk, YOURS)
-    assert kept(desk) == [2], "the old holder should still be counted"
-    assert desk.call().unmount(YOURS) == [(0, "OK")]
-    assert [s.named for s in desk.services.values()] == [False]
-    assert desk.call().unmount(YOURS) == [(0, "OK")], "a second UNMOUNT should release the unnamed holder"
-    desk.settle()
-    assert desk.left
+    cluster = ManualCluster()
+    cluster.used(MINE)
+    restarted(cluster)
+    hold(cluster, YOURS)
+    assert kept(cluster) == [2], "the old holder should still be counted"
+    assert cluster.call().unmount(YOURS) == [(0, "OK")]
+    assert [s.named for s in cluster.services.values()] == [False]
+    assert cluster.call().unmount(YOURS) == [(0, "OK")], "a second UNMOUNT should release the unnamed holder"
+    cluster.settle()
+    assert cluster.left
 
 
 def test_region_without_references_is_left_at_a_restart() -> None:
-    desk = ManualCluster()
-    desk.used("ocfs2")
-    desk.here.mounts.clear()
-    restarted(desk)
-    assert desk.left
-    assert kept(desk) == []
+    cluster = ManualCluster()
+    cluster.used("ocfs2")
+    cluster.here.mounts.clear()
+    restarted(cluster)
+    assert cluster.left
+    assert kept(cluster) == []
 
 
 def test_a_power_off_forgets_the_counts() -> None:
-    desk = ManualCluster(2)
-    desk.used(MINE)
-    assert desk.here.refs == {F: 1}
-    desk.power_off(1)
-    desk.power_on(1)
-    desk.settle()
-    assert F not in desk.state.locals
+    cluster = ManualCluster(2)
+    cluster.used(MINE)
+    assert cluster.here.refs == {F: 1}
+    cluster.power_off(1)
+    cluster.power_on(1)
+    cluster.settle()
+    assert F not in cluster.state.locals
 
 
 # tools at a restart
 
 
 def test_running_tool_found_at_restart_holds_until_it_exits() -> None:
-    desk = ManualCluster()
-    desk.used("fsck.ocfs2")
-    desk.here.tools[F] = (told.Tool("fsck.ocfs2", 4711, 12.0),)
-    restarted(desk)
-    assert desk.usage() is Usage.USED
-    assert desk.services["fsck.ocfs2"].kind is ServiceKind.TOOL
-    assert do.WatchProcess(4711, 12.0) in desk.done
-    code, text = desk.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
+    cluster = ManualCluster()
+    cluster.used("fsck.ocfs2")
+    cluster.here.tools[F] = (ev.Tool("fsck.ocfs2", 4711, 12.0),)
+    restarted(cluster)
+    assert cluster.usage() is Usage.USED
+    assert cluster.services["fsck.ocfs2"].kind is ServiceKind.TOOL
+    assert do.WatchProcess(4711, 12.0) in cluster.done
+    code, text = cluster.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
     assert (code, "pid 4711" in text) == (EBUSY, True)
-    desk.ocfs2(1, told.ProcessEnded(4711, 12.0))
-    desk.settle()
-    assert desk.left
+    cluster.ocfs2(1, ev.ProcessEnded(4711, 12.0))
+    cluster.settle()
+    assert cluster.left
 
 
 @contextmanager
@@ -164,7 +166,7 @@ def test_tools_are_found_by_their_open_files(tmp_path: Path) -> None:
     uuid = read_superblock(str(VOLUME)).uuid
     with program("fsck.ocfs2", tmp_path, VOLUME) as fsck, program("vi", tmp_path, VOLUME):
         found = {fs: [t for t in tools if t.pid == fsck.pid] for fs, tools in running_tools([uuid]).items()}
-        assert found == {uuid: [told.Tool("fsck.ocfs2", fsck.pid, float(fsck.started))]}
+        assert found == {uuid: [ev.Tool("fsck.ocfs2", fsck.pid, float(fsck.started))]}
         assert running_tools(["0" * 32]) == EMPTY
     assert not any(t.pid == fsck.pid for t in running_tools([uuid]).get(uuid, ()))
 

@@ -25,10 +25,10 @@ def helpers():
     return found
 
 
-def play(story):
+def play(scenario):
     async def run():
         with closing(DiskProber()) as prober:
-            await story(prober)
+            await scenario(prober)
         await eventually(lambda: not helpers())
 
     asyncio.run(run())
@@ -40,7 +40,7 @@ def test_disks_that_hang_delay_no_other_and_one_helper_serves_all(tmp_path):
         os.mkfifo(path)
     paths |= {"failing": str(tmp_path), "no file": str(tmp_path / "missing")}
 
-    async def story(prober):
+    async def scenario(prober):
         for now in (0, 1, 2):
             prober.probe(paths, now, 0.5)
             await eventually(
@@ -57,7 +57,7 @@ def test_disks_that_hang_delay_no_other_and_one_helper_serves_all(tmp_path):
             assert helper.num_fds() == 3, "a device is still open"
         assert helper.num_threads() <= len(paths) + 1
 
-    play(story)
+    play(scenario)
 
 
 def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk(tmp_path):
@@ -68,7 +68,7 @@ def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk
     except OSError:
         pytest.skip("this file system has no O_DIRECT")
 
-    async def story(prober):
+    async def scenario(prober):
         prober.probe({"disk": str(tmp_path)}, 0, 600)
         await eventually(lambda: prober.collect()["disk"] in FAILED)
         prober.probe({"disk": str(good)}, 1, 600)
@@ -79,12 +79,12 @@ def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk
         prober.probe({}, 3, 600)
         await eventually(lambda: not helpers())
 
-    play(story)
+    play(scenario)
 
 
 @pytest.mark.parametrize("fault", ["kill", "suspend"])
 def test_a_helper_that_dies_or_hangs_is_replaced(tmp_path, fault):
-    async def story(prober):
+    async def scenario(prober):
         prober.probe({"first": str(tmp_path)}, 0, 1)
         await eventually(lambda: prober.collect()["first"] in FAILED)
         (helper,) = helpers()
@@ -100,4 +100,4 @@ def test_a_helper_that_dies_or_hangs_is_replaced(tmp_path, fault):
             with suppress(psutil.NoSuchProcess):
                 helper.kill()
 
-    play(story)
+    play(scenario)

@@ -111,7 +111,7 @@ def write_version_1(path, entries, boot=b"boot"):
     path.write_bytes(struct.pack("=4sI72s", b"o2pj", 1, boot) + data.ljust(slots * SLOT, b"\0"))
 
 
-def scene(kernel, rounds):
+def scenario(kernel, rounds):
     """Until the members are known requests pile up; later ones are answered at once."""
     kernel.restart()
     while True:
@@ -151,9 +151,9 @@ def play(path, kill_at=None, *, version_1):
         before = sys.gettrace()
         sys.settrace(trace)
         with suppress(Killed):
-            scene(kernel, rounds)
+            scenario(kernel, rounds)
         sys.settrace(before)
-        scene(kernel, rounds)
+        scenario(kernel, rounds)
         assert not kernel.calls
         assert not kernel.device.table.undecided
         assert set(kernel.holds) == kernel.held() == {(4, 0, 0), (2, 0, 1), (6, 0, 2)}

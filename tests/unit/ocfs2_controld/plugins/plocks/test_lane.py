@@ -16,9 +16,9 @@ from ocfs2_controld.plugins.plocks.service import LockService
 from protocol.plocks import LockRecord, Verb, encode
 from tests.engine.adapters import running_corosync
 from tests.engine.recorder import PATIENCE
+from tests.plocks.cluster import LockCluster
 from tests.plocks.kernel import FSID, drain, record
 from tests.plocks.proofs import CHASING
-from tests.plocks.world import LockCluster
 from tests.support.waiting import eventually
 
 NO_TIMERS = ("tick", "sweep")
@@ -39,9 +39,9 @@ def ping_pong(nodes, laps, files=1, idle=0, **options):
         for n in range(nodes):
             steps = (f"W{(at + 1) % size}@{file} u{at % size}@{file}" for at in range(n, n + laps * size))
             cluster.todo[n + 1, file + 1] = " ".join((*steps, f"c@{file}")).split()
-    heard = cluster.rest(NO_TIMERS) / (nodes + idle - 1)
+    received = cluster.rest(NO_TIMERS) / (nodes + idle - 1)
     assert not any(cluster.todo.values()), "it has waited for a timer"
-    return cluster, heard / (nodes * laps * size * files)
+    return cluster, received / (nodes * laps * size * files)
 
 
 @pytest.mark.parametrize(
@@ -194,7 +194,7 @@ def test_ping_pong_on_real_corosync_excludes_and_survives_compactions_and_a_rest
         holders.pop((at + 1) % 3)
         kernel.send(record("c", 1))
 
-    async def story():
+    async def scenario():
         async with running_corosync(2) as engine, AsyncExitStack() as stack, asyncio.timeout(3 * PATIENCE):
             nodes = [await serving(stack, engine, node, tmp_path) for node in (1, 2)]
             for byte, (locks, kernel) in enumerate(nodes):
@@ -207,4 +207,4 @@ def test_ping_pong_on_real_corosync_excludes_and_survives_compactions_and_a_rest
             )
         assert any(fetched)
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -14,9 +14,9 @@ from ocfs2_controld.plugins.plocks.quota import Quota
 from ocfs2_controld.plugins.plocks.records import CANCEL, RESULT
 from ocfs2_controld.plugins.plocks.table import LockTable
 from protocol.plocks import Verb
+from tests.plocks.cluster import LockCluster
 from tests.plocks.kernel import FSID, drain, record
 from tests.plocks.workloads import WORKLOADS, count_lines
-from tests.plocks.world import LockCluster
 
 
 def run(cluster, node, program, owner=1, but=()):

@@ -111,7 +111,7 @@ def _times(monkeypatch):
 
 
 def test_locks_are_listed_survive_their_daemon_and_are_released_by_fencing():
-    async def story():
+    async def scenario():
         async with pair() as (a, b):
             assert await b.call("w", 20, 0, 9) == 0
             assert await a.call("r", 10, 5, 5) == EAGAIN
@@ -135,7 +135,7 @@ def test_locks_are_listed_survive_their_daemon_and_are_released_by_fencing():
             assert await a.answer() == (11, 0, 0)
             assert not a.report().waits
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("gap", [0, 600], ids=["at once", "after a turn"])
@@ -144,7 +144,7 @@ def test_an_unlock_on_the_fast_path_reaches_a_waiter_on_another_node(gap, monkey
     monkeypatch.setattr(device, "CHECK_SECONDS", 600)
     monkeypatch.setattr(file, "GAP", gap)
 
-    async def story():
+    async def scenario():
         async with pair() as (a, b):
             assert [await b.call(kind, 20) for kind in "WuW"] == [0, 0, 0]
             a.ask("W", 10)
@@ -152,11 +152,11 @@ def test_an_unlock_on_the_fast_path_reaches_a_waiter_on_another_node(gap, monkey
             assert await b.call("u", 20) == 0
             assert await a.answer() == (10, 0, 0)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_bad_messages_limits_and_a_full_run_directory_are_reported_and_lose_no_lock(monkeypatch):
-    async def story():
+    async def scenario():
         async with pair() as (a, b):
             assert await a.call("w", 10) == 0
             b.plugin._service._channel.send(b"o2pl\x02\x00")
@@ -173,11 +173,11 @@ def test_bad_messages_limits_and_a_full_run_directory_are_reported_and_lose_no_l
             await eventually(lambda: "has reached" in a.logged(Event.NOTE))
 
     monkeypatch.setattr(device, "SPARE_SLOTS", 32)
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_without_space_for_the_first_journal_local_locks_fail_until_space_is_freed(monkeypatch):
-    async def story():
+    async def scenario():
         with monkeypatch.context() as full:
             fill_file_system(full)
             full.setattr(device.Journal, "has_room", lambda *_: False)
@@ -190,7 +190,7 @@ def test_without_space_for_the_first_journal_local_locks_fail_until_space_is_fre
                 await eventually(lambda: not a.failure())
                 assert await a.call("w", 10) == 0
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def plant_bug(monkeypatch, method, condition):
@@ -199,7 +199,7 @@ def plant_bug(monkeypatch, method, condition):
 
 
 def test_after_an_internal_error_new_locks_fail_and_held_locks_remain_until_unlocked(monkeypatch):
-    async def story():
+    async def scenario():
         async with pair() as (a, b):
             assert [await a.call("w", 10, 0, 0), await a.call("w", 11, 1, 1)] == [0, 0]
             a.ask("W", 12, 0, 0)
@@ -217,12 +217,12 @@ def test_after_an_internal_error_new_locks_fail_and_held_locks_remain_until_unlo
             assert [await a.call("w", 14, 1, 1), await a.call("w", 14, 2, 2)] == [EAGAIN, 0]
             assert not a.failure()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("cause", ["cut", "changed", "removed", "a bug that comes again"])
 def test_when_the_held_locks_are_unknown_nothing_is_granted_until_the_volume_is_unmounted(cause, monkeypatch):
-    async def story():
+    async def scenario():
         async with pair() as (a, b):
             assert await a.call("w", 10) == 0
             with monkeypatch.context() as buggy:
@@ -246,11 +246,11 @@ def test_when_the_held_locks_are_unknown_nothing_is_granted_until_the_volume_is_
             assert await b.answer() == (21, 0, 0)
             assert not a.failure()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_processes_get_an_answer_even_if_the_plugin_itself_fails(monkeypatch):
-    async def story():
+    async def scenario():
         async with pair() as (a, b):
             assert await a.call("w", 10) == 0
             a.ask("W", 11)
@@ -261,11 +261,11 @@ def test_processes_get_an_answer_even_if_the_plugin_itself_fails(monkeypatch):
             assert [await a.call("w", 13), await b.call("w", 20)] == [ENOLCK, EAGAIN]
             assert "ZeroDivisionError" in a.failure()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_unlock_that_wakes_many_waiters_does_not_block_the_event_loop(monkeypatch):
-    async def story():
+    async def scenario():
         async with pair() as (a, _):
             assert await a.call("w", 1) == 0
             for owner in range(2, 102):
@@ -280,4 +280,4 @@ def test_an_unlock_that_wakes_many_waiters_does_not_block_the_event_loop(monkeyp
 
     monkeypatch.setattr(jobs, "SLICE", 0)
     monkeypatch.setattr(jobs, "RECOVERY_PAUSE", 0)
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,0 +1,384 @@
+"""The cluster of simulation and transcripts: it keeps the whole history, and adds the checks that need it.
+
+A run can also be recorded for the checkers in tests/invariants, which read kernel calls, membership events and logs.
+"""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from libo2cb.engine.port import ChannelMembers, EngineDown, Members, Reason
+from libo2cb.events import Event, Log
+from o2cb_controld.controller import STABLE_SECONDS
+from o2cb_controld.state import ShutdownPhase
+from ocfs2_controld.core import events as ev
+from ocfs2_controld.group.reconcile_group import RUNS_ON
+from ocfs2_controld.status.waits import waits
+from protocol.group import StartName
+from protocol.identity import Life
+from tests.cluster.invariants import InvariantCluster, InvariantViolation
+from tests.cluster.simulated import O2CB, OCFS2, Choice, SimNode, uuid
+from tests.invariants import RULES, Checker, HistoryBuilder, predicates
+from tests.invariants.history import Client, Engine, Fact, Kernel, Process
+
+if TYPE_CHECKING:
+    from protocol.group import GroupTable
+
+FILESYSTEMS = InvariantCluster.filesystems
+KEPT_TABLES = 4000
+"""For how many points in membership changes the replicated table is remembered."""
+SECOND = 1_000_000_000
+
+
+@dataclass
+class Tally:
+    """Statistics of a run."""
+
+    steps: int = 0
+    faults: dict[str, int] = field(default_factory=dict)
+    met: set[tuple[str, str]] = field(default_factory=set)
+    starts: int = 0
+    mounts: int = 0
+    fenced: int = 0
+    seconds: float = 0.0
+    facts: int = 0
+
+
+class CheckedCluster(InvariantCluster):
+    """The simulated cluster with invariant checks and its whole history."""
+
+    def __init__(self, size: int, *, recorded: bool = False, **options: Any) -> None:
+        super().__init__(size, **options)
+        self.moved: set[Life] = set()
+        self.starts: set[tuple[Life, str, str]] = set()
+        self.link_of: dict[tuple[Life, str, int], str] = {}
+        self.acting: dict[Life, set[tuple[int, int]]] = {}
+        self.announced_twice: set[Life] = set()
+        self.given_up: set[str] = set()
+        self.fallen: dict[Life, tuple[float, object]] = {}
+        self.quorate: dict[int, bool] = {}
+        self.tally = Tally()
+        self._started_at: dict[int, float] = {}
+        self._untaken: dict[int, list[ev.Event]] = {}
+        self._said: dict[int, tuple[str, int]] = {}
+        self._tables: dict[tuple[str, int], GroupTable] = {}
+        self._builder = HistoryBuilder() if recorded else None
+        self._bench = Checker(RULES) if recorded else None
+
+    # Events.
+
+    def lie(self, index: int) -> None:
+        """An operator acknowledges that a node is off, although it is not."""
+        actor, target = self.fences.pop(index)
+        self.falsely_fenced.add(self.life(target))
+        self.ocfs2(actor, ev.FenceDone(target, ev.Proof.OFF, "an operator says so"))
+
+    def readdress(self, number: int, address: str) -> None:
+        """Change a node's address in the configuration of all nodes at once; the node may be running."""
+        self.engine.readdress(number, address)
+        self.fact(number, Engine.READDRESSED, number=number, address=address)
+        if self.nodes[number].power:
+            self.moved.add(self.life(number))
+
+    def start_ocfs2(self, number: int) -> None:
+        self.quorate.pop(number, None)
+        self._started_at[number] = self.now
+        self._said.pop(number, None)
+        self._untaken.pop(number, None)
+        super().start_ocfs2(number)
+
+    def kill_ocfs2(self, number: int) -> None:
+        state = self.nodes[number].ocfs2
+        expelled = state is not None and "expelled" in (state.reset or "")  # its grace time has expired
+        if str(self.life(number)) not in self.given_up and not expelled:
+            ring, earlier = self.engine.engines[number].ring, self.fallen.get(self.life(number))
+            # In a crash loop the grace time counts from the first crash. A daemon that stays up that long ends the
+            # loop.
+            looping = earlier is not None and self.now < self._started_at[number] + self.grace
+            self.fallen[self.life(number)] = (earlier[0] if looping else self.now, ring)
+        self._untaken.pop(number, None)
+        super().kill_ocfs2(number)
+
+    def pause(self, number: int, daemon: str) -> None:
+        self.fact(number, Engine.PAUSED)
+        super().pause(number, daemon)
+
+    def go_on(self, number: int, daemon: str) -> None:
+        if self.nodes[number].paused == {daemon}:
+            self.fact(number, Engine.RESUMED)
+        super().go_on(number, daemon)
+
+    # Recording.
+
+    @property
+    def recorded(self) -> bool:
+        """Whether this run is also recorded for the checkers in tests/invariants."""
+        return self._builder is not None
+
+    def record(self) -> tuple[Fact, ...]:
+        """The recorded history."""
+        return tuple(self._builder.facts) if self._builder is not None else ()
+
+    def fact(self, node: int, kind: Kernel | Engine | Process | Client, /, **fields: object) -> None:
+        if self._builder is None:
+            return
+        b, name = self._builder, f"n{node}"
+        b.mono = int(self.now * SECOND)
+        match kind:
+            case Kernel():
+                self._hear(b.kernel(name, kind, **fields))
+            case Engine():
+                self._hear(b.engine(name, kind, **fields))
+            case Process():
+                daemon = str(fields.pop("daemon"))
+                self._hear(b.process(name, daemon, kind, **fields))
+                if kind is Process.STARTED:
+                    self._hear(b.say(name, daemon, Event.STARTING, **fields))
+            case Client():
+                self._hear(b.client(name, kind, str(fields["fs"]), str(fields["mount_point"])))
+
+    def _hear(self, fact: Fact) -> None:
+        if self._bench is not None:
+            self.tally.facts += 1
+            # The checkers of a recording cannot know of a false acknowledgement, or of an address change under a
+            # running node.
+            if found := self._bench.feed(fact):
+                self._judged(found[0].invariant, found[0].sentence)
+
+    def _judged(self, invariant: int, sentence: str) -> None:
+        if not self.falsely_fenced and not self.moved:
+            raise InvariantViolation(f"invariant {invariant}: {sentence}")
+
+    def finish(self) -> None:
+        """End the history, and check what must hold eventually."""
+        self.tally.seconds = self.now
+        if self._bench is not None and (found := self._bench.finish(at_rest=True)):
+            self._judged(found[0].invariant, found[0].sentence)
+
+    def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
+        # Use o2cb_controld's own log line for a request: when actions run one by one, the requester's line may follow
+        # the reply.
+        asks = daemon == OCFS2 and entry.event is Event.LOCK_ASKED
+        if self._builder is not None and not asks:
+            self._builder.mono = int(self.now * SECOND)
+            self._hear(self._builder.log(f"n{node.number}", daemon, entry, boot=node.boot))
+        super()._note(node, daemon, entry)
+        match entry.event:
+            case Event.LINKED:
+                fields = dict(entry.fields)
+                self._check_link(node, str(fields["fs"]), int(str(fields["number"])), str(fields.get("life")))
+            case Event.LIFE_LOST:
+                self._check_loss(node, str(dict(entry.fields)["life"]))
+            case Event.CHANGE_COMPLETE:
+                self._merged(node)
+            case _:
+                pass
+
+    def _merged(self, node: SimNode) -> None:
+        """Both sides of a partition may announce a fence of one boot. The table keeps one; both devices may act."""
+        tables = [x.table for x in node.ocfs2.channel.statements.values() if x.table is not None]
+        announced = Counter(life for life, _ in {pair for t in tables for pair in t.begun.items() if pair[1].node})
+        self.announced_twice |= {life for life, count in announced.items() if count > 1}
+
+    # Invariants.
+
+    def _check_start(self, node: SimNode, fields: dict[str, Any]) -> None:
+        self.tally.starts += 1
+        fs, members = str(fields["fs"]), fields["members"]
+        self.starts.add((self.life(node.number), fs, str(fields["start"])))
+        self.given_up.difference_update(map(str, members))
+        for name in members:
+            old = self.link_of.get((self.life(node.number), fs, int(str(name).partition("/")[0])), name)
+            if old != name:
+                raise InvariantViolation(
+                    f"invariant 4: n{node.number} starts {fs} with {name}, and its link was made for {old}"
+                )
+        super()._check_start(node, fields)
+
+    def _is_recovered(self, life: Life, fs: str) -> bool:
+        """Only if the node continues with the filesystem mounted, or about to be: otherwise a join was undone."""
+        node = self.nodes[life.node]
+        reported = any(c.mounts and uuid(c.fs) == fs and {0, 114} & set(c.answered) for c in node.clients.values())
+        return node.life == life and (reported or node.writes(fs))
+
+    def _has_made(self, node: SimNode, fs: str, start: StartName) -> bool:
+        """Requires exactly this START, not a later one."""
+        return (self.life(node.number), fs, str(start)) in self.starts
+
+    def _check_loss(self, node: SimNode, name: str) -> None:
+        """Invariant 8: if A's daemon dies but A does not, no node may treat A as failed during the grace time.
+
+        The exception: A had already failed by a partition, and its fence is in progress. A's next daemon learns that
+        again.
+        """
+        self.given_up.add(name)
+        for life, (since, ring) in self.fallen.items():
+            if str(life) != name or not self.nodes[life.node].power or self.life(life.node) != life:
+                continue
+            # Use the ring that the sender has read, not its engine's current ring: it may still be processing an older
+            # one. A node that has entered this ring without sending a message is not known to be the same boot: its
+            # engine was restarted, which caused a NODEDOWN, and its daemon died before the state exchange.
+            reported = node.ocfs2.channel.ring if node.ocfs2 is not None else None
+            spoke = node.ocfs2.last_ring.get(life.node) if node.ocfs2 is not None else None
+            stayed = self.engine.engines[life.node].ring == ring == reported == spoke
+            if stayed and self.now < since + self.grace:
+                raise InvariantViolation(
+                    f"invariant 8: n{node.number} treats {life} as failed, but only its daemon has died"
+                )
+
+    def _check_link(self, node: SimNode, fs: str, number: int, name: str) -> None:
+        self.link_of[self.life(node.number), fs, number] = name
+        standing = node.standing(number)
+        if standing is None or (wrong := predicates.unfit(node, standing)):
+            raise InvariantViolation(f"invariant 2: n{node.number} links n{number}, which {wrong}")
+        life = next((x for x in self.addresses if str(x) == name), None)
+        if life in self.moved and fs not in self.nodes[number].kernel.regions:
+            # A leaves and takes its new address at once. B does not know that yet, and links A at the old address. If A
+            # is joining instead, `judge` checks the address as soon as both can write.
+            return
+        if life is not None and standing.address != self.address_of(life):
+            raise InvariantViolation(
+                f"invariant 4: n{node.number} links n{number} at {standing.address}, not at its boot's address"
+            )
+
+    def address_of(self, life: Life) -> str:
+        """A boot's address: the one in its own kernel, which a reload may have changed; else the one it booted with."""
+        node = self.nodes[life.node]
+        own = [x.address for x in node.kernel.nodes if x.local and x.complete] if self.life(life.node) == life else []
+        return own[0] if own else self.addresses[life]
+
+    def _check_mount(self, node: SimNode, name: str) -> None:
+        self.tally.mounts += 1
+        super()._check_mount(node, name)
+
+    def ocfs2(self, number: int, *events: ev.Event) -> None:
+        if self.nodes[number].ocfs2 is not None:
+            self._untaken.setdefault(number, []).extend(events)
+        before = self._running(number)
+        super().ocfs2(number, *events)
+        node = self.nodes[number]
+        if node.ocfs2 is None or OCFS2 in node.paused or node.ocfs2_inbox:
+            return
+        taken = self._untaken.pop(number, [])
+        if len(taken) == 1 and isinstance(taken[0], ChannelMembers):
+            self._check_away(node, before, taken[0])
+        for event in taken:
+            match event:
+                case Members(quorate=quorate):
+                    self.quorate[number] = quorate
+                case EngineDown():
+                    self.quorate[number] = False
+                case ChannelMembers(left=left):
+                    self._check_stop(node, {m.node for m, why in left if why is Reason.NODEDOWN})
+        self._check_table(number, [e for e in taken if isinstance(e, ev.MessageDelivered)])
+        for fs, local in node.ocfs2.locals.items():
+            if local.running and not self.quorate.get(number) and not self.may_run_without_quorum(node):
+                raise InvariantViolation(f"invariant 6: {fs} runs on n{number}, which was told that it has no quorum")
+
+    def _running(self, number: int) -> set[str]:
+        state = self.nodes[number].ocfs2
+        return {fs for fs, local in state.locals.items() if local.running} if state is not None else set()
+
+    def _check_away(self, node: SimNode, before: set[str], event: ChannelMembers) -> None:
+        """Invariant 8: with group protocol 1.1 on all nodes, the exit of a daemon alone stops no group."""
+        new = node.ocfs2 is not None and node.ocfs2.minor >= RUNS_ON
+        stopped = before - self._running(node.number)
+        if new and stopped and all(why is not Reason.NODEDOWN for _, why in event.left):
+            raise InvariantViolation(f"invariant 8: n{node.number} stops {min(stopped)} for a daemon that is down")
+
+    def _check_stop(self, node: SimNode, gone: set[int]) -> None:
+        """Invariant 6: a group stops at once when a member fails."""
+        assert node.ocfs2 is not None
+        for fs, local in node.ocfs2.locals.items():
+            lost = gone & {x.node for x in node.ocfs2.group(fs).members}
+            if local.running and lost and node.ocfs2.channel.change is None:
+                raise InvariantViolation(
+                    f"invariant 6: {fs} runs on n{node.number}, which was told that n{min(lost)} is gone"
+                )
+
+    def _check_table(self, number: int, words: list[ev.MessageDelivered]) -> None:
+        """Nodes that have received the same messages in the same membership change have the same table."""
+        state = self.nodes[number].ocfs2
+        assert state is not None
+        change = state.channel.change
+        if not words or change is None or state.table is None:
+            return
+        before, digest = self._said.get(number, ("", 0))
+        if before != change:
+            digest = 0
+        for word in words:
+            if word.envelope.change == change:
+                digest = hash((digest, word.sender, word.envelope))
+        self._said[number] = change, digest
+        if len(self._tables) > KEPT_TABLES:
+            self._tables.clear()
+        known = self._tables.setdefault((change, digest), state.table)
+        if known is not state.table and known != state.table:
+            raise InvariantViolation(f"n{number} has a different table after the same messages in change {change}")
+
+    def do(self, choice: Choice) -> None:
+        super().do(choice)
+        self.tally.steps += 1
+        self.judge()
+
+    def _check_eviction(self, node: SimNode, target: int) -> None:
+        """Invariant 6: a node that evicts another was told it has quorum, and has it unless a new ring has formed.
+
+        A evicts B and C at once. Without B it has no quorum, but that is a new ring, which A cannot know of yet.
+        """
+        reported = self.quorate.get(node.number, False)
+        for event in self._untaken.get(node.number, ()):
+            if isinstance(event, Members | EngineDown):
+                reported = isinstance(event, Members) and event.quorate
+        if not reported:
+            raise InvariantViolation(f"invariant 6: n{node.number} evicts n{target} without quorum")
+        super()._check_eviction(node, target)
+
+    def _check_fence(self, node: SimNode, life: Life) -> None:
+        """Invariant 11, and in addition: a fence device is started only once for a boot."""
+        super()._check_fence(node, life)
+        assert node.ocfs2 is not None
+        if self._is_requested(node, life):
+            return
+        change = node.ocfs2.channel.change
+        for number, pid in self.acting.get(life, ()) if life not in self.announced_twice else ():
+            other = self.nodes[number]
+            same = other.ocfs2 is not None and other.ocfs2_pid == pid and other.ocfs2.channel.change == change
+            if same and number != node.number and other.ocfs2 is not None and other.ocfs2.reset is None:
+                raise InvariantViolation(
+                    f"invariant 11: n{node.number} begins a fence of {life}, which n{number} is already fencing"
+                )
+        self.acting.setdefault(life, set()).add((node.number, node.ocfs2_pid))
+
+    def _fence_returned(self, number: int, target: int) -> None:
+        for life, begun in self.acting.items():
+            if life.node == target:
+                begun.difference_update([x for x in begun if x[0] == number])
+
+    def check_waits(self) -> None:
+        """Invariant 17: whatever has waited for more than five seconds was reported by the last tick."""
+        for node in self.nodes.values():
+            if node.o2cb is not None and O2CB not in node.paused and not node.o2cb_todo:
+                ends = node.o2cb.shutdown in {ShutdownPhase.EMPTYING, ShutdownPhase.CLOSING}
+                if ends and self.now > node.o2cb.give_up_at + 1:
+                    raise InvariantViolation(
+                        f"invariant 18: o2cb_controld of n{node.number} neither exits nor reports that it cannot"
+                    )
+                for thing, known in node.o2cb.waits.items():
+                    due = max(known.since + node.o2cb.report_after, known.changed + STABLE_SECONDS)
+                    if self.now > due and known.logged != known.reason:
+                        raise InvariantViolation(
+                            f"invariant 17: on n{node.number} {thing} waits unreported: {known.reason}"
+                        )
+            state = node.ocfs2
+            if state is None or OCFS2 in node.paused or node.ocfs2_todo or node.ocfs2_inbox:
+                continue
+            for wait in waits(state, self.now):
+                named, _reason = state.logged_waits.get(wait.what, (None, ""))
+                if self.now - wait.since > state.settings.report_after and named != wait.since:
+                    raise InvariantViolation(
+                        f"invariant 17: on n{node.number} {wait.what} waits unreported: {wait.why}"
+                    )
+
+
+__all__ = ["FILESYSTEMS", "O2CB", "OCFS2", "CheckedCluster", "InvariantViolation", "Tally"]

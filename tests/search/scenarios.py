@@ -1,0 +1,480 @@
+"""The searched configurations.
+
+`ordering-*`: one node is under test with both real daemons, call by call. The other nodes run real controllers that
+perform every step at once; they die, return, join and leave in any order. `group-*`: each node's ocfs2_controld is
+under test, and locks are granted at once, because the ordering scenarios cover o2cb_controld. `dlm-*`: each of these
+with the dlm driver, and scenarios specific to that driver. `fencing-*`: lowered votes, fences on request, corosync
+restarts and SCSI reservations, with the dlm driver.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from libo2cb.sandbox.engine.model import Stream
+from tests.cluster.simulated import OCFS2
+from tests.search.scenario import Budget, Scenario
+
+_ONE = frozenset((1,))
+
+
+def _ordering(
+    name: str, about: str, budget: Budget, *, nodes: int = 2, mounted: tuple[int, ...] = (1, 2), **more: Any
+) -> Scenario:
+    others = tuple(range(2, nodes + 1))
+    # Clients and faults go to the other nodes; only the daemons of the node under test are killed.
+    return Scenario(
+        f"ordering-{name}",
+        about,
+        nodes,
+        budget,
+        mounted,
+        full=_ONE,
+        careful=_ONE,
+        quick=frozenset(others),
+        victims=others,
+        killed=(1,),
+        two_node=nodes == 2,
+        **more,
+    )
+
+
+ORDERING = (
+    _ordering("death", "n2 dies", Budget(off=1)),
+    _ordering("o-killed", "o2cb_controld is killed, n2 dies", Budget(off=1, kill_o=1)),
+    _ordering("c-killed", "ocfs2_controld is killed, n2 dies", Budget(off=1, kill_c=1)),
+    _ordering("both-killed", "each daemon is killed once, n2 dies", Budget(off=1, kill_o=1, kill_c=1)),
+    _ordering("leave", "n2 unmounts, and dies", Budget(off=1, umount=1)),
+    _ordering("mount", "n2 unmounts and mounts again", Budget(umount=1, mount=1)),
+    _ordering("join-o-killed", "n2 mounts, o2cb_controld is killed", Budget(mount=1, kill_o=1), mounted=(1,)),
+    _ordering("join-c-killed", "n2 mounts, ocfs2_controld is killed", Budget(mount=1, kill_c=1), mounted=(1,)),
+    _ordering("return", "n2 dies and comes back, at another address or not", Budget(off=1, back=1, move=1)),
+    _ordering(
+        "return-mount",
+        "n2 dies, comes back at another address or not, and mounts again",
+        Budget(off=1, back=1, move=1, mount=1),
+    ),
+    _ordering(
+        "return-join",
+        "n2, which mounts nothing, dies, comes back at another address or not, and mounts",
+        Budget(off=1, back=1, move=1, mount=1),
+        mounted=(1,),
+    ),
+    _ordering(
+        "grant",
+        "n2's lock was granted and not read yet when n2 died; it came back at another address, and mounts again",
+        Budget(kill_o=1),
+        mounted=(1,),
+        prelude=(("mount", "2"), ("off", "2", ""), ("back", "2", "moved"), ("mount", "2")),
+        held=frozenset(("n1 ocfs2 reads",)),
+    ),
+    _ordering(
+        "return-o-killed", "n2 dies and comes back, o2cb_controld is killed", Budget(off=1, back=1, move=1, kill_o=1)
+    ),
+    _ordering(
+        "return-c-killed", "n2 dies and comes back, ocfs2_controld is killed", Budget(off=1, back=1, move=1, kill_c=1)
+    ),
+    _ordering("two-deaths", "of three nodes, two die", Budget(off=2), nodes=3, mounted=(1, 2, 3)),
+)
+
+GROUPS = (
+    Scenario("group2-join", "both mount", 2, Budget(mount=2)),
+    Scenario("group2-join-leave", "n2 mounts, both unmount", 2, Budget(mount=1, umount=2), (1,)),
+    Scenario(
+        "group2-give-up", "n2 mounts; deadline, or its client dies", 2, Budget(mount=1, deadline=1, client=1), (1,)
+    ),
+    Scenario("group2-c-killed", "a daemon is killed", 2, Budget(kill_c=1), (1, 2)),
+    Scenario("group2-join-c-killed", "n2 mounts, a daemon is killed", 2, Budget(mount=1, kill_c=1), (1,)),
+    Scenario("group2-leave-c-killed", "one unmounts, a daemon is killed", 2, Budget(umount=1, kill_c=1), (1, 2)),
+    Scenario("group2-grace", "a daemon is killed and stays down for too long", 2, Budget(kill_c=1, grace=1), (1, 2)),
+    Scenario(
+        "group2-expelled",
+        "n2 mounts nothing; its daemon is killed, and expelled for not replying",
+        2,
+        Budget(kill_c=1, grace=1),
+        (1,),
+        victims=(1,),
+        killed=(2,),
+    ),
+    Scenario("group2-death", "n2 mounts, a node dies", 2, Budget(mount=1, off=1), (1,), two_node=True),
+    Scenario("group2-return", "a node dies and comes back", 2, Budget(off=1, back=1), (1, 2), two_node=True),
+    Scenario("group2-cut", "the two are partitioned", 2, Budget(cut=1), (1, 2), victims=(1,), two_node=True),
+    Scenario("group3-death", "a node dies", 3, Budget(off=1, unreceived=1), (1, 2, 3)),
+    Scenario("group3-join", "n3 mounts", 3, Budget(mount=1), (1, 2)),
+    Scenario("group3-join-death", "n3 mounts, a node dies", 3, Budget(mount=1, off=1), (1, 2)),
+    Scenario(
+        "group3-join-loss",
+        "n3 mounts, n2, which takes every step at once, dies",
+        3,
+        Budget(mount=1, off=1),
+        (1, 2),
+        quick=frozenset((2,)),
+        victims=(2, 3),
+    ),
+    Scenario("group3-cut", "n3 is cut off, and the network heals", 3, Budget(cut=1), (1, 2, 3), victims=(3,)),
+    Scenario(
+        "group3-cut-one-side",
+        "the same, and n2 takes every step at once",
+        3,
+        Budget(cut=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(3,),
+    ),
+    Scenario("group3-join-cut", "n2 mounts, n3 is cut off", 3, Budget(mount=1, cut=1), (1, 3), victims=(2, 3)),
+    Scenario(
+        "group3-join-loss-c-killed",
+        "n3 mounts, n2, which takes every step at once, dies, the daemon of n1 is killed",
+        3,
+        Budget(mount=1, off=1, kill_c=1),
+        (1, 2),
+        quick=frozenset((2,)),
+        victims=(2, 3),
+        killed=(1,),
+    ),
+    Scenario("group3-join-c-killed", "n3 mounts, a daemon is killed", 3, Budget(mount=1, kill_c=1), (1, 2)),
+    Scenario(
+        "group3-death-c-killed",
+        "the daemon of n1 is killed, and n3 dies; n2 takes every step at once",
+        3,
+        Budget(off=1, kill_c=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(3,),
+        killed=(1,),
+    ),
+    Scenario(
+        "group3-death-c-away",
+        "the daemon of n2 is killed, and n3 dies; n2 and n3 take every step at once",
+        3,
+        Budget(off=1, kill_c=1),
+        (1, 2, 3),
+        quick=frozenset((2, 3)),
+        victims=(3,),
+        killed=(2,),
+    ),
+    Scenario("group3-return", "a node dies and comes back", 3, Budget(off=1, back=1), (1, 2, 3)),
+    Scenario(
+        "group4-quorum",
+        "of four nodes three take every step at once; two of these die, and one comes back: quorum goes and comes",
+        4,
+        Budget(off=2, back=1),
+        (1,),
+        quick=frozenset((2, 3, 4)),
+        victims=(3, 4),
+    ),
+    Scenario(
+        "group3-cut-lie",
+        "n3 is cut off, and declared off while it writes; n2 takes every step at once",
+        3,
+        Budget(cut=1, lie=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(3,),
+    ),
+    Scenario(
+        "group3-cut-leave",
+        "n3 is cut off and unmounts, before or after; n2 takes every step at once",
+        3,
+        Budget(cut=1, umount=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(3,),
+    ),
+    Scenario(
+        "group3-cut-c-killed",
+        "n3 is cut off, the daemon of n1 is killed; n2 takes every step at once",
+        3,
+        Budget(cut=1, kill_c=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(3,),
+        killed=(1,),
+    ),
+    Scenario(
+        "group3-put-out",
+        "n3 is cut off and its fence begun when the network heals; it is evicted; n2 takes every step at once",
+        3,
+        Budget(cut=1, late=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(1, 3),
+        parted=(3,),
+    ),
+    Scenario(
+        "group3-fence-fails",
+        "n3 dies and comes back, and its fence fails; n2 takes every step at once",
+        3,
+        Budget(off=1, back=1, fail=1),
+        (1, 2, 3),
+        quick=frozenset((2,)),
+        victims=(3,),
+    ),
+    Scenario(
+        "group3-unanswered",
+        "n3 has started for its join, and n1's reply is in transit; n3 is cut off before or after it arrives;"
+        " n2 takes every step at once",
+        3,
+        Budget(cut=1, unreceived=1),
+        (1,),
+        quick=frozenset((2,)),
+        victims=(3,),
+        prelude=(("mount", "3"), *[("deliver", "3", OCFS2, Stream.CHANNEL)] * 4),
+        held=frozenset((f"n3 {OCFS2}.{Stream.CHANNEL}",)),
+    ),
+    Scenario(
+        "group4-halves",
+        "four nodes are cut in halves, so that none has quorum; n1 is under test",
+        4,
+        Budget(cut=1),
+        (1, 2),
+        quick=frozenset((2, 3, 4)),
+        victims=(3,),
+        parted=(3, 4),
+    ),
+    Scenario(
+        "group3-join-lost-words",
+        "n3 mounts and is cut off, with and without its last messages; n2 takes every step at once",
+        3,
+        Budget(mount=1, cut=1, unreceived=1),
+        (1, 2),
+        quick=frozenset((2,)),
+        victims=(3,),
+    ),
+)
+
+_PAIR: Mapping[str, Any] = {"two_node": True, "victims": (2,), "killed": (1,), "quick": frozenset((2,))}
+"""n1 is under test. n2 gets the clients and faults, and performs every step at once."""
+
+_SHUT_DOWN = (("down", "4"), ("down", "3"))
+
+_ONLY_DLM = (
+    Scenario(
+        "admitted", "n2 asks for admission and mounts, n1 unmounts", 2, Budget(mount=1, umount=1), (1,), admitted=True
+    ),
+    Scenario(
+        "unparked",
+        "a daemon is killed and its kernel stops, one unmounts",
+        2,
+        Budget(kill_c=1, umount=1),
+        (1, 2),
+        parked=False,
+    ),
+    Scenario(
+        "join-unparked",
+        "n2 mounts, a daemon is killed and its kernel stops",
+        2,
+        Budget(kill_c=1, mount=1),
+        (1,),
+        parked=False,
+    ),
+    Scenario("withdraw", "GFS2 withdraws, a daemon is killed", 2, Budget(umount=1, kill_c=1), (1, 2), withdrawing=True),
+    Scenario(
+        "last",
+        "n2 and n3 unmount and shut down",
+        3,
+        Budget(umount=1, down=2),
+        (1, 2),
+        victims=(2, 3),
+        quick=frozenset((3,)),
+    ),
+    Scenario(
+        "last-two",
+        "n3 and n4 have shut down; without quorum one unmounts, one mounts, one fails",
+        4,
+        Budget(umount=1, mount=1, off=1),
+        (1, 2),
+        prelude=_SHUT_DOWN,
+        victims=(1, 2),
+    ),
+    Scenario(
+        "last-killed",
+        "n3 and n4 have shut down; without quorum one unmounts, a daemon is killed",
+        4,
+        Budget(umount=1, kill_c=1),
+        (1, 2),
+        prelude=_SHUT_DOWN,
+        victims=(1, 2),
+    ),
+    Scenario(
+        "last-return",
+        "n2 and n3 have shut down; they come back, n1 is cut off, and n2 mounts",
+        3,
+        Budget(cut=1, mount=1, back=2),
+        (1,),
+        prelude=(("down", "3"), ("down", "2")),
+        victims=(2, 3),
+        parted=(1,),
+        quick=frozenset((2, 3)),
+    ),
+    Scenario("all-killed", "two kills of daemons, so that no table may be left", 2, Budget(kill_c=2), (1,)),
+    Scenario(
+        "again",
+        "n2's join runs out of time, or it unmounts; it mounts again",
+        2,
+        Budget(mount=2, deadline=1, umount=1),
+        (1,),
+        victims=(2,),
+    ),
+    replace(
+        _ordering(
+            "own-events",
+            "n1 mounts and unmounts, its ocfs2_controld is killed",
+            Budget(mount=1, umount=1, kill_c=1),
+            mounted=(2,),
+        ),
+        victims=(1,),
+    ),
+    _ordering("two-lockspaces", "n2 dies with F and G", Budget(off=1), second=(1, 2)),
+    Scenario(
+        "no-table",
+        "n2 dies and comes back, the daemon of n1 is killed",
+        2,
+        Budget(off=1, back=1, kill_c=1),
+        (1, 2),
+        **_PAIR,
+    ),
+    Scenario(
+        "next-life",
+        "n2 dies in F or leaves it before, comes back, and mounts G",
+        2,
+        Budget(off=1, back=1, mount=1, umount=1),
+        (1, 2),
+        second=(1,),
+        wanted="G",
+        **_PAIR,
+    ),
+)
+DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM))
+
+
+def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
+    # The argument for the reduction does not cover shared disks, lowered votes or a restart of corosync. With the
+    # reduction a finding is real, but a clean result is not a proof, so scenarios that finish without it do not use it.
+    reduced = name not in ("duel", "now", "now-storage") and not more.get("fast_network")
+    return Scenario(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=reduced, **more)
+
+
+def _duel(name: str, about: str, budget: Budget, luns: int = 1, **more: Any) -> Scenario:
+    """Two nodes are partitioned, and each has just begun its fence call. The network may heal at any time."""
+    return _fencing(name, about, 2, budget, (1, 2), luns=luns, two_node=True, **_APART, **more)
+
+
+_APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
+_N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
+# These scenarios cover the order of commands to the disks. `duel` covers all message orders, without a further fault.
+_FAST: Mapping[str, Any] = {"fast_network": True}
+_N3: Mapping[str, Any] = {"victims": (3,), "quick": frozenset((2,))}
+FENCING = (
+    _fencing("lowered", "two nodes are apart, lower their votes, and mount", 2, Budget(lower=2, mount=2), (), **_APART),
+    _fencing(
+        "lowered-now",
+        "both have a mount, and one asks for a fence",
+        2,
+        Budget(lower=2, request=1, fail=1),
+        (1, 2),
+        **_APART,
+    ),
+    _fencing("now", "an operator has a healthy member fenced", 2, Budget(request=1, fail=1), (1, 2), two_node=True),
+    _fencing("restart", "corosync is restarted on either of two nodes", 2, Budget(stop=1), (1, 2), two_node=True),
+    _fencing("restart-three", "the same on one of three", 3, Budget(stop=1), (1, 2, 3), **_N3),
+    _duel("duel", "two nodes take each other's key, and the network heals", Budget()),
+    _duel("duel-two-luns", "the same with two disks", Budget(), luns=2),
+    _duel("duel-timeout", "the same, and calls are cut short", Budget(fail=2), **_FAST),
+    _duel("duel-killed", "the same, and a daemon is killed", Budget(kill_c=1), **_FAST),
+    _duel("duel-wipe", "the same, and the storage loses its keys", Budget(wipe=1), **_FAST),
+    _fencing("unfence", "n2 dies, comes back, and mounts", 2, Budget(off=1, back=1, mount=1), (1, 2), **_N2_QUICK),
+    _fencing("now-storage", "n2 takes the key of n1 on request", 2, Budget(request=1), (1, 2), **_N2_QUICK),
+    _fencing("three", "one of three is cut off, and loses its key", 3, Budget(cut=1), (1, 2, 3), luns=1, **_FAST),
+    _fencing(
+        "three-restart",
+        "one of three dies, and corosync is restarted during the fence",
+        3,
+        Budget(off=1, stop=1),
+        (1, 2, 3),
+        luns=1,
+        **_FAST,
+    ),
+)
+
+
+def _o2cb(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
+    # The reduction does not account for a partition stopping a node's engine.
+    return Scenario(
+        f"o2cb-{name}", about, size, budget, mounted, dlm=True, one_log=True, reduced=not budget.cut, **more
+    )
+
+
+_N2_ONLY: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,))}
+_O2CB = (
+    _o2cb("death", "either of two nodes dies, and the other goes on alone", 2, Budget(off=1), (1, 2)),
+    _o2cb("last", "two of three nodes die", 3, Budget(off=2), (1, 2, 3), victims=(2, 3), quick=frozenset((2, 3))),
+    _o2cb("removed", "n2 is removed while it writes, and joins again", 2, Budget(cut=1), (1, 2), **_N2_ONLY),
+    _o2cb(
+        "first-mount",
+        "n2 mounts before n1 has read of it, and is removed",
+        2,
+        Budget(mount=1, cut=1, unreceived=1),
+        (),
+        prelude=(("mount", "2"),),
+        held=frozenset(("n1 ocfs2_controld",)),
+        quick=frozenset((2,)),
+    ),
+    _o2cb(
+        "missed",
+        "a node is removed while the other mounts, and then dies",
+        2,
+        Budget(cut=1, mount=2, off=1),
+        (),
+        quick=frozenset((1, 2)),
+    ),
+)
+
+_OPEN = (
+    *("ordering-return-join", "ordering-return-o-killed", "ordering-return-c-killed"),
+    *("group3-join-loss-c-killed", "group3-cut-c-killed"),
+    *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
+)
+OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return")
+"""Scenarios that have never been searched completely. They run last, in the remaining time."""
+_LONGEST = (
+    *("group3-cut-leave", "ordering-return-mount", "group3-return"),
+    *("dlm-group3-cut-leave", "dlm-ordering-both-killed", "dlm-ordering-return", "dlm-group3-return"),
+    *("dlm-ordering-return-mount", *OPEN),
+)
+
+SCENARIOS: Mapping[str, Scenario] = {
+    s.name: s
+    for s in sorted(
+        (*ORDERING, *GROUPS, *DLM, *FENCING, *_O2CB), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1
+    )
+}
+
+SHORT = (
+    "ordering-death",
+    "ordering-o-killed",
+    "ordering-c-killed",
+    "ordering-leave",
+    "ordering-join-o-killed",
+    "ordering-join-c-killed",
+    "ordering-grant",
+    "group2-join-leave",
+    "group2-give-up",
+    "group2-c-killed",
+    "group2-expelled",
+    "group2-death",
+    "group3-death",
+    "group3-death-c-killed",
+    "group3-death-c-away",
+    "group3-join",
+    "group3-fence-fails",
+    "group4-halves",
+    *("fencing-now", "fencing-now-storage", "fencing-unfence", "o2cb-death", "o2cb-removed"),
+    *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
+    *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
+)
+"""Each is searched completely in a few seconds."""
+LONGER = tuple(
+    name for s in DLM if (name := s.name) not in (*SHORT, *OPEN) and name[4:] in (*SHORT, *(x.name for x in _ONLY_DLM))
+)
+"""The remaining quick scenarios with the dlm driver, and the scenarios specific to that driver."""

@@ -1,0 +1,229 @@
+"""o2cb_controld's real controller on one node with a scripted kernel, and its scenarios."""
+
+from collections import deque
+from dataclasses import dataclass, field, replace
+from errno import EACCES, EADDRINUSE, EADDRNOTAVAIL, EBUSY, EEXIST, EIO, ENOENT
+
+from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Members
+from libo2cb.events import Event, Log
+from libo2cb.kernel.port import NodeEntry
+from libo2cb.status.facts import Facts
+from libo2cb.status.process import DaemonRun
+from libo2cb.status.setup import Setup
+from libo2cb.status.verdict import Finding, findings
+from o2cb_controld import actions as do
+from o2cb_controld import events as ev
+from o2cb_controld.controller import step
+from o2cb_controld.drivers import DRIVERS
+from o2cb_controld.state import State
+from o2cb_controld.status.report import Facts as Seen
+from o2cb_controld.status.report import build
+from protocol.identity import Ring
+
+NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
+ALL = Members(Ring(4, 1), True, (1, 2, 3), (1, 2, 3), ())
+ALONE = Members(Ring(8, 1), True, (1, 2), (), (3,))
+
+
+def up(*nodes: ConfiguredNode, local: int = 1, renumbered: int = 0) -> EngineUp:
+    return EngineUp("prod", local, nodes or NODES, renumbered=renumbered)
+
+
+def with_node(number: int, **changes: str) -> tuple[ConfiguredNode, ...]:
+    return tuple(replace(c, **changes) if c.number == number else c for c in NODES)
+
+
+@dataclass
+class Node:
+    """o2cb_controld's real controller on one node, with a scripted kernel.
+
+    Attributes:
+        setup: what the node runs with.
+        refused: errno with which the kernel refuses to make or remove the node of a number.
+        pinned: numbers whose lock ocfs2_controld holds.
+        beats: the regions in which the kernel sees each number's heartbeat; `blind` if it cannot tell.
+        tree: the errno with which the kernel answers for the whole tree; 0 if it exists.
+        links: filesystems that link a node, by its name: for status.
+    """
+
+    setup: Setup = Setup("links", "corosync")  # noqa: RUF009 (it is frozen)
+    refused: dict[int, int] = field(default_factory=dict)
+    pinned: set[int] = field(default_factory=set)
+    beats: dict[int, tuple[str, ...]] = field(default_factory=dict)
+    blind: bool = False
+    tree: int = 0
+    links: dict[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        fencing = "" if self.setup.driver == "classic" else "manual"
+        self.state = State(
+            self.setup.driver,
+            7777,
+            fencing=fencing,
+            setup=self.setup,
+            entry_boots=DRIVERS[self.setup.driver].initial_entry_boots(),
+        )
+        self.now = 0.0
+        self.logged: list[str] = []
+        self.causes: list[str] = []  # of each line of the log
+        self.standing: dict[int, NodeEntry] | None = None  # the nodes, once there is a tree
+
+    def tell(self, *events: ev.ControllerEvent) -> "Node":
+        """Process these events, and all that follow from them."""
+        todo = deque(events)
+        while todo:
+            self.state, actions = step(self.state, self.now, todo.popleft())
+            for action in actions:
+                if isinstance(action, Log) and (cause := dict(action.fields).get("cause")):
+                    self.causes.append(str(cause))
+                    if action.event is Event.WAITING:
+                        self.logged.append(str(cause))
+                if (answer := self._answer(action)) is not None:
+                    todo.append(answer)
+        return self
+
+    def _answer(self, action: do.Action) -> ev.ControllerEvent | None:
+        match action:
+            case do.ReadKernel() if self.standing is not None:
+                return ev.KernelRead(("prod",), tuple(self.standing.values()))
+            case do.ReadKernel():
+                return ev.KernelReadFailed(self.tree) if self.tree == ENOENT else ev.KernelRead((), ())
+            case do.MakeCluster() if self.tree:
+                return ev.ClusterRefused(self.tree)
+            case do.MakeCluster():
+                self.standing = {}
+                return ev.ClusterMade()
+            case do.RemoveCluster():
+                assert self.standing == {}
+                self.standing = None
+                return ev.ClusterRemoved()
+            case do.ClaimService():
+                return ev.ServiceLockResult(True)
+            case do.FindUsers():
+                return ev.UsersFound(())
+            case do.TryLock(number):
+                return ev.LockBusy(number) if number in self.pinned else ev.LockTaken(number)
+            case do.ListLinks(number, _):
+                return ev.LinksListed(number, self.beats.get(number, ()), blind=self.blind)
+            case do.MakeNode(identity, local):
+                assert self.standing is not None
+                number, address, port = identity.key
+                taken = any(s.name == identity.name or s.address == address for s in self.standing.values())
+                if errno := self.refused.get(number, EEXIST if taken else 0):
+                    return ev.CallFailed(number, errno)
+                self.standing[number] = NodeEntry(identity.name, number, address, port, local)
+                return ev.NodeMade(number, identity, local)
+            case do.RemoveNode(number, name):
+                if errno := self.refused.get(number):
+                    return ev.CallFailed(number, errno)
+                assert self.standing is not None
+                del self.standing[number]
+                return ev.NodeRemoved(number, name)
+        return None
+
+    def after(self, seconds: float) -> tuple[Finding, ...]:
+        """Advance the clock second by second, and return the status findings."""
+        for _ in range(int(seconds)):
+            self.now += 1.0
+            self.tell(ev.Tick())
+        return findings(self.facts())
+
+    def facts(self) -> Facts:
+        return Facts(
+            o2cb=build(self.state, self.now, Seen(DaemonRun("0.1.0", 1, "i", "b", 0.0), 10.0, links=self.links))
+        )
+
+
+LINKS = Setup("links", "corosync")
+CLASSIC = Setup("classic", "corosync")
+
+
+def renumbered(setup: Setup = LINKS) -> Node:
+    """A reload has added nodeids to the nodelist, but corosync keeps running with those that it had derived."""
+    return Node(setup).tell(up(local=174260225, renumbered=1), Members(Ring(4, 1), True, (174260225,), (), ()))
+
+
+def another_was_renumbered(setup: Setup = LINKS) -> Node:
+    return Node(setup).tell(up(), ALL, Configured((*NODES[:2], ConfiguredNode(5, "n3", "10.0.0.3"))))
+
+
+def taken_out(setup: Setup = LINKS) -> Node:
+    return Node(setup).tell(up(*NODES[1:]), ALL)
+
+
+def unfit_here(setup: Setup = LINKS) -> Node:
+    return Node(setup).tell(up(*with_node(1, address="fd00::1")), ALL)
+
+
+def unfit_number(setup: Setup = LINKS) -> Node:
+    return Node(setup).tell(up(*NODES, ConfiguredNode(174260225, "n4", "10.0.0.4")), ALL)
+
+
+def of_another_cluster(setup: Setup = LINKS) -> Node:
+    """The engine was restarted with another cluster_name."""
+    return Node(setup).tell(up(), ALL).tell(EngineUp("other", 1, NODES), ALL)
+
+
+def of_one_address(setup: Setup = LINKS) -> Node:
+    return Node(setup).tell(up(*with_node(3, address="10.0.0.2")), ALL)
+
+
+def no_interface_has_it(setup: Setup = LINKS) -> Node:
+    return Node(setup, refused={1: EADDRNOTAVAIL}).tell(up(), ALL)
+
+
+def port_taken(setup: Setup = LINKS) -> Node:
+    return Node(setup, refused={1: EADDRINUSE}).tell(up(), ALL)
+
+
+def may_not(setup: Setup = LINKS) -> Node:
+    return Node(setup, refused={2: EACCES}).tell(up(), ALL)
+
+
+def kernel_fails(setup: Setup = LINKS) -> Node:
+    return Node(setup, refused={2: EIO}).tell(up(), ALL)
+
+
+def no_tree(setup: Setup = LINKS) -> Node:
+    return Node(setup, tree=ENOENT).tell(up(), ALL)
+
+
+def tree_not_for_us(setup: Setup = LINKS) -> Node:
+    return Node(setup, tree=EACCES).tell(up(), ALL)
+
+
+def beats_outside(setup: Setup = CLASSIC) -> Node:
+    node = Node(setup).tell(up(), ALL)
+    node.beats[3] = ("F",)
+    return node.tell(Configured(NODES[:2]), ALONE)
+
+
+def beats_unseen(setup: Setup = CLASSIC) -> Node:
+    node = Node(setup, blind=True).tell(up(), ALL)
+    node.beats[3] = ("F",)
+    return node.tell(Configured(NODES[:2]), ALONE)
+
+
+def readdressed(setup: Setup = LINKS) -> Node:
+    """n3 is running and in a group here, but now has another address in the configuration."""
+    node = Node(setup, links={"n3": ("F",)}).tell(up(), ALL)
+    node.pinned.add(3)
+    return node.tell(Configured(with_node(3, address="10.0.0.33")))
+
+
+def still_connected(setup: Setup = LINKS) -> Node:
+    node = Node(setup).tell(up(), ALL)
+    node.refused[3] = EBUSY
+    return node.tell(ALONE)
+
+
+def a_dead_node_is_linked(setup: Setup = LINKS) -> Node:
+    node = Node(setup, links={"n3": ("F",)}).tell(up(), ALL)
+    node.pinned.add(3)
+    return node.tell(ALONE)
+
+
+def changes_places(setup: Setup = LINKS) -> Node:
+    """n2 now has n3's address, so n3, which is linked, must be removed first."""
+    node = a_dead_node_is_linked(setup)
+    return node.tell(Configured(with_node(2, address="10.0.0.3")))
