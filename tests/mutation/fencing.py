@@ -28,7 +28,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "        pass\n",
     ),
     Mutation(
-        "the-unseen-are-doubted-once",
+        "unseen-nodes-are-suspected-only-once",
         "invariant 11, rule minority",
         RECONCILE,
         "unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)",
@@ -144,7 +144,7 @@ OF_FENCING: tuple[Mutation, ...] = (
     ),
     Mutation("a-new-corosync-fences-its-peers", "invariant 24", TIMING, "(s, peers, seconds,", "(s, peers, 0,"),
     Mutation("a-restarted-survivor-keeps-its-head-start", "invariant 23", TIMING, "seconds += 2 *", "seconds += 0 *"),
-    Mutation("a-hold-eats-the-head-start", "invariant 23", TIMING, "begins = max(begins, hold.until)", "pass"),
+    Mutation("a-hold-uses-up-the-head-start", "invariant 23", TIMING, "begins = max(begins, hold.until)", "pass"),
     Mutation(
         "a-new-daemon-forgets-the-hold-of-its-peer",
         "invariant 23",

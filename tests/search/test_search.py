@@ -115,10 +115,10 @@ def test_a_removal_that_ignores_the_links_is_found(monkeypatch: pytest.MonkeyPat
 
 
 FOUND, FRESH, RESTART, ALONE = (
-    "what-runs-is-taken-for-stopped",
+    "a-running-group-counts-as-stopped",
     "a-restarted-daemon-was-never-away",
     "the-stopped-are-not-started",
-    "who-is-stopped-alone-says-nothing",
+    "a-local-stop-is-not-announced",
 )
 
 
@@ -126,14 +126,14 @@ FOUND, FRESH, RESTART, ALONE = (
     ("edits", "model", "invariant"),
     [
         (["a-grant-of-any-request"], "ordering-grant", "invariant 4"),
-        (["words-of-another-change"], "group2-join-c-killed", "invariant 7"),
+        (["accept-messages-of-another-change"], "group2-join-c-killed", "invariant 7"),
         (["a-statement-of-another-view"], "group2-return", "invariant 7"),
         ([FOUND, ALONE], "group2-c-killed", "invariant 3"),
         (["start-on-the-old-entry"], "dlm-ordering-death", "invariant 19"),
         (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "invariant 3"),
         (["the-unseen-are-reset"], "dlm-all-killed", "invariant 5"),
         ([RESTART, ALONE], "group4-halves", "invariant 3"),
-        pytest.param(["zero-for-an-elder-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.slow),
+        pytest.param(["mount-succeeds-for-a-stale-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.slow),
     ],
 )
 def test_a_removed_rule_is_found(edits: list[str], model: str, invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
