@@ -88,4 +88,4 @@ def test_checkers_detect_a_violation() -> None:
         it.rest()
         assert it.violations(at_rest=True) == ""
         SandboxFs(n1.home.root).unlink(f"demo/heartbeat/{vm.uuid}/n1")
-        assert "broken" in it.violations(at_rest=True)
+        assert "invariant violated" in it.violations(at_rest=True)

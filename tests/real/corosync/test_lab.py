@@ -91,4 +91,4 @@ def test_checkers_detect_a_violation() -> None:
         lab.rest()
         assert lab.violations(at_rest=True) == ""
         SandboxFs(n1.home.root).unlink(f"demo/heartbeat/{vm.uuid}/n1")
-        assert "broken" in lab.violations(at_rest=True)
+        assert "invariant violated" in lab.violations(at_rest=True)
