@@ -154,7 +154,7 @@ def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
         peer.drop(await peer.locked(1))
         with hung(lab):
             lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
-            await eventually(lambda: lab.daemon._worker.in_progress is not None)
+            await eventually(lambda: (lab.daemon._worker.in_progress or ("", 0.0))[0] == "rmdir of node n2")
             await peer.say(client.Replace())
             assert await asyncio.wait_for(running, PATIENCE) == 0
             assert lab.locks.exclusive(2) is None
