@@ -130,7 +130,7 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
     n1.until_ocfs2("no quorum", lambda report: not report.engine.quorate)
     admitted.process.send_signal(signal.SIGCONT)
     assert "ocfs2_controld refused the join: no quorum (1/3" in ends(admitted, 32)
-    output = ends(n1.tool("hb_ctl", "-I"), 2)
+    output = ends(n1.tool("hb_ctl", "-I", "--details"), 2)
     assert output.startswith("FROZEN")
     assert "stopped n1 - /vm" in output
     assert f"join of {late.uuid[:8]} refused" in output
