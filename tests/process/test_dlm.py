@@ -132,7 +132,7 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
     assert "ocfs2_controld refused the join: no quorum (1/3" in ends(admitted, 32)
     output = ends(n1.tool("hb_ctl", "-I", "--details"), 2)
     assert output.startswith("FROZEN")
-    assert "stopped n1 - /vm" in output
+    assert "frozen n1 - /vm" in output
     assert f"join of {late.uuid[:8]} refused" in output
 
     waiting = n1.begin_mount(late, "/late")
