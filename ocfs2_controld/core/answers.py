@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ocfs2_controld.core.state import State
-from ocfs2_controld.core.table import lost_lives
+from ocfs2_controld.core.table import lost_lives, needs_fence
 from ocfs2_controld.core.votes import is_majority
 from protocol.group import Group, Slow
 from protocol.identity import Life
@@ -36,7 +36,8 @@ def waits_for_other_fence(state: State, g: Group) -> bool:
     table = state.table
     if table is None or not state.driver.rules.replays_fenced:
         return False
-    waiting = {x for other in table.groups.values() if set(other.lost) - set(table.fenced) for x in other.members}
+    unfenced = set(needs_fence(table))
+    waiting = {x for other in table.groups.values() if not unfenced.isdisjoint(other.lost) for x in other.members}
     return not waiting.isdisjoint(missing_answers(g))
 
 
