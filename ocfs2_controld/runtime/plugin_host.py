@@ -44,7 +44,7 @@ class PluginHost:
         post: Callable[[Event], None],
         evict: Callable[[int, str], None],
         *,
-        now: Callable[[], float] = monotonic,
+        now: Callable[[], float],
     ) -> None:
         self.config, self.logger, self.post, self.evict, self.now = config, logger, post, evict, now
         self.slots = {spec.name: PluginSlot(self, spec) for spec in specs if spec.enabled(config)}

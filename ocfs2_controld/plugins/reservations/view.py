@@ -19,7 +19,7 @@ def cluster(
     *,
     exchanged: bool = True,
     positional: bool = False,
-    now: float = 0.0,
+    now: float,
 ) -> Cluster:
     """The view.
 

@@ -1,5 +1,7 @@
 """Contexts and controller states for tests of plugins."""
 
+import time
+
 from libo2cb.config import parse
 from libo2cb.daemon.logs import Logger, Origin
 from libo2cb.engine.port import ChannelMember, ConfiguredNode
@@ -27,7 +29,7 @@ def host_of(specs, run, hub="/nowhere", node=1, post=print, *, fencing=None):
     logged = []
     logger = Logger(Origin("ocfs2_controld", "run", "boot"), hear=logged.append)
     logger.close()  # no thread is left behind; `hear` and the log buffer still work
-    host = PluginHost(specs, config, logger, post, print)
+    host = PluginHost(specs, config, logger, post, print, now=time.monotonic)
     host.logged = logged
     return host
 
