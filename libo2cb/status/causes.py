@@ -17,7 +17,7 @@ from libo2cb.status.reason import ENTRY_PENDING, NODE_CHANGING, NODE_IN_USE, O2C
 MAX_VARIANTS: Final = 2
 """How many lines a cause may gain from further volumes, such as the names of their disks."""
 _CONSEQUENCES: Final = frozenset({NODE_IN_USE, NODE_CHANGING, ENTRY_PENDING})
-"""The kernel's node entries wait for a stopped volume's recovery. That is no cause of its own."""
+"""The kernel's node entries wait for a stopped volume's recovery. That is not a separate cause."""
 _KEYS: Final = frozenset({"why", "do", "at", "but", "now", "then"})
 """Any other key of a line is a volume's name."""
 
