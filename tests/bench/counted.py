@@ -9,12 +9,12 @@ import mmap
 from dataclasses import replace
 from pathlib import Path
 
-from tests.real.vm import cache
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import Hardware
-from tests.real.vm.qemu import accelerator
-from tests.real.vm.stock import Rig, StockCluster
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.qemu import accelerator
+from tests.real.vm.lab.stock import Rig, StockCluster
 
 _GUEST_BYTES = 64
 """The size of `struct guest` in counted.c."""

@@ -25,9 +25,9 @@ from statistics import mean, median
 from typing import Any
 
 from tests.bench.counted import CountedCluster, library
-from tests.real.vm import cache
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.stock import Rig, StockCluster, stock
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 
 OURS, THEIRS = "ours", "dlm_controld"
 FREEZES = {"freeze-1": 1, "freeze-5": 5, "freeze-20": 20}

@@ -21,8 +21,8 @@ from pathlib import Path
 
 from tests.failures import ledger, rounds, series
 from tests.failures.plan import LIAR, METHODS, NODES, ROUNDS, Plan, draw
-from tests.real.vm import uml
-from tests.real.vm.cache import Unavailable
+from tests.real.vm.lab import uml
+from tests.real.vm.lab.cache import Unavailable
 
 _STAGGER = 20
 """Seconds between the starts of two clusters, whose boots take all the processor time that they can get."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.failures.cluster import PATIENCE, Boot, Cluster
 from tests.failures.workload import FILES, Job
-from tests.real.vm.guest import GuestDied, complaints
+from tests.real.vm.lab.guest import GuestDied, complaints
 
 STATUS_SECONDS: Final = 15
 """How long after corosync's detection status may still say OK while I/O hangs."""

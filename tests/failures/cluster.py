@@ -14,13 +14,13 @@ from tests.failures import fencing, volumes
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
 from tests.real.corosync.cluster import Settings
-from tests.real.vm.corosync import O2CB, OCFS2
-from tests.real.vm.guest import Done, Guest, GuestDied
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import Hardware
+from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.guest import Done, Guest, GuestDied
+from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.stock import Rig, StockCluster
 from tests.real.vm.scsi.lab import Storage
 from tests.real.vm.scsi.lio import Lio
-from tests.real.vm.stock import Rig, StockCluster
 
 T = TypeVar("T")
 

@@ -8,8 +8,8 @@ from typing import Final
 
 from tests.failures.plan import Plan
 from tests.real.fence.agents import PACKAGES as AGENTS
-from tests.real.vm import cache
-from tests.real.vm.sbd import SYSTEMCTL
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.sbd import SYSTEMCTL
 
 AGENT: Final = Path(__file__).with_name("agent.sh")
 _FILES: Final = "/etc/ocfs2/controld.toml /etc/default/sbd /etc/multipath/conf.d"

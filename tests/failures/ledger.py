@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from tests.failures.plan import METHODS
-from tests.real.vm.machine import PROJECT, SOURCE
-from tests.real.vm.uml import FASTEST
+from tests.real.vm.lab.machine import PROJECT, SOURCE
+from tests.real.vm.lab.uml import FASTEST
 
 Outcome = Literal["passed", "failed", "spoiled"]
 

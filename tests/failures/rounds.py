@@ -13,10 +13,10 @@ from typing import Final
 from tests.failures.checker import STATUS_SECONDS, Checker
 from tests.failures.cluster import Boot, Cluster
 from tests.failures.plan import Plan
-from tests.real.vm import cache
-from tests.real.vm.corosync import O2CB, OCFS2
-from tests.real.vm.dlm_audit import calls_of
-from tests.real.vm.guest import GuestDied
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.dlm_audit import calls_of
+from tests.real.vm.lab.guest import GuestDied
 from tests.simulation import older
 
 LAST_RELEASE: Final = "35223fe"

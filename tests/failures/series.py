@@ -15,9 +15,9 @@ from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
 from tests.failures.workload import FILES, LOCKS
-from tests.real.vm import uml
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.lab import VmLab
+from tests.real.vm.lab import uml
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.pool import VmLab
 
 _STATE = """
 timeout 20 ours ocfs2_ctl status; grep . /sys/kernel/dlm/*/recover_*; ss -tn; ps -eo pid,stat,wchan:30,args

@@ -4,8 +4,8 @@ import pytest
 
 from tests.failures import series
 from tests.failures.plan import LIAR, Plan
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.uml import STABLE
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.uml import STABLE
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.failures.plan import Plan
-from tests.real.vm.corosync import NAME
+from tests.real.vm.lab.corosync import NAME
 
 MEGABYTES: Final = 500
 """Of a volume."""

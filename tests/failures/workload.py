@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache, writers
-from tests.real.vm.guest import Guest
+from tests.real.vm.lab import cache, writers
+from tests.real.vm.lab.guest import Guest
 
 LOCKS: Final = ("posix", "flock")
 FILES: Final = "files"

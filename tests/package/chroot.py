@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache, debian
-from tests.real.vm.guest import Done
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.lab import cache, debian
+from tests.real.vm.lab.guest import Done
+from tests.real.vm.lab.machine import SOURCE
 from tests.support.manual import typed
 
 PYTHONS: Final = {"bookworm": "3.11", "trixie": "3.13"}

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.lab.machine import SOURCE
 
 pytestmark = pytest.mark.skipif(not shutil.which("dpkg"), reason="there is no dpkg")
 OFFERED = {

@@ -19,7 +19,7 @@ from libo2cb.config import load
 from libo2cb.sandbox.homes import NodeSettings
 from protocol import lists
 from tests.process.lab import Lab, until
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.lab.machine import SOURCE
 
 pytestmark = pytest.mark.skipif(not shutil.which("perl"), reason="there is no Perl (Debian: perl)")
 ACTIVE = [1000, 600, 400, 1]

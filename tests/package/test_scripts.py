@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.lab.machine import SOURCE
 
 DEBIAN = SOURCE / "debian"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from libo2cb.check.o2cb import CONTROL_OPTIONS
-from tests.real.vm import cache
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.machine import SOURCE
 
 SYSTEMD = Path("/lib/systemd/systemd")
 PACKAGES = (

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.lab.machine import SOURCE
 from tests.support.manual import walk_through
 
 

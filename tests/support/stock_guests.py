@@ -6,9 +6,9 @@ import shlex
 import subprocess
 from uuid import uuid4
 
-from tests.real.vm import cache
-from tests.real.vm.corosync import NAME
-from tests.real.vm.stock import THEIRS, StockCluster
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.stock import THEIRS, StockCluster
 
 NFT = ("nftables", "libnftables1", "libnftnl11", "libjansson4", "libedit2")
 CONNECTIONS = "ss -Htn state established '( sport = 7777 or dport = 7777 )' | awk '{print $3, $4}' | sort"

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from libo2cb.daemon.units import UNITS
-from tests.real.vm.pair import DISK, run
-from tests.real.vm.system import System
+from tests.real.vm.lab.pair import DISK, run
+from tests.real.vm.lab.system import System
 
 O2CB, OCFS2 = UNITS
 POINT = "/srv/vm"

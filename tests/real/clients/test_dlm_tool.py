@@ -11,8 +11,8 @@ import pytest
 
 from libo2cb.sandbox.homes import NodeSettings
 from tests.process.lab import DAEMONS, OCFS2, Lab, until
-from tests.real.vm import cache
-from tests.real.vm.stock import THEIRS
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.stock import THEIRS
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 

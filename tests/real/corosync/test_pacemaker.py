@@ -19,7 +19,7 @@ from tests.real.corosync.lab import RealLab, Settings
 from tests.real.corosync.namespaces import SOURCE
 from tests.real.corosync.rings import SWITCH
 from tests.real.fence.agents import script
-from tests.real.vm import cache
+from tests.real.vm.lab import cache
 from tests.support.corosync_nodes import typed
 
 pytestmark = [pytest.mark.process, pytest.mark.apart]

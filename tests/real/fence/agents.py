@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.vm import cache
+from tests.real.vm.lab import cache
 
 PACKAGES = ("fence-agents", "python3-pycurl", "python3-pexpect", "python3-ptyprocess")
 

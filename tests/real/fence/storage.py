@@ -9,7 +9,7 @@ import pytest
 
 from tests.real.fence import persist
 from tests.real.fence.agents import PACKAGES, script
-from tests.real.vm import cache
+from tests.real.vm.lab import cache
 
 PYTHON_PACKAGES = PACKAGES[1:]
 _AGENT = """#!{python} -S

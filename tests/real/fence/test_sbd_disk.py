@@ -12,7 +12,7 @@ from libo2cb.fence import sbd
 from libo2cb.tools.common import Failure
 from tests.process.lab import OCFS2, Lab, NodeSettings
 from tests.real.fence.agents import PACKAGES, agent, device, script
-from tests.real.vm import cache
+from tests.real.vm.lab import cache
 from tests.support.fence_agents import configure, fence, trial, typed, until_action
 
 

@@ -1,1 +1,1 @@
-"""Real kernels: Debian's, in QEMU or as User-Mode Linux. See `lab.py` for their use, tests/README.md for what runs."""
+"""Real kernels: Debian's, in QEMU or as User-Mode Linux. `lab/pool.py` shows their use, tests/README.md what runs."""

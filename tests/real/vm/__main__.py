@@ -12,9 +12,10 @@ import sys
 
 from libo2cb.status.screens import wants_colour
 from tests.demo.layout import Paper
-from tests.real.vm import debian, demo, kernel, module, uml
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm import demo
+from tests.real.vm.lab import debian, kernel, module, uml
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.pool import Regions, VmLab
 
 
 def main() -> int:

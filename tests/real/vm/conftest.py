@@ -4,10 +4,10 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.guest import Cost
-from tests.real.vm.lab import VmLab
-from tests.real.vm.uml import STABLE, refuse
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.guest import Cost
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.uml import STABLE, refuse
 
 _COSTS: list[Cost] = []
 

@@ -7,10 +7,10 @@ from typing import Final
 
 from tests.demo.layout import WIDTH, Paper
 from tests.demo.narration import Step
-from tests.real.vm.corosync import O2CB, OCFS2
-from tests.real.vm.dlm_audit import CLUSTER, TREE, calls_of, meaning
+from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.dlm_audit import CLUSTER, TREE, calls_of, meaning
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scenarios import Stage
-from tests.real.vm.stock import Rig, StockCluster, stock
 
 FILES: Final = 16
 """The kernel finds a lock's master by a hash, so about half of them need n2 for it."""

@@ -6,8 +6,8 @@ import shlex
 import subprocess
 import sys
 
-from tests.real.vm.corosync import OCFS2
-from tests.real.vm.stock import StockCluster
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.stock import StockCluster
 
 PHASES = ["detection", "stop", "fence", "node removal", "lock recovery", "journal replay"]
 _SYSLOG = r"""

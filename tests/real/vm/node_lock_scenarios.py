@@ -20,7 +20,7 @@ from tests.process.scenarios import (
     fenced_again,
     mounted,
 )
-from tests.real.vm.cluster import RealLab
+from tests.real.vm.lab.cluster import RealLab
 
 PIN: Final = Path("/sys/module/ocfs2_nodemanager/parameters/links_pin")
 KILLS: Final[dict[str, Daemon | None]] = {"none": None, "o2cb": O2CB, "ocfs2": OCFS2}

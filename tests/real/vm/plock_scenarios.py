@@ -8,8 +8,8 @@ from collections import Counter
 from itertools import count
 from pathlib import Path
 
-from tests.real.vm.corosync import OCFS2
-from tests.real.vm.stock import StockCluster
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.stock import StockCluster
 
 _NAMES = count()
 DAEMON = f"$(cut -d' ' -f1 /run/ocfs2/{OCFS2}.pid)"
@@ -32,7 +32,7 @@ print(errors, *db.execute("SELECT count(DISTINCT n) FROM t").fetchone(), *db.exe
 def equip(c: StockCluster) -> None:
     """Give the guests `locker`, and mount."""
     program = c.lab.home / "locker"
-    subprocess.run(("gcc", "-O2", "-static", "-o", program, Path(__file__).with_name("locker.c")), check=True)
+    subprocess.run(("gcc", "-O2", "-static", "-o", program, Path(__file__).parent / "lab/locker.c"), check=True)
     for node in c.on:
         shutil.copy(program, c.guests[node].out)
         c.run(node, "install /out/locker /usr/local/bin").check()

@@ -13,8 +13,8 @@ from functools import partial
 from statistics import median
 
 from tests.real.vm import plock_scenarios as scenarios
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.plock_scenarios import DAEMON, new_file
-from tests.real.vm.stock import Rig, StockCluster, stock
 
 RUNS, SECONDS = 5, 1.5
 FIGURES: dict[tuple[str, str], list[float]] = defaultdict(list)

@@ -19,9 +19,9 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.guest import complaints
-from tests.real.vm.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.guest import complaints
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 
 OURS, THEIRS = "ours", "dlm_controld"
 TOKEN_MS = 2000
@@ -80,7 +80,7 @@ def one_round(cluster):
     for number in (1, 2):
         cluster.run(number, _MOUNT).check()
     n1, replays = cluster.guests[1], cluster.replays(2)
-    command = shlex.join((sys.executable, "-IS", str(Path(__file__).with_name("flocks.py")), "/mnt/0"))
+    command = shlex.join((sys.executable, "-IS", str(Path(__file__).parent / "lab/flocks.py"), "/mnt/0"))
     load = cluster.begin(1, command, f"flocks{len(cluster.lives)}")
     cluster.until("the load is ready", lambda: load.exists() and load.read_text().endswith("\n"))
     assert load.read_text() == "ready\n", load.read_text()

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from tests.real.vm.corosync import OCFS2
-from tests.real.vm.guest import Done
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.guest import Done
 from tests.real.vm.scenarios import Stage
 
 IMPATIENT: Final = "grace = 600\njoin_delay = 600\njoin = 5\nmount = 5"

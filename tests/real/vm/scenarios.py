@@ -5,11 +5,11 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final
 
-from tests.real.vm.corosync import O2CB, OCFS2
-from tests.real.vm.dlm_audit import audit, calls_of, meaning
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.stock import Rig, StockCluster, stock
-from tests.real.vm.writers import Writers
+from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.dlm_audit import audit, calls_of, meaning
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.writers import Writers
 
 WANTED_PAUSE: Final = 0.1
 """Seconds by which a restart may lengthen a writer's longest pause."""

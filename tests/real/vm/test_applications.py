@@ -7,10 +7,10 @@ from itertools import count
 
 import pytest
 
-from tests.real.vm import ping_pong
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.qemu import QEMU
-from tests.real.vm.stock import Rig, stock
+from tests.real.vm.lab import ping_pong
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.qemu import QEMU
+from tests.real.vm.lab.stock import Rig, stock
 
 pytestmark = pytest.mark.apart
 

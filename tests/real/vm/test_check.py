@@ -7,8 +7,8 @@ import shlex
 import pytest
 
 from libo2cb.check.volumes import FSTAB_OPTIONS
-from tests.real.vm.corosync import NAME, O2CB
-from tests.real.vm.stock import THEIRS, Rig, stock
+from tests.real.vm.lab.corosync import NAME, O2CB
+from tests.real.vm.lab.stock import THEIRS, Rig, stock
 from tests.support.old_configuration import CONF
 from tests.support.stock_guests import CONNECTIONS, NFT
 

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.vm.classic import DEVICE, POINT, Classic
-from tests.real.vm.corosync import CLASSIC, NAME, O2CB, Cluster
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.lab.classic import DEVICE, POINT, Classic
+from tests.real.vm.lab.corosync import CLASSIC, NAME, O2CB, Cluster
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.pool import Regions, VmLab
 
 FENCING = r"fencing this node because it is connected to a half-quorum"
 

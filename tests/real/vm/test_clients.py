@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from tests.real.vm import clients
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.lab import clients
+from tests.real.vm.lab.pool import Regions, VmLab
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.lab.pool import Regions, VmLab
 
 SUITE = "tests/kernel"
 

@@ -8,11 +8,11 @@ from uuid import uuid4
 
 import pytest
 
-from tests.real.vm import station
-from tests.real.vm.corosync import DEADLINE, LINKS, O2CB, OCFS2, Cluster
-from tests.real.vm.lab import VmLab
-from tests.real.vm.qemu import accelerator
-from tests.real.vm.trace import audit
+from tests.real.vm.lab import station
+from tests.real.vm.lab.corosync import DEADLINE, LINKS, O2CB, OCFS2, Cluster
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.qemu import accelerator
+from tests.real.vm.lab.trace import audit
 
 POINT = "/run/vm"
 NEW_ADDRESS = "10.9.0.202"

@@ -5,9 +5,9 @@ User-Mode Linux cannot destroy a socket and Debian's usual kernel can, so each o
 
 import pytest
 
-from tests.real.vm.corosync import O2CB, OCFS2
-from tests.real.vm.stock import Rig, stock
-from tests.real.vm.uml import STABLE
+from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import STABLE
 
 CONNECTING = "ss -Htn state syn-sent dst 10.9.0.3:7777 | grep -q ."
 # The DLM's connects to n3 go to a gateway that drops them. The daemons' probes of the port do not match the rule.

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm.guest import Guest, complaints
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import Kind
+from tests.real.vm.lab.guest import Guest, complaints
+from tests.real.vm.lab.machine import Kind
+from tests.real.vm.lab.pool import VmLab
 
 
 @pytest.mark.parametrize(

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.real.vm import trace
-from tests.real.vm.dlm_audit import TREE, audit
-from tests.real.vm.guest import complaints
+from tests.real.vm.lab import trace
+from tests.real.vm.lab.dlm_audit import TREE, audit
+from tests.real.vm.lab.guest import complaints
 
 CALLS = {
     "link": 'mkdir("/sys/kernel/config/dlm/cluster/spaces/F/nodes/2", 0777) = 0 <0.1>',

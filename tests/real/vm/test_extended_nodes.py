@@ -7,9 +7,9 @@ import pytest
 
 from libo2cb.kernel.limits import MAX_DLM_NODE
 from tests.real.vm import plock_scenarios
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import NAME, O2CB, OCFS2
-from tests.real.vm.stock import NEWEST, Rig, stock
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
+from tests.real.vm.lab.stock import NEWEST, Rig, stock
 from tests.support.stock_guests import CONNECTIONS, program
 
 pytestmark = pytest.mark.apart

@@ -7,9 +7,9 @@ to hit a moment of another node's mount; here a missing connection makes that mo
 
 import pytest
 
-from tests.real.vm.corosync import NAME
-from tests.real.vm.stock import Rig, stock
-from tests.real.vm.uml import FASTEST, STABLE
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import FASTEST, STABLE
 
 pytestmark = pytest.mark.apart
 

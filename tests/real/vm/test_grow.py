@@ -6,9 +6,9 @@ import sys
 import pytest
 
 from libo2cb.kernel import resize
-from tests.real.vm import heap
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.stock import Rig, stock
+from tests.real.vm.lab import heap
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.stock import Rig, stock
 from tests.support.stock_guests import mount_small
 
 pytestmark = pytest.mark.apart

@@ -14,9 +14,9 @@ from dataclasses import replace
 import pytest
 
 from tests.real.vm import health_scenarios
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import NAME, OCFS2
-from tests.real.vm.stock import Rig, stock
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.corosync import NAME, OCFS2
+from tests.real.vm.lab.stock import Rig, stock
 from tests.support.stock_guests import NFT, program
 
 pytestmark = pytest.mark.apart

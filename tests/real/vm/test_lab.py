@@ -10,11 +10,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.guest import GuestDied, KernelComplained
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import SOURCE
-from tests.real.vm.qemu import QEMU, accelerator, refuse
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.guest import GuestDied, KernelComplained
+from tests.real.vm.lab.machine import SOURCE
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.qemu import QEMU, accelerator, refuse
 from tests.support.waiting import until
 
 PATIENCE = 120.0

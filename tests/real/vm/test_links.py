@@ -10,8 +10,8 @@ from typing import Final
 
 import pytest
 
-from tests.real.vm.guest import Guest, GuestDied
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.lab.guest import Guest, GuestDied
+from tests.real.vm.lab.pool import Regions, VmLab
 
 TREE: Final = "/sys/kernel/config/cluster/c"
 REGION: Final = f"{TREE}/heartbeat/94A94C12FF614DD894BF9D0CF62F3987"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.real.vm.stock import Rig, stock
-from tests.real.vm.uml import STABLE
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import STABLE
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 

@@ -6,9 +6,9 @@ import sys
 import pytest
 
 from tests.real.vm import plock_scenarios
-from tests.real.vm.cache import Unavailable
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.plock_scenarios import Locker
-from tests.real.vm.stock import Rig, stock
 
 pytestmark = pytest.mark.apart
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.real.vm import node_lock_scenarios
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.lab.pool import Regions, VmLab
 
 IN_LONG = {
     *(("0", kill) for kill in node_lock_scenarios.KILLS),

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from tests.real.vm import cache
-from tests.real.vm.stock import THEIRS, Rig, stock
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.stock import THEIRS, Rig, stock
 from tests.support.manual import DOCS, blocks
 from tests.support.stock_guests import SlowWriter, everywhere, typed
 

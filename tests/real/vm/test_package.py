@@ -11,9 +11,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.real.vm.lab import VmLab
-from tests.real.vm.pair import DISK, both, machines, run, types
-from tests.real.vm.system import PATIENCE, System
+from tests.real.vm.lab.pair import DISK, both, machines, run, types
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.system import PATIENCE, System
 from tests.support.manual import snippets
 from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, WIPE, Pair, in_order, ready, stays_mounted, write
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from tests.real.vm import health_scenarios, ping_pong
+from tests.real.vm import health_scenarios
 from tests.real.vm import plock_scenarios as scenarios
-from tests.real.vm.stock import Rig, stock
+from tests.real.vm.lab import ping_pong
+from tests.real.vm.lab.stock import Rig, stock
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

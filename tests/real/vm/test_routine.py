@@ -15,9 +15,9 @@ from contextlib import contextmanager
 import pytest
 
 from tests.real.vm.health_scenarios import assert_whole_recovery
-from tests.real.vm.lab import VmLab
-from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, both, debians, installed, run
-from tests.real.vm.system import PATIENCE, System
+from tests.real.vm.lab.pair import DISK, EQUIPMENT, PACKAGES, both, debians, installed, run
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.system import PATIENCE, System
 from tests.support.manual import corosync_key, snippets
 from tests.support.systemd_guests import MKFS, MOUNT, OCFS2, POINT, WIPE, Pair, in_order, stays_mounted, write
 

@@ -6,11 +6,11 @@ from contextlib import contextmanager
 import pytest
 
 from tests.real.fence.agents import PACKAGES
-from tests.real.vm import cache
-from tests.real.vm.corosync import OCFS2
-from tests.real.vm.sbd import SYSTEMCTL
-from tests.real.vm.stock import Rig, stock
-from tests.real.vm.uml import STABLE
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.sbd import SYSTEMCTL
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import STABLE
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, installed, run
-from tests.real.vm.system import PATIENCE, System
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.pair import DISK, EQUIPMENT, PACKAGES, installed, run
+from tests.real.vm.lab.system import PATIENCE, System
 from tests.support.manual import corosync_key, snippets, typed
 from tests.support.systemd_guests import MKFS, MOUNT, OCFS2, POINT, in_order, stays_mounted
 

@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-from tests.real.vm import cache, debian, pair
+from tests.real.vm.lab import cache, debian, pair
+from tests.real.vm.lab.pair import both, run
+from tests.real.vm.lab.system import System
 from tests.real.vm.o2cb.systemd import ON_LVM, installed
-from tests.real.vm.pair import both, run
-from tests.real.vm.system import System
 from tests.support.manual import typed
 from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, stays_mounted
 

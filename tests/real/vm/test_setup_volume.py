@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 
-from tests.real.vm.stock import Rig, stock
+from tests.real.vm.lab.stock import Rig, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES, everywhere, typed
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]

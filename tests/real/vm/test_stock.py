@@ -10,9 +10,9 @@ import pytest
 
 from tests.demo.layout import WIDTH, Paper
 from tests.real.vm import demo, refusals, scenarios
-from tests.real.vm.corosync import OCFS2
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.stock import Rig
 from tests.real.vm.scenarios import staged
-from tests.real.vm.stock import Rig
 
 pytestmark = pytest.mark.usefixtures("vms")
 

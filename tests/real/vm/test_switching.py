@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import CLASSIC, NAME, O2CB, OCFS2, TREE, controld
-from tests.real.vm.stock import Rig, stock
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.corosync import CLASSIC, NAME, O2CB, OCFS2, TREE, controld
+from tests.real.vm.lab.stock import Rig, stock
 
 pytestmark = pytest.mark.apart
 DLM_VOLUME, CLASSIC_VOLUME = 0, 1

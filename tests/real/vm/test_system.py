@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from libo2cb.daemon.units import UNITS, text
-from tests.real.vm import kernel, module
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.debian import PROGRAMS, WHEELS
-from tests.real.vm.lab import VmLab
-from tests.real.vm.system import SHARED, System
+from tests.real.vm.lab import kernel, module
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.debian import PROGRAMS, WHEELS
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.system import SHARED, System
 from tests.support.manual import corosync_key, snippets, typed
 from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, pid, ready, stays_mounted
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.vm.trace import Call, audit, read
+from tests.real.vm.lab.trace import Call, audit, read
 
 N2 = "/sys/kernel/config/cluster/demo/node/n2"
 TREE = "/sys/kernel/config/cluster"

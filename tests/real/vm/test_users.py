@@ -10,10 +10,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm import heap
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import NAME, O2CB, OCFS2
-from tests.real.vm.stock import Rig, StockCluster, stock
+from tests.real.vm.lab import heap
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES, SlowWriter, everywhere, typed
 
 pytestmark = [pytest.mark.slow, pytest.mark.apart]

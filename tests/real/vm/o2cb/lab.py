@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Final
 
 from tests.real.fence.agents import agent, device
-from tests.real.vm.corosync import NAME, O2CB, OCFS2
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.lab import VmLab
-from tests.real.vm.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES
 
 CONTROL: Final = "/mnt/0"

@@ -32,10 +32,10 @@ from typing import Final
 
 import pytest
 
-from tests.real.vm.corosync import NAME
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.writers import Writers
 from tests.real.vm.o2cb.lab import CONTROL, GFS2_VOLUME, OCFS2_VOLUME, O2cbCluster, o2cb_cluster
 from tests.real.vm.o2cb.systemd import SystemdCluster
-from tests.real.vm.writers import Writers
 
 EVENTS: Final = re.findall(r"(?m)^    (\w+)  ", __doc__)
 

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Final
 
 from tests.package.chroot import built, fresh
-from tests.real.vm import cache, debian
-from tests.real.vm.corosync import O2CB, OCFS2
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.lab import VmLab
+from tests.real.vm.lab import cache, debian
+from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.stock import USE_TSC, Rig
+from tests.real.vm.lab.system import System
 from tests.real.vm.o2cb.lab import CONTROL, GFS2_OPTIONS, O2cbCluster
-from tests.real.vm.stock import USE_TSC, Rig
-from tests.real.vm.system import System
 from tests.support.manual import typed
 
 PACKAGES: Final = (

@@ -6,8 +6,8 @@ import pytest
 
 from libo2cb.engine.o2cb.host import Region, read_slots
 from libo2cb.engine.o2cb.witness import MIN_BEATS
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import NAME, TREE
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.corosync import NAME, TREE
 from tests.real.vm.o2cb.lab import MKFS_GFS2, O2cbCluster, o2cb_cluster
 
 

@@ -8,11 +8,11 @@ from functools import partial
 from typing import Final
 
 from tests.real.fence.storage import PYTHON_PACKAGES, storage_agents
-from tests.real.vm import cache, uml
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import Hardware
+from tests.real.vm.lab import cache, uml
+from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scsi import lio
-from tests.real.vm.stock import Rig, StockCluster, stock
 from tests.support.manual import typed
 
 PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES, *lio.PACKAGES)

@@ -15,10 +15,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache
-from tests.real.vm.guest import Guest
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import Hardware
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.guest import Guest
+from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.scsi import lio_setup
 from tests.real.vm.scsi.lio_setup import DATABASE, IQN, TARGET
 

@@ -13,8 +13,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache
-from tests.real.vm.machine import Hardware
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.scsi.lio_setup import IQN
 
 QEMU_PACKAGES: Final = ("qemu-block-extra", "libiscsi7")

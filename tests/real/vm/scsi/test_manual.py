@@ -9,11 +9,11 @@ from contextlib import closing, suppress
 
 import pytest
 
-from tests.real.vm import pair as machines
-from tests.real.vm.guest import GuestDied
-from tests.real.vm.pair import DISK, EQUIPMENT, both, run
+from tests.real.vm.lab import pair as machines
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.pair import DISK, EQUIPMENT, both, run
+from tests.real.vm.lab.system import PATIENCE, System
 from tests.real.vm.scsi.target import SG_PERSIST_SHIM, Target
-from tests.real.vm.system import PATIENCE, System
 from tests.support.manual import corosync_key, snippets, typed
 from tests.support.systemd_guests import POINT, stays_mounted, write
 

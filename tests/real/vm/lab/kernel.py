@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache
-from tests.real.vm.cache import Unavailable
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.cache import Unavailable
 
 META: Final = "linux-image-amd64"
 """It depends on the kernel that Debian has now."""

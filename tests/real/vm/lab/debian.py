@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.kernel import Kernel
-from tests.real.vm.machine import PROJECT, SOURCE
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.kernel import Kernel
+from tests.real.vm.lab.machine import PROJECT, SOURCE
 
 SUITE: Final = "bookworm"
 PACKAGES: Final = (

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from tests.package.chroot import built, fresh, next_version
-from tests.real.vm import cache, debian
-from tests.real.vm.lab import VmLab
-from tests.real.vm.system import PATIENCE, System
+from tests.real.vm.lab import cache, debian
+from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.system import PATIENCE, System
 from tests.support.manual import corosync_key, snippets, typed
 
 T = TypeVar("T")

@@ -3,8 +3,8 @@
 import re
 from pathlib import Path
 
-from tests.real.vm import cache
-from tests.real.vm.stock import StockCluster
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.stock import StockCluster
 
 
 def _increments(output: Path) -> list[int]:

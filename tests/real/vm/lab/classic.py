@@ -9,8 +9,8 @@ import subprocess
 from dataclasses import dataclass
 from typing import Final
 
-from tests.real.vm.corosync import NAME, TREE, Cluster
-from tests.real.vm.guest import Done
+from tests.real.vm.lab.corosync import NAME, TREE, Cluster
+from tests.real.vm.lab.guest import Done
 
 DEVICE: Final = "/dev/vda"
 POINT: Final = "/run/o2"

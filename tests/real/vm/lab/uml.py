@@ -19,11 +19,11 @@ from typing import Final
 
 import psutil
 
-from tests.real.vm import cache
-from tests.real.vm.agent import REQUESTS
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.machine import AGENT, ENVIRONMENT, PROJECT, SOURCE, Hardware, Machine, require
-from tests.real.vm.network import Switch
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.agent import REQUESTS
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, PROJECT, SOURCE, Hardware, Machine, require
+from tests.real.vm.lab.network import Switch
 
 STABLE: Final = "trixie"
 """The suite with the kernel of Debian's present stable release."""

@@ -31,12 +31,12 @@ from typing import Final
 from uuid import uuid4
 
 from tests.real.corosync.cluster import Member, Settings, Transport, configuration
-from tests.real.vm import cache, warm
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
-from tests.real.vm.guest import Done, Guest, GuestDied, KernelComplained, complaints
-from tests.real.vm.lab import Regions, VmLab
-from tests.real.vm.machine import Hardware, Kind
+from tests.real.vm.lab import cache, warm
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
+from tests.real.vm.lab.guest import Done, Guest, GuestDied, KernelComplained, complaints
+from tests.real.vm.lab.machine import Hardware, Kind
+from tests.real.vm.lab.pool import Regions, VmLab
 
 DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
 THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
@@ -269,7 +269,7 @@ class StockCluster(Cluster):
         ready = self.guests[number].out / "manager.ready"
         if not ready.exists():
             if self.guests[number].machine.hardware.saved is None:
-                self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.manager", "manager")
+                self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.lab.manager", "manager")
             ready.with_suffix(".said").touch()  # that of a saved guest waits for this
             self.until(f"n{number} has a service manager", ready.exists)
             if not self.rig.parks:

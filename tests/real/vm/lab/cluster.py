@@ -48,9 +48,9 @@ from tests.invariants.history import Fact, Source
 from tests.invariants.loading import load as load_history
 from tests.process.lab import CLUSTER, OCFS2, Daemon, Lab, Node, Tool, Volume, until
 from tests.process.node import TRUSTED
-from tests.real.vm import trace
-from tests.real.vm.fork_server import forked
-from tests.real.vm.trace import TREE, Audit, Call
+from tests.real.vm.lab import trace
+from tests.real.vm.lab.fork_server import forked
+from tests.real.vm.lab.trace import TREE, Audit, Call
 from tests.support.waiting import DEADLINE
 
 REAL: Final = "n1"

@@ -12,9 +12,9 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import cache
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.kernel import Kernel
+from tests.real.vm.lab import cache
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.kernel import Kernel
 
 NAME: Final = "ocfs2_nodemanager"
 LINKS: Final = Path(__file__).with_name("links.c")

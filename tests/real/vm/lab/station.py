@@ -16,9 +16,9 @@ from libo2cb.config import DEFAULT_PATH, load
 from libo2cb.tools.mount import kernel_mount
 from libo2cb.tools.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
-from tests.real.vm import trace
-from tests.real.vm.agent import SHARE
-from tests.real.vm.fork_server import forked
+from tests.real.vm.lab import trace
+from tests.real.vm.lab.agent import SHARE
+from tests.real.vm.lab.fork_server import forked
 
 _STEP: Final = 0.01
 _UNTRACED: Final = "TracerPid:\t0\n"

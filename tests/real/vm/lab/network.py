@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from secrets import randbelow
 
-from tests.real.vm.cache import Unavailable
+from tests.real.vm.lab.cache import Unavailable
 
 
 @dataclass(frozen=True, slots=True)

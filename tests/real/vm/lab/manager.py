@@ -30,8 +30,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import trace
-from tests.real.vm.fork_server import end_with
+from tests.real.vm.lab import trace
+from tests.real.vm.lab.fork_server import end_with
 
 PORT: Final = 7001
 SHARE: Final = Path("/out")

@@ -9,7 +9,7 @@ for file in $MAPPED; do
 done
 busybox chroot /host /sbin/modprobe -d "$KERNEL" -a $MODULES
 busybox mkfifo /warm
-busybox env -i PYTHONPATH="$SOURCE" /bin/busybox chroot /host "$PYTHON" -m tests.real.vm.sleeper >/warm &
+busybox env -i PYTHONPATH="$SOURCE" /bin/busybox chroot /host "$PYTHON" -m tests.real.vm.lab.sleeper >/warm &
 {
   read -r _ || exit
   umount -l /host

@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.process.lab import CLUSTER, OCFS2
 from tests.process.scenarios import SETTINGS
-from tests.real.vm.cluster import REAL, RealLab
+from tests.real.vm.lab.cluster import REAL, RealLab
 
 MOUNT: Final = "/sbin/mount.ocfs2"
 POINT: Final = "/run/cman"

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
 
-from tests.real.vm.cache import Unavailable
-from tests.real.vm.network import Multicast, Switch
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.network import Multicast, Switch
 
 Kind = Literal["qemu", "uml"]
 
-SOURCE: Final = Path(__file__).resolve().parents[3]
+SOURCE: Final = Path(__file__).resolve().parents[4]
 PROJECT: Final = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 AGENT: Final = Path(__file__).with_name("agent.py")
 ENVIRONMENT: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/run/tmp"

@@ -13,10 +13,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from tests.real.vm import cache, kernel
-from tests.real.vm.guest import BOOT_SECONDS, GuestDied
-from tests.real.vm.machine import SOURCE, Hardware, Machine
-from tests.real.vm.qemu import QemuMachine, host
+from tests.real.vm.lab import cache, kernel
+from tests.real.vm.lab.guest import BOOT_SECONDS, GuestDied
+from tests.real.vm.lab.machine import SOURCE, Hardware, Machine
+from tests.real.vm.lab.qemu import QemuMachine, host
 
 
 def save(hardware: Hardware, modules: Sequence[str], within: Path) -> Path:
@@ -32,7 +32,7 @@ def save(hardware: Hardware, modules: Sequence[str], within: Path) -> Path:
         "SOURCE": str(SOURCE),
         "KERNEL": str(kernel.fetch(hardware.suite).root),
         "MODULES": " ".join(("virtio_console", "virtio_rng", *modules)),
-        "MAPPED": cache.run("env", "-i", sys.executable, "-m", "tests.real.vm.sleeper", "mapped", cwd=SOURCE),
+        "MAPPED": cache.run("env", "-i", sys.executable, "-m", "tests.real.vm.lab.sleeper", "mapped", cwd=SOURCE),
     }
     (home / "tree").mkdir()
     head = "".join(f"{name}={shlex.quote(value)}\n" for name, value in settings.items())

@@ -13,9 +13,9 @@ from typing import Final
 
 import psutil
 
-from tests.real.vm import kernel
-from tests.real.vm.agent import PORT
-from tests.real.vm.machine import AGENT, ENVIRONMENT, Boot, Hardware, Machine, require
+from tests.real.vm.lab import kernel
+from tests.real.vm.lab.agent import PORT
+from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, Boot, Hardware, Machine, require
 
 QEMU: Final = "qemu-system-x86_64"
 COMMAND_LINE: Final = (

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import manager
+from tests.real.vm.lab import manager
 
 _RESEED: Final = 0x5207
 """RNDRESEEDCRNG of random(4)."""

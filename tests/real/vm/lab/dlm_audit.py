@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm import trace
-from tests.real.vm.trace import Audit, Call
+from tests.real.vm.lab import trace
+from tests.real.vm.lab.trace import Audit, Call
 
 TREE: Final = "/sys/kernel/"
 CLUSTER: Final = "config/dlm/cluster/"

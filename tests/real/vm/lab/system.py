@@ -22,11 +22,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self
 
-from tests.real.vm import cache, debian, kernel
-from tests.real.vm.guest import COMPLAINTS, SECONDS, Done, Guest, KernelComplained
-from tests.real.vm.kernel import Start
-from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import AGENT, Boot, Hardware
+from tests.real.vm.lab import cache, debian, kernel
+from tests.real.vm.lab.guest import COMPLAINTS, SECONDS, Done, Guest, KernelComplained
+from tests.real.vm.lab.kernel import Start
+from tests.real.vm.lab.machine import AGENT, Boot, Hardware
+from tests.real.vm.lab.pool import VmLab
 
 START: Final = Start(
     Path(__file__).with_name("system.sh"), ("virtio_pci", "virtio_blk", "crc32c_generic", "ext4", "virtio_console")

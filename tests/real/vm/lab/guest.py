@@ -24,9 +24,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Self
 
-from tests.real.vm.machine import SOURCE, Boot, Hardware
-from tests.real.vm.qemu import QemuMachine
-from tests.real.vm.uml import UmlMachine
+from tests.real.vm.lab.machine import SOURCE, Boot, Hardware
+from tests.real.vm.lab.qemu import QemuMachine
+from tests.real.vm.lab.uml import UmlMachine
 
 BOOT_SECONDS: Final = 300.0
 """Seconds after which a guest that does not answer counts as hung. A boot takes 5 s on an idle host."""
@@ -222,7 +222,7 @@ class Guest:
         """
         # What a test waits for is slow in an emulated processor on a busy host.
         environ = {"PYTHONPATH": str(SOURCE), "OCFS2_LAB_DEADLINE": str(int(seconds / 2))}
-        fork_server = [sys.executable, "-m", "tests.real.vm.fork_server"]
+        fork_server = [sys.executable, "-m", "tests.real.vm.lab.fork_server"]
         self._ask(BOOT_SECONDS, op="nurse", argv=fork_server, env=environ, cwd=str(SOURCE))
         answer = self._ask(
             seconds + SPARE, op="call", module=module, function=function, arguments=arguments, seconds=seconds

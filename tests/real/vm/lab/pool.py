@@ -19,10 +19,10 @@ from enum import Enum
 from pathlib import Path
 from typing import Final, Self
 
-from tests.real.vm import kernel, module, qemu, uml
-from tests.real.vm.guest import Cost, Guest, GuestDied
-from tests.real.vm.machine import Hardware, Kind
-from tests.real.vm.network import Multicast, Switch
+from tests.real.vm.lab import kernel, module, qemu, uml
+from tests.real.vm.lab.guest import Cost, Guest, GuestDied
+from tests.real.vm.lab.machine import Hardware, Kind
+from tests.real.vm.lab.network import Multicast, Switch
 
 MEMORY: Final = {"qemu": 768, "uml": 448}
 """Megabytes of a guest. Under QEMU a cluster of three sandbox nodes has to fit in."""

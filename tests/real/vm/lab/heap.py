@@ -1,7 +1,7 @@
 """Detects overflows and uses after free of the kernel's 32-byte objects, such as the DLM's value blocks."""
 
-from tests.real.vm.guest import complaints
-from tests.real.vm.stock import StockCluster
+from tests.real.vm.lab.guest import complaints
+from tests.real.vm.lab.stock import StockCluster
 
 SLUB_DEBUG = "slub_debug=FZPU,kmalloc-32"
 """For `Rig.kernel_options`. The kernel then checks each object when it is freed or reused, and logs a call trace."""

@@ -24,8 +24,8 @@ PRELOADED: Final = (
     "libo2cb.ctl.hb_ctl",
     "libo2cb.tools.mount",
     "libo2cb.tools.umount",
-    "tests.real.vm.clients",
-    "tests.real.vm.station",
+    "tests.real.vm.lab.clients",
+    "tests.real.vm.lab.station",
     "tests.real.vm.node_lock_scenarios",
 )
 

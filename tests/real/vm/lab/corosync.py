@@ -26,9 +26,9 @@ from typing import Any, Final, Self, TypeVar
 
 from tests.real.corosync.cluster import Member, Settings, configuration
 from tests.real.corosync.ring_state import Ring, answered, logged
-from tests.real.vm import station, trace
-from tests.real.vm.guest import Done, Guest
-from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.lab import station, trace
+from tests.real.vm.lab.guest import Done, Guest
+from tests.real.vm.lab.pool import Regions, VmLab
 
 T = TypeVar("T")
 
