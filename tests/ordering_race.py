@@ -133,10 +133,10 @@ class OldCluster(TranscriptCluster):
         except InvariantViolation as broken:
             self._write_down(broken)
 
-    def judge(self) -> None:
+    def check_invariants(self) -> None:
         """Check the state. A violation that an action caused persists, and is recorded once."""
         try:
-            super().judge()
+            super().check_invariants()
         except InvariantViolation as broken:
             if not any(violation.startswith(f"{str(broken).partition(':')[0]} (") for violation in self.violations):
                 self._write_down(broken)

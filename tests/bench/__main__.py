@@ -37,9 +37,9 @@ def in_process(home: Path) -> dict[str, Any]:
     device = home / "volume.img"
     device.write_bytes(VOLUME.read_bytes())
     uuid = read_superblock(str(device)).uuid
-    result = {"list_clusters": rounds.queries(daemon, echo).told(0.6)}
+    result = {"list_clusters": rounds.queries(daemon, echo).figures(0.6)}
     first = rounds.cycle(daemon, uuid, str(device), "bench")
-    result["first_service_cycle"] = rounds.beside(first, rounds.bare_cycle(echo), 10).told(0.6)
+    result["first_service_cycle"] = rounds.beside(first, rounds.bare_cycle(echo), 10).figures(0.6)
     with rounds.connect(daemon) as holder:
         for word in (
             client.Mount("ocfs2", uuid, "demo", str(device), "holder"),
@@ -47,7 +47,7 @@ def in_process(home: Path) -> dict[str, Any]:
         ):
             rounds.exchange(holder, client.encode(word))
         further = rounds.cycle(daemon, uuid, str(device), "bench", (114,))
-        result["further_service_cycle"] = rounds.beside(further, rounds.bare_cycle(echo), 20).told(0.6)
+        result["further_service_cycle"] = rounds.beside(further, rounds.bare_cycle(echo), 20).figures(0.6)
     return result
 
 

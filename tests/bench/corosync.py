@@ -103,21 +103,21 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
                 other.members(1, 1, 3)
                 lab.rest()
                 lab.power_off("n3")
-                told_at, other_at = (recorder.lost(3, 0)["mono"] for recorder in (one, other))
+                notified_at, other_at = (recorder.lost(3, 0)["mono"] for recorder in (one, other))
             until("n3's node entry is removed", lambda: "n3" not in lab["n1"].addresses())
-            link, node = gone(lab["n1"], told_at, count)
-            links.append(link - told_at)
-            nodes.append(node - told_at)
-            floor.append(other_at - told_at)
+            link, node = gone(lab["n1"], notified_at, count)
+            links.append(link - notified_at)
+            nodes.append(node - notified_at)
+            floor.append(other_at - notified_at)
             lab.power_on("n3")
             lab["n3"].ready()
     lab.restore()
-    floor_told = summary([abs(each) for each in floor])
+    floor_summary = summary([abs(each) for each in floor])
     return {
         "groups": count,
         "link_gone": summary(links),
         "node_gone": summary(nodes),
-        "floor_other_listener": floor_told,
+        "floor_other_listener": floor_summary,
     }
 
 

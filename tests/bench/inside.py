@@ -30,7 +30,7 @@ class Engine:
         self._sinks: dict[tuple[str, Stream], Callable[[Any], None]] = {}
         self._turn = False
 
-    def hears(self, listener: str, stream: Stream, sink: Callable[[Any], None]) -> None:
+    def subscribe(self, listener: str, stream: Stream, sink: Callable[[Any], None]) -> None:
         """Deliver this stream to sink."""
         self._sinks[listener, stream] = sink
         self.stirred()
@@ -58,7 +58,7 @@ class Membership:
     async def start(self, sink: Callable[[MembershipEvent], None]) -> None:
         """Start delivering events."""
         self._engine.cluster.listen(self._engine.node, self._listener)
-        self._engine.hears(self._listener, Stream.MEMBERSHIP, sink)
+        self._engine.subscribe(self._listener, Stream.MEMBERSHIP, sink)
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
         """Answer a shutdown request."""
@@ -84,7 +84,7 @@ class Channel:
         """Join, and start delivering events."""
         self._engine.cluster.join(self._engine.node, self._listener, self._pid)
         self._joined = True
-        self._engine.hears(self._listener, Stream.CHANNEL, sink)
+        self._engine.subscribe(self._listener, Stream.CHANNEL, sink)
 
     def send(self, payload: bytes) -> None:
         """Multicast."""

@@ -97,6 +97,6 @@ def measure(echo: Path) -> dict[str, Any]:
         volume = lab.volume("bench")
         result = {"start_to_ready": starts(node), "at_rest": rest(node)}
         work = cycle(node.home.clients, volume.uuid, str(volume.path), "bench")
-        result["sandbox_cycle"] = beside(work, bare_cycle(echo), 3, 5).told(0.6)
+        result["sandbox_cycle"] = beside(work, bare_cycle(echo), 3, 5).figures(0.6)
         until("the last leave has finished", lambda: not (report := node.ocfs2()) or not report.groups)
     return result

@@ -25,7 +25,7 @@ class Both:
     floor: float
     least: float
 
-    def told(self, target: float | None = None) -> dict[str, Any]:
+    def figures(self, target: float | None = None) -> dict[str, Any]:
         """The figures for the report: round trips per second, and their ratio to the floor."""
         found = {
             "median_us": round(self.ours * 1e6, 1),

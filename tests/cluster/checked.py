@@ -60,7 +60,7 @@ class CheckedCluster(InvariantCluster):
         self.tally = Tally()
         self._started_at: dict[int, float] = {}
         self._untaken: dict[int, list[ev.Event]] = {}
-        self._said: dict[int, tuple[str, int]] = {}
+        self._digests: dict[int, tuple[str, int]] = {}
         self._tables: dict[tuple[str, int], GroupTable] = {}
         self._builder = HistoryBuilder() if recorded else None
         self._bench = Checker(RULES) if recorded else None
@@ -83,7 +83,7 @@ class CheckedCluster(InvariantCluster):
     def start_ocfs2(self, number: int) -> None:
         self.quorate.pop(number, None)
         self._started_at[number] = self.now
-        self._said.pop(number, None)
+        self._digests.pop(number, None)
         self._untaken.pop(number, None)
         super().start_ocfs2(number)
 
@@ -126,26 +126,26 @@ class CheckedCluster(InvariantCluster):
         b.mono = int(self.now * SECOND)
         match kind:
             case Kernel():
-                self._hear(b.kernel(name, kind, **fields))
+                self._on_fact(b.kernel(name, kind, **fields))
             case Engine():
-                self._hear(b.engine(name, kind, **fields))
+                self._on_fact(b.engine(name, kind, **fields))
             case Process():
                 daemon = str(fields.pop("daemon"))
-                self._hear(b.process(name, daemon, kind, **fields))
+                self._on_fact(b.process(name, daemon, kind, **fields))
                 if kind is Process.STARTED:
-                    self._hear(b.say(name, daemon, Event.STARTING, **fields))
+                    self._on_fact(b.daemon_logs(name, daemon, Event.STARTING, **fields))
             case Client():
-                self._hear(b.client(name, kind, str(fields["fs"]), str(fields["mount_point"])))
+                self._on_fact(b.client(name, kind, str(fields["fs"]), str(fields["mount_point"])))
 
-    def _hear(self, fact: Fact) -> None:
+    def _on_fact(self, fact: Fact) -> None:
         if self._bench is not None:
             self.tally.facts += 1
             # The checkers of a recording cannot know of a false acknowledgement, or of an address change under a
             # running node.
             if found := self._bench.feed(fact):
-                self._judged(found[0].invariant, found[0].sentence)
+                self._report_violation(found[0].invariant, found[0].sentence)
 
-    def _judged(self, invariant: int, sentence: str) -> None:
+    def _report_violation(self, invariant: int, sentence: str) -> None:
         if not self.falsely_fenced and not self.moved:
             raise InvariantViolation(f"invariant {invariant}: {sentence}")
 
@@ -153,7 +153,7 @@ class CheckedCluster(InvariantCluster):
         """End the history, and check what must hold eventually."""
         self.tally.seconds = self.now
         if self._bench is not None and (found := self._bench.finish(at_rest=True)):
-            self._judged(found[0].invariant, found[0].sentence)
+            self._report_violation(found[0].invariant, found[0].sentence)
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         # Use o2cb_controld's own log line for a request: when actions run one by one, the requester's line may follow
@@ -161,7 +161,7 @@ class CheckedCluster(InvariantCluster):
         asks = daemon == OCFS2 and entry.event is Event.LOCK_ASKED
         if self._builder is not None and not asks:
             self._builder.mono = int(self.now * SECOND)
-            self._hear(self._builder.log(f"n{node.number}", daemon, entry, boot=node.boot))
+            self._on_fact(self._builder.log(f"n{node.number}", daemon, entry, boot=node.boot))
         super()._note(node, daemon, entry)
         match entry.event:
             case Event.LINKED:
@@ -303,13 +303,13 @@ class CheckedCluster(InvariantCluster):
         change = state.channel.change
         if not words or change is None or state.table is None:
             return
-        before, digest = self._said.get(number, ("", 0))
+        before, digest = self._digests.get(number, ("", 0))
         if before != change:
             digest = 0
         for word in words:
             if word.envelope.change == change:
                 digest = hash((digest, word.sender, word.envelope))
-        self._said[number] = change, digest
+        self._digests[number] = change, digest
         if len(self._tables) > KEPT_TABLES:
             self._tables.clear()
         known = self._tables.setdefault((change, digest), state.table)
@@ -319,7 +319,7 @@ class CheckedCluster(InvariantCluster):
     def do(self, choice: Choice) -> None:
         super().do(choice)
         self.tally.steps += 1
-        self.judge()
+        self.check_invariants()
 
     def _check_eviction(self, node: SimNode, target: int) -> None:
         """Invariant 6: a node that evicts another was told it has quorum, and has it unless a new ring has formed.

@@ -49,10 +49,10 @@ class Executors(Machines):
                 if connection == node.connection:
                     node.to_ocfs2.append((message, None))
             case o2do.AnswerShutdown(question, allow, reason):
-                self.tell(f"n{number} o2cb: shutdown {'yes' if allow else 'no'}: {reason}")
+                self.narrate(f"n{number} o2cb: shutdown {'yes' if allow else 'no'}: {reason}")
                 self.engine.answer_shutdown(number, O2CB, question, allow=allow, reason=reason)
             case o2do.Exit():
-                self.tell(f"n{number} o2cb: exits")
+                self.narrate(f"n{number} o2cb: exits")
                 self.kill_o2cb(number)
             case o2do.DropConnection(connection, _):
                 self.o2cb(number, o2ev.ConnectionClosed(connection))
@@ -60,7 +60,7 @@ class Executors(Machines):
                 pass
             case _:
                 if isinstance(action, o2do.RemoveCluster):
-                    self.tell(f"n{number} o2cb: rmdir {action.cluster}")
+                    self.narrate(f"n{number} o2cb: rmdir {action.cluster}")
                 mounts = [uuid(fs) for fs, points in node.mounts.items() if points]
                 node.kernel, answer = execute(node.kernel, action, mounts)
                 if answer is not None:
@@ -77,13 +77,13 @@ class Executors(Machines):
         if isinstance(answer, o2ev.CallFailed):
             kind = Kernel.MAKE_NODE if isinstance(action, o2do.MakeNode) else Kernel.REMOVE_NODE
             self.fact(number, kind, name=name, errno=answer.errno)
-            self.tell(f"{output}: {errno_names[answer.errno]}")
+            self.narrate(f"{output}: {errno_names[answer.errno]}")
         elif isinstance(action, o2do.MakeNode):
             self._made(number, action.identity, action.local)
-            self.tell(f"{output} {action.identity.address}")
+            self.narrate(f"{output} {action.identity.address}")
         else:
             self.fact(number, Kernel.REMOVE_NODE, name=name, errno=0)
-            self.tell(output)
+            self.narrate(output)
         assert answer is not None
         self.o2cb(number, answer)
 
@@ -135,20 +135,20 @@ class Executors(Machines):
                 busy = any(uuid(f) == fs for f in node.busy)
                 node.ocfs2_inbox.append(ocev.DeviceAnswer(fs, not busy, "somebody holds it" if busy else ""))
             case ocdo.RunFence(life, name, _):
-                self.tell(f"n{number} ocfs2: fence {name}")
+                self.narrate(f"n{number} ocfs2: fence {name}")
                 self._fence_called(number, life.node)
             case ocdo.Evict(target, why):
-                self.tell(f"n{number} ocfs2: has n{target} evicted by the engine: {why}")
+                self.narrate(f"n{number} ocfs2: has n{target} evicted by the engine: {why}")
                 self.evict(number, target)
             case ocdo.AnswerShutdown(question, allow, reason):
-                self.tell(f"n{number} ocfs2: shutdown {'yes' if allow else 'no'}: {reason}")
+                self.narrate(f"n{number} ocfs2: shutdown {'yes' if allow else 'no'}: {reason}")
                 self.engine.answer_shutdown(number, OCFS2, question, allow=allow, reason=reason)
             case ocdo.Reset(why):
                 self.fact(number, Kernel.POWER_OFF, why=why, errno=0)
-                self.tell(f"n{number} ocfs2: resets this node: {why}")
+                self.narrate(f"n{number} ocfs2: resets this node: {why}")
                 self.power_off(number)
             case ocdo.Exit(_, why):
-                self.tell(f"n{number} ocfs2: exits: {why}")
+                self.narrate(f"n{number} ocfs2: exits: {why}")
                 self.kill_ocfs2(number)
             case ocdo.KeepRefs(fs, count):
                 node.refs[fs] = count
@@ -178,8 +178,8 @@ class Executors(Machines):
                     node.kernel = node.kernel.unlink(fs, name)
         except Refusal as e:
             self.fact(node.number, _CALLS[call], fs=fs, name=name, errno=e.errno)
-            self.tell(f"{what}: {errno_names[e.errno]}")
+            self.narrate(f"{what}: {errno_names[e.errno]}")
             return ocev.KernelDone(call, fs, number, e.errno or EIO, errno_names[e.errno])
         self.fact(node.number, _CALLS[call], fs=fs, name=name, errno=0)
-        self.tell(what)
+        self.narrate(what)
         return ocev.KernelDone(call, fs, number, 0, "")

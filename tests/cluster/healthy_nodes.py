@@ -97,9 +97,9 @@ class HealthyNodes(Hosts):
 
     # Harm that follows from the state of the cluster.
 
-    def judge(self):
+    def check_invariants(self):
         self._note_harm()
-        super().judge()
+        super().check_invariants()
 
     def _note_harm(self):
         engines = {n: self.engine.engines[n] for n in self.configured if self.nodes[n].power}

@@ -165,7 +165,7 @@ class Hosts(Reservations, DlmCheckedCluster):
             return
         self._timers.remove(timer := min(self._timers))
         timer.run()
-        self.judge()
+        self.check_invariants()
 
     # Machines.
 
@@ -237,7 +237,7 @@ class Hosts(Reservations, DlmCheckedCluster):
     def _waits(self, node, action):
         if isinstance(action, o2do.RemoveNode) and (node.number, action.number) in self.connecting:
             self.connecting.discard((node.number, action.number))
-            self.tell(f"n{node.number} kernel: the removal of n{action.number} waits for a TCP connect")
+            self.narrate(f"n{node.number} kernel: the removal of n{action.number} waits for a TCP connect")
             node.paused.add(O2CB)
             self.after(self.random.uniform(*self.connect_seconds), lambda: self._connect_times_out(node))
             return True
@@ -295,7 +295,7 @@ class Hosts(Reservations, DlmCheckedCluster):
             return
         for stray in [x for x in self.strays if x.host.name == call.action.name]:
             if call.method is not Method.SBD or stray.host.runs_sbd:
-                self.tell(f"the removed machine {stray.host.name} is fenced")
+                self.narrate(f"the removed machine {stray.host.name} is fenced")
                 self.strays.remove(stray)
         for number in self.configured:
             host = self.hosts[number]
@@ -305,18 +305,18 @@ class Hosts(Reservations, DlmCheckedCluster):
 
     def _hit(self, call, number):
         if call.method is Method.PORT:
-            self.tell(f"the switch port of n{number} is closed")
+            self.narrate(f"the switch port of n{number} is closed")
             self.hosts[number].port_open = False
             self.falsely_fenced.add(self.life(number))
         else:
-            self.tell(f"n{number} is switched off")
+            self.narrate(f"n{number} is switched off")
             self.power_off(number)
 
     def _end(self, call, proof, text):
         self.calls.remove(call)
         node, target = self.nodes[call.caller.node], call.action.life.node
         if node.life == call.caller and node.ocfs2_pid == call.pid:
-            self.tell(f"n{node.number} ocfs2: the fence of {call.action.name} ends: {text}")
+            self.narrate(f"n{node.number} ocfs2: the fence of {call.action.name} ends: {text}")
             self.tally.fenced += proof is ev.Proof.OFF
             self._fence_returned(node.number, target)
             self.ocfs2(node.number, ev.FenceDone(target, proof, text))

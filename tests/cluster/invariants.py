@@ -231,7 +231,7 @@ class InvariantCluster(SimulatedCluster):
 
     # State checks.
 
-    def judge(self) -> None:
+    def check_invariants(self) -> None:
         """Invariants 4 and 10: two nodes that can write to a filesystem link each other, at the right addresses."""
         for name in self.filesystems:
             writers, fs = self.writers(name), uuid(name)

@@ -142,7 +142,7 @@ class Machines:
     Args:
         size: number of nodes, named n1, n2, ...
         fencing: how failed nodes are fenced.
-        tell: called with each line of the transcript.
+        narrate: called with each line of the transcript.
         careful: perform actions one by one.
         two_node: either of two nodes has quorum alone.
         setup: determines the commands that advice names.
@@ -157,7 +157,7 @@ class Machines:
         size: int,
         *,
         fencing: FencingKind = FencingKind.COMMAND,
-        tell: Callable[[str], None] = lambda _: None,
+        narrate: Callable[[str], None] = lambda _: None,
         careful: bool = False,
         two_node: bool = False,
         setup: Setup = DEFAULT_SETUP,
@@ -167,7 +167,7 @@ class Machines:
         self.nodes = {i: SimNode(i, f"n{i}", kernel=self.booted) for i in range(1, size + 1)}
         self.fencing = fencing
         self.setup = setup
-        self.tell = tell
+        self.narrate = narrate
         self.careful = careful
         self.now = 0.0
         self.fences: list[tuple[int, int]] = []
@@ -383,7 +383,7 @@ class Machines:
         if service == "ocfs2":
             for point in node.mounts.pop(fs, ()):
                 self.fact(number, Mounts.UNMOUNTED, fs=uuid(fs), mount_point=point)
-            self.tell(f"n{number} kernel: {fs} unmounted")
+            self.narrate(f"n{number} kernel: {fs} unmounted")
         if node.ocfs2 is None:
             return
         self.ocfs2(number, self._mount_table(node))
@@ -407,7 +407,7 @@ class Machines:
         if client is None:
             return
         client.answered.append(code)
-        self.tell(f"n{node.number} client of {client.fs}: STATUS {code} {text}")
+        self.narrate(f"n{node.number} client of {client.fs}: STATUS {code} {text}")
         if client.hold or not node.power:
             return
         if client.mounted or not client.mounts:
@@ -424,7 +424,7 @@ class Machines:
             node.clients.pop(connection)
             node.ocfs2_inbox.append(ocev.ClientClosed(connection))
 
-    def mount_succeeds(self, number: int, connection: int, *, tell_daemon: bool = True) -> None:
+    def mount_succeeds(self, number: int, connection: int, *, notify_daemon: bool = True) -> None:
         """mount(2) has succeeded, and the client reports it."""
         node = self.nodes[number]
         client = node.clients[connection]
@@ -432,9 +432,9 @@ class Machines:
         points = node.mounts.setdefault(client.fs, [])
         points.append(f"/mnt/{client.fs}{len(points) or ''}")
         self.fact(number, Mounts.MOUNTED, fs=uuid(client.fs), mount_point=points[-1])
-        self.tell(f"n{number} kernel: {client.fs} mounted")
+        self.narrate(f"n{number} kernel: {client.fs} mounted")
         node.ocfs2_inbox.append(self._mount_table(node))
-        if tell_daemon:
+        if notify_daemon:
             self._send_result(node, connection, client)
 
     def _send_result(self, node: SimNode, connection: int, client: Client) -> None:

@@ -38,11 +38,11 @@ class Caller:
                 return [(found.code, found.why)]
             self.lists.append(found)
             return []
-        return self._tell(ev.ClientRequest(self.connection, message, device, problem, label))
+        return self._feed(ev.ClientRequest(self.connection, message, device, problem, label))
 
     def garble(self, code: int, why: str) -> list[tuple[int, str]]:
         """Send a record that the daemon cannot parse."""
-        return self._tell(ev.BadClientRequest(self.connection, code, why))
+        return self._feed(ev.BadClientRequest(self.connection, code, why))
 
     def mount(
         self, service: str = "ocfs2", *, fs: str = "F", device: str | None = None, cluster: str = CLUSTER
@@ -75,7 +75,7 @@ class Caller:
         """The codes of those replies."""
         return [code for code, _ in self.statuses]
 
-    def _tell(self, event: ev.Event) -> list[tuple[int, str]]:
+    def _feed(self, event: ev.Event) -> list[tuple[int, str]]:
         before = len(self.statuses)
         self.cluster.ocfs2(1, event)
         return self.statuses[before:]

@@ -121,10 +121,10 @@ class Reservations(InvariantCluster):
         match choice:
             case ("agent", _, index):
                 self._advance(int(index))
-                self.judge()
+                self.check_invariants()
             case ("poll", n):
                 self.poll(int(n))
-                self.judge()
+                self.check_invariants()
             case _:
                 super().do(choice)
 
@@ -156,7 +156,7 @@ class Reservations(InvariantCluster):
             if isinstance(step, rules.Register):
                 self._register(number, step.disks)
             elif isinstance(step, rules.Reserve):
-                self.tell(f"n{number} reserves the disks")
+                self.narrate(f"n{number} reserves the disks")
                 self._write(step.disks, lambda disk: replace(disk, reserved=True))
             else:
                 break
@@ -169,7 +169,7 @@ class Reservations(InvariantCluster):
             raise InvariantViolation(
                 f"invariant 23: n{number} registers again in the boot in which it has lost its key"
             )
-        self.tell(f"n{number} registers its key")
+        self.narrate(f"n{number} registers its key")
         self._write(names, lambda disk: replace(disk, keys=disk.keys | {number}))
         self._keep_record(number, rules.registered(own, self.san.disks))
 
@@ -205,7 +205,7 @@ class Reservations(InvariantCluster):
     def _preempt(self, caller, name, key):
         """The disk refuses the command from a node without a key."""
         if any(disk.disk == name and caller in disk.keys for disk in self.san.disks):
-            self.tell(f"n{caller} removes the key of n{key} from {name}")
+            self.narrate(f"n{caller} removes the key of n{key} from {name}")
             self._write({name}, lambda disk: replace(disk, keys=disk.keys - {key}))
 
     def end_call(self, index, proof=ev.Proof.NOTHING, text="the agent has timed out"):
@@ -213,7 +213,7 @@ class Reservations(InvariantCluster):
         call = self.san.calls[index]
         self._put_call(index)
         if call.target:
-            self.tell(f"n{call.caller} ocfs2: the fence of n{call.target} ends: {text}")
+            self.narrate(f"n{call.caller} ocfs2: the fence of n{call.target} ends: {text}")
             self._fence_returned(call.caller, call.target)
             self.ocfs2(call.caller, ev.FenceDone(call.target, proof, text))
 
@@ -267,8 +267,8 @@ class Reservations(InvariantCluster):
                 f"invariant 23: n{node.number} has its key and resets, and no other node continues"
             )
 
-    def judge(self) -> None:
-        super().judge()
+    def check_invariants(self) -> None:
+        super().check_invariants()
         for number, node in self.nodes.items():
             if self.knows_it_is_fenced(number) and self._is_idle(node) and node.kernel.regions and node.mounts:
                 raise InvariantViolation(

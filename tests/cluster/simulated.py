@@ -107,7 +107,7 @@ class SimulatedCluster(Executors):
         self._fence_returned(actor, target)
         if ok:
             if self.nodes[target].power:
-                self.tell(f"n{target} is switched off")
+                self.narrate(f"n{target} is switched off")
                 self.power_off(target)
             text = text or "verified off"
         self.ocfs2(

@@ -86,7 +86,7 @@ def _listeners(fact: Fact, _: Names) -> tuple[str, str] | None:
     return ("ORDER", f"on {fact.node}: {', then '.join(order)}") if order else None
 
 
-def _hears(fact: Fact, names: Names) -> tuple[str, str] | None:
+def _membership_line(fact: Fact, names: Names) -> tuple[str, str] | None:
     if fact.source is not Source.DAEMON:  # the hub's record of the same
         return None
     left, joined = fact.texts("left"), fact.texts("joined")
@@ -146,7 +146,7 @@ _NARRATORS: Final[Mapping[str, Narrator]] = {
     Event.STARTING: lambda f, _: ("BEGINS", f"pid {f.text('pid')}"),
     Event.READY: lambda f, _: ("READY", f.text("cause")),
     Event.EXITING: lambda f, _: ("EXITS", f.text("cause")),
-    Event.MEMBERS: _hears,
+    Event.MEMBERS: _membership_line,
     Event.SIGNAL_REFUSED: lambda f, _: ("REFUSES", f"{f.text('signal')}: {f.text('cause')}"),
     Event.SHUTDOWN_ANSWERED: _shutdown,
     # the nodes

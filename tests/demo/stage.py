@@ -107,7 +107,7 @@ class Stage:
         """What `ocfs2_ctl status` prints on a node, and its exit code."""
         tool = self[name].tool("hb_ctl", "-I")
         code = tool.wait()
-        return tool.said().splitlines(), code
+        return tool.printed().splitlines(), code
 
 
 def _volume(lab: Lab) -> Volume:

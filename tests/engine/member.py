@@ -16,7 +16,7 @@ from libo2cb.sandbox.engine.ports import SandboxChannel
 from tests.engine.o2cb import session_of
 
 
-async def hear(channel: ChannelPort, word: str) -> None:
+async def receive(channel: ChannelPort, word: str) -> None:
     def sink(event: ChannelEvent) -> None:
         if isinstance(event, ChannelMembers) and event.joined:
             channel.send(word.encode())
@@ -35,7 +35,7 @@ def main(engine: str, *arguments: str) -> None:
         channel = SandboxChannel(where[0], where[1], listener)
     else:
         channel = CorosyncChannel(listener)
-    asyncio.run(hear(channel, word))
+    asyncio.run(receive(channel, word))
 
 
 if __name__ == "__main__":

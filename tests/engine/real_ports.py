@@ -17,7 +17,7 @@ E = TypeVar("E")
 
 
 def has(kind: type[Any]) -> Callable[[list[E]], bool]:
-    return lambda heard: any(isinstance(e, kind) for e in heard)
+    return lambda events: any(isinstance(e, kind) for e in events)
 
 
 @asynccontextmanager
@@ -40,7 +40,7 @@ async def channel(
     port, recorder = engine.channel(node, "ocfs2"), EventRecorder[ChannelEvent]()
     await port.start(recorder)
     try:
-        await recorder.until(lambda heard: {ChannelMembers, ChannelRing} <= {type(e) for e in heard})
+        await recorder.until(lambda events: {ChannelMembers, ChannelRing} <= {type(e) for e in events})
         yield port, recorder
     finally:
         await port.close()

@@ -33,4 +33,4 @@ class EventRecorder(Generic[E]):
 
     async def last(self, event: E) -> list[E]:
         """Wait for this event."""
-        return await self.until(lambda heard: event in heard)
+        return await self.until(lambda events: event in events)

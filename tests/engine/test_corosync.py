@@ -485,7 +485,7 @@ def test_eviction_works_with_a_reason_of_any_length() -> None:
     async def run() -> None:
         async with running_corosync(2) as engine, membership(engine) as (port, recorder):
             port.evict(2, "ü" * 200)
-            await recorder.until(lambda heard: any(isinstance(e, Members) and e.members == (1,) for e in heard))
+            await recorder.until(lambda events: any(isinstance(e, Members) and e.members == (1,) for e in events))
             process = engine.cluster.seats[2].corosync
             assert process is not None
             assert await asyncio.to_thread(process.wait, PATIENCE) == 255

@@ -24,9 +24,9 @@ pytestmark = pytest.mark.slow
 # Reloads during a read.
 
 
-def names(heard: list[MembershipEvent]) -> list[str]:
+def names(events: list[MembershipEvent]) -> list[str]:
     """The node names in the latest event."""
-    reported = [[node.name for node in event.nodes] for event in heard if isinstance(event, Configured)]
+    reported = [[node.name for node in event.nodes] for event in events if isinstance(event, Configured)]
     return reported[-1] if reported else []
 
 
@@ -43,7 +43,7 @@ def test_value_that_grows_while_it_is_read_keeps_the_connection(monkeypatch: pyt
 
             meanwhile(monkeypatch, "nodelist.node.1.name", lambda: reload(3, longer))
             await asyncio.to_thread(reload, 2, "n2")
-            received = await recorder.until(lambda heard: names(heard) == ["n1", longer])
+            received = await recorder.until(lambda events: names(events) == ["n1", longer])
             assert EngineDown not in {type(e) for e in received}
             assert ChannelDown not in {type(e) for e in group.events}
 
@@ -78,7 +78,7 @@ def test_failed_configuration_read_is_retried_without_engine_down(monkeypatch: p
                 (reported,) = [e for e in await recorder.until(has(Configured)) if isinstance(e, Configured)]
                 assert [n.name for n in reported.nodes] == ["n1"], "the old configuration should remain"
                 assert "cannot read corosync's configuration" in reported.notes[-1]
-            received = await recorder.until(lambda heard: names(heard) == ["n1", "n2"])
+            received = await recorder.until(lambda events: names(events) == ["n1", "n2"])
             assert [e.notes for e in received if isinstance(e, Configured)][-1] == ()
             assert EngineDown not in {type(e) for e in received}
 
@@ -158,7 +158,7 @@ def test_descriptor_shortage_is_reported_and_closes_no_foreign_descriptor() -> N
             with no_descriptors():
                 first = os.fstat(0)
                 await engine.do(1, "kill")
-                received = await recorder.until(lambda heard: len(heard) == 2)
+                received = await recorder.until(lambda events: len(events) == 2)
                 await asyncio.sleep(0.2)  # it keeps retrying
                 assert (os.fstat(0).st_dev, os.fstat(0).st_ino) == (first.st_dev, first.st_ino)
             assert isinstance(received[-1], EngineDown)

@@ -18,17 +18,17 @@ from libo2cb.engine.corosync.errors import CorosyncError
 from libo2cb.engine.corosync.handles import Cfg, Cmap, Cpg, Quorum
 
 
-def hear(handle, enough):
-    """Dispatch until what was heard is enough."""
-    heard = []
-    while not enough(heard):
+def receive(handle, enough):
+    """Dispatch until `enough` accepts the events."""
+    events = []
+    while not enough(events):
         select.select([handle], [], [])
-        heard += handle.take(100)
-    return heard
+        events += handle.take(100)
+    return events
 
 
-def kinds(heard):
-    return [type(event).__name__ for event in heard]
+def kinds(events):
+    return [type(event).__name__ for event in events]
 
 cmap = Cmap.open()
 keys = cmap.read("nodelist.")
@@ -41,22 +41,22 @@ print("this is node", cfg.local())
 
 quorum = Quorum.open()
 quorum.track()
-heard = hear(quorum, lambda heard: len(heard) >= 2)
-print(kinds(heard), "same ring:", heard[0].ring == heard[1].ring)
-print(heard[0].members, heard[0].joined, heard[0].left, heard[1].quorate)
+events = receive(quorum, lambda events: len(events) >= 2)
+print(kinds(events), "same ring:", events[0].ring == events[1].ring)
+print(events[0].members, events[0].joined, events[0].left, events[1].quorate)
 
 cpg = Cpg.open()
 cpg.join(b"example")
-heard = hear(cpg, lambda heard: len(heard) >= 2)
-print(sorted(kinds(heard)))
+events = receive(cpg, lambda events: len(events) >= 2)
+print(sorted(kinds(events)))
 print("sent:", cpg.mcast(b"to all, and to myself"))
-(message,) = hear(cpg, lambda heard: heard)
+(message,) = receive(cpg, lambda events: events)
 print(message.sender.node, message.payload)
 
 cfg.kill_node(3, "an example")
-gone = hear(quorum, lambda heard: any(2 in e.members and 3 not in e.members for e in heard if hasattr(e, "members")))
+gone = receive(quorum, lambda seen: any(2 in e.members and 3 not in e.members for e in seen if hasattr(e, "members")))
 print("gone:", {node for event in gone if hasattr(event, "left") for node in event.left})
-ring = hear(cpg, lambda heard: any(event.nodes == (1, 2) for event in heard))
+ring = receive(cpg, lambda events: any(event.nodes == (1, 2) for event in events))
 print(set(kinds(ring)))
 try:
     cfg.kill_node(3, "it is gone already")
@@ -65,11 +65,11 @@ except CorosyncError as error:
 
 cfg.track()
 asking = subprocess.Popen(["corosync-cfgtool", "-H"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-(asked,) = hear(cfg, lambda heard: heard)
+(asked,) = receive(cfg, lambda events: events)
 print(asked)
 cfg.reply(allow=False)
-said = asking.communicate()[0]
-print("Could not shutdown" in said, asking.returncode)
+output = asking.communicate()[0]
+print("Could not shutdown" in output, asking.returncode)
 '''
 OUTPUT = """\
 nodelist.local_node_pos = 0

@@ -37,7 +37,7 @@ async def by_host_name(monkeypatch: pytest.MonkeyPatch, hosts: str) -> AsyncIter
 async def first(recorder: EventRecorder[MembershipEvent], kind: type[E]) -> E:
     """The first event of a kind."""
     return next(
-        e for e in await recorder.until(lambda heard: any(isinstance(e, kind) for e in heard)) if isinstance(e, kind)
+        e for e in await recorder.until(lambda events: any(isinstance(e, kind) for e in events)) if isinstance(e, kind)
     )
 
 

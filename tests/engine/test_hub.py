@@ -23,7 +23,7 @@ async def membership(
 ) -> tuple[SandboxMembership, EventRecorder[MembershipEvent]]:
     port, recorder = SandboxMembership(hub.path, node, listener), EventRecorder[MembershipEvent]()
     await port.start(recorder)
-    await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
+    await recorder.until(lambda events: any(isinstance(e, Members) for e in events))
     return port, recorder
 
 
@@ -32,10 +32,10 @@ async def shake(hub: RunningHub, times: int, *recorders: EventRecorder[Membershi
     for _ in range(times):
         await hub.ask("cut", groups=[["n3"]])
         for recorder in recorders:
-            await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
+            await recorder.until(lambda events: any(isinstance(e, Members) for e in events))
         await hub.ask("heal")
         for recorder in recorders:
-            await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
+            await recorder.until(lambda events: any(isinstance(e, Members) for e in events))
 
 
 def firsts(hub: RunningHub) -> list[str]:
@@ -96,7 +96,7 @@ def test_a_held_stream_delivers_nothing_until_it_is_released() -> None:
             port, recorder = await membership(hub, "n1", B)
             channel, word = SandboxChannel(hub.path, "n1", B), EventRecorder[ChannelEvent]()
             await channel.start(word)
-            await word.until(lambda heard: len(heard) == 2)
+            await word.until(lambda events: len(events) == 2)
             await hub.ask("hold", node="n1", what=f"{B}.channel")
             await hub.ask("engine", node="n3", do="kill")
             await recorder.until(bool)
@@ -127,10 +127,10 @@ def test_client_that_does_not_read_is_dropped_without_affecting_others() -> None
                 for _ in range(200):
                     port.send(b"x" * 65536)
                     await asyncio.sleep(0)
-                await recorder.until(lambda heard: any(isinstance(e, ChannelMembers) and e.left for e in heard))
+                await recorder.until(lambda events: any(isinstance(e, ChannelMembers) and e.left for e in events))
             port.send(b"still here")
             await recorder.until(
-                lambda heard: any(isinstance(e, Delivered) and e.payload == b"still here" for e in heard)
+                lambda events: any(isinstance(e, Delivered) and e.payload == b"still here" for e in events)
             )
             causes = [x["cause"] for x in hub.history() if x["op"] == "detach"]
             assert causes == ["dropped"]

@@ -42,59 +42,57 @@ def me(node: int) -> ChannelMember:
 
 
 def left(reason: Reason, node: int) -> Callable[[list[ChannelEvent]], bool]:
-    return lambda heard: any(
-        isinstance(e, ChannelMembers) and (me(node), reason) in e.left and me(node) not in e.members for e in heard
+    return lambda seen: any(
+        isinstance(e, ChannelMembers) and (me(node), reason) in e.left and me(node) not in e.members for e in seen
     )
 
 
 def joined(node: int) -> Callable[[list[ChannelEvent]], bool]:
-    return lambda heard: any(isinstance(e, ChannelMembers) and me(node) in e.members for e in heard)
+    return lambda seen: any(isinstance(e, ChannelMembers) and me(node) in e.members for e in seen)
 
 
-def before_leave(node: int, heard: list[ChannelEvent]) -> list[Delivered]:
-    end = next(
-        i for i, e in enumerate(heard) if isinstance(e, ChannelMembers) and e.left == ((me(node), Reason.LEAVE),)
-    )
-    return [e for e in heard[:end] if isinstance(e, Delivered)]
+def before_leave(node: int, seen: list[ChannelEvent]) -> list[Delivered]:
+    end = next(i for i, e in enumerate(seen) if isinstance(e, ChannelMembers) and e.left == ((me(node), Reason.LEAVE),))
+    return [e for e in seen[:end] if isinstance(e, Delivered)]
 
 
 def members(*nodes: int) -> Callable[[list[MembershipEvent]], bool]:
-    return lambda heard: any(isinstance(e, Members) and e.members == nodes for e in heard)
+    return lambda seen: any(isinstance(e, Members) and e.members == nodes for e in seen)
 
 
 def configured(*nodes: int) -> Callable[[list[MembershipEvent]], bool]:
     """Condition: a configuration with these nodes has arrived."""
-    return lambda heard: any(isinstance(e, Configured) and set(nodes) <= {n.number for n in e.nodes} for e in heard)
+    return lambda seen: any(isinstance(e, Configured) and set(nodes) <= {n.number for n in e.nodes} for e in seen)
 
 
 def at(node: int, address: str) -> Callable[[list[MembershipEvent]], bool]:
     """Condition: a configuration in which this node has this address has arrived."""
-    return lambda heard: any(
-        isinstance(e, Configured) and (node, address) in {(n.number, n.address) for n in e.nodes} for e in heard
+    return lambda seen: any(
+        isinstance(e, Configured) and (node, address) in {(n.number, n.address) for n in e.nodes} for e in seen
     )
 
 
 def ring_of(*nodes: int) -> Callable[[list[ChannelEvent]], bool]:
-    return lambda heard: any(isinstance(e, ChannelRing) and e.nodes == nodes for e in heard)
+    return lambda seen: any(isinstance(e, ChannelRing) and e.nodes == nodes for e in seen)
 
 
-def changes(heard: list[MembershipEvent]) -> tuple[set[int], set[int]]:
+def changes(seen: list[MembershipEvent]) -> tuple[set[int], set[int]]:
     """All joined and all departed nodes; corosync may reach a ring by way of a smaller one."""
-    events = [e for e in heard if isinstance(e, Members)]
+    events = [e for e in seen if isinstance(e, Members)]
     return {n for e in events for n in e.joined}, {n for e in events for n in e.left}
 
 
-def one_change_and_then_the_ring(heard: list[ChannelEvent]) -> bool:
+def one_change_and_then_the_ring(seen: list[ChannelEvent]) -> bool:
     """Whether one membership change is followed only by rings, of which the first may be smaller."""
-    return [type(e) for e in heard] == [ChannelMembers, *[ChannelRing] * (len(heard) - 1)]
+    return [type(e) for e in seen] == [ChannelMembers, *[ChannelRing] * (len(seen) - 1)]
 
 
-def last_members(heard: list[MembershipEvent]) -> Members:
-    return [e for e in heard if isinstance(e, Members)][-1]
+def last_members(seen: list[MembershipEvent]) -> Members:
+    return [e for e in seen if isinstance(e, Members)][-1]
 
 
-def last_ring(heard: list[ChannelEvent]) -> ChannelRing:
-    return [e for e in heard if isinstance(e, ChannelRing)][-1]
+def last_ring(seen: list[ChannelEvent]) -> ChannelRing:
+    return [e for e in seen if isinstance(e, ChannelRing)][-1]
 
 
 def test_port_delivers_engine_up_members_and_configuration_changes(make: Make) -> None:

@@ -67,17 +67,17 @@ def _play(plan: Plan, options: argparse.Namespace, ending: Event) -> None:
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     threading.Thread(target=_end_with_parent, daemon=True).start()
 
-    def say(text: str) -> None:
+    def log(text: str) -> None:
         print(f"{time.strftime('%T')} seed {plan.seed} ({plan}) {text}", flush=True)
 
     logs = Path(tempfile.gettempdir(), f"failures-{plan.seed}-{os.getpid()}")
-    record = series.run(plan, rounds.choose(plan, options.rounds, options.only), logs, lambda: not ending.is_set(), say)
+    record = series.run(plan, rounds.choose(plan, options.rounds, options.only), logs, lambda: not ending.is_set(), log)
     if logs.exists():
         (logs / "repeat").write_text(f"{_repeat_command(plan, options)}\n")
-        say(f"is repeated by: {_repeat_command(plan, options)}")
+        log(f"is repeated by: {_repeat_command(plan, options)}")
     if options.repeat is None and plan.method != LIAR:
         ledger.append(options.ledger, record)
-        say(f"has ended; {ledger.deaths(ledger.read(options.ledger))} node deaths in the ledger")
+        log(f"has ended; {ledger.deaths(ledger.read(options.ledger))} node deaths in the ledger")
     sys.exit(bool(record.count("failed")))
 
 

@@ -48,7 +48,7 @@ class Checker:
         self.lost_files: set[str] = set()
         self.lost_increments = 0
         self.starved = ""
-        self._judged: list[Boot] = []
+        self._checked_boots: list[Boot] = []
         self._ends = threading.Event()
         for watch in (self._watch_status, self._watch_host):
             threading.Thread(target=watch, daemon=True).start()
@@ -154,7 +154,7 @@ class Checker:
 
     def check_nodes(self, most: int | None) -> int:
         """Only harmed nodes have died, and at most so many of them. How many have died since the last call."""
-        new = [boot for boot in self._cluster.boots if not any(boot is it for it in self._judged)]
+        new = [boot for boot in self._cluster.boots if not any(boot is it for it in self._checked_boots)]
         dead = [boot for boot in new if not boot.lives]
         died = [boot for boot in dead if not boot.shut_down]
         if healthy := [boot for boot in died if not boot.harmed]:
@@ -163,7 +163,7 @@ class Checker:
             self.find("healthy node lost", f"{_names(died)} are down, and only {most} had to go")
         for boot in new:
             self._check_boot(boot, lost=boot.harmed and any(boot is it for it in died))
-        self._judged += dead
+        self._checked_boots += dead
         return len(died)
 
     def _check_boot(self, boot: Boot, *, lost: bool) -> None:

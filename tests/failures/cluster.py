@@ -178,7 +178,7 @@ class Cluster(StockCluster):
             except AssertionError as failure:
                 raise Spoiled(f"n{boot.number} does not boot: {failure}") from failure
             if not boot.lives and not (self._kept / f"n{boot.number}.off").exists():
-                raise Spoiled(f"n{boot.number} has died while it booted: {boot.guest.machine.last_words()}")
+                raise Spoiled(f"n{boot.number} has died while it booted: {boot.guest.machine.console_tail()}")
         return boots
 
     def revive(self) -> list[Boot]:
@@ -299,7 +299,7 @@ class Cluster(StockCluster):
         """End all partitions, and the losses of paths."""
         self.lab.network.move(self.guests, 0)
         if self.target:
-            self.target.mend(self.guests)
+            self.target.repair(self.guests)
 
     def _fence(self, ask: Path) -> None:
         if self.strip.acts.is_set() and any(ask.is_relative_to(boot.guest.out) for boot in self.running):

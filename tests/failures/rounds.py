@@ -33,7 +33,7 @@ class RoundContext:
     """
 
     def __init__(self, cluster: Cluster, checker: Checker, chance: random.Random) -> None:
-        self.cluster, self.judge, self.chance, self.plan = cluster, checker, chance, cluster.plan
+        self.cluster, self.checker, self.chance, self.plan = cluster, checker, chance, cluster.plan
         self.nodes = [cluster.node(number) for number in chance.sample(sorted(cluster.members), len(cluster.members))]
         self.most: int | None = None
         self._logged = {boot.number: len(cluster.lines(boot.number, OCFS2)) for boot in self.nodes}
@@ -75,7 +75,7 @@ class RoundContext:
 
         def are_down() -> bool:
             time.sleep(0.5)
-            self.judge.stop_at_damage()
+            self.checker.stop_at_damage()
             return sum(not boot.lives for boot in self.nodes) >= count
 
         self.cluster.until(f"{count} nodes are down", are_down)
@@ -233,7 +233,7 @@ def pause(context: RoundContext) -> None:
 @_round(lambda plan: plan.reservations, weight=2)
 def pause_beyond_the_fence(context: RoundContext) -> None:
     """It resumes with locks that the others have long given away."""
-    _pause(context, lambda: (context.until_logged("life_fenced"), context.judge.await_writes(context.nodes[1:])))
+    _pause(context, lambda: (context.until_logged("life_fenced"), context.checker.await_writes(context.nodes[1:])))
     context.until_down()
 
 
@@ -249,7 +249,7 @@ def loss_of_the_disks(context: RoundContext) -> None:
     if not context.plan.sbd_disks:
         time.sleep(context.plan.detection + STATUS_SECONDS + 10)
         context.cluster.run(other.number, f"ours ocfs2_ctl fence now n{boot.number} --yes-i-am-sure").check()
-        context.judge.await_writes(context.nodes[1:])
+        context.checker.await_writes(context.nodes[1:])
         context.power_off(boot)
     context.until_down()
 
@@ -258,7 +258,7 @@ def loss_of_the_disks(context: RoundContext) -> None:
 def loss_of_a_path(context: RoundContext) -> None:
     """All nodes lose it, and one is then fenced over the other path."""
     context.cluster.target.cut(context.cluster.members, context.chance.randint(1, context.plan.paths))
-    context.judge.await_writes(context.nodes)
+    context.checker.await_writes(context.nodes)
     context.power_off(context.nodes[0])
 
 
@@ -286,7 +286,7 @@ def loss_of_an_sbd_disk(context: RoundContext) -> None:
 def restart_of_the_target(context: RoundContext) -> None:
     """The keys persist, so a node can be fenced afterwards."""
     context.cluster.target.restart()
-    context.judge.await_writes(context.nodes)
+    context.checker.await_writes(context.nodes)
     partition(context)
 
 
@@ -315,9 +315,9 @@ def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], rel
     context.until_logged("life_fenced", others)
     fenced = fenced or sector()
     context.until_down()
-    context.judge.await_writes(others)
+    context.checker.await_writes(others)
     if sector() != fenced:
-        context.judge.find("late write", f"a write of n{boot.number} reached the disk after its fence")
+        context.checker.find("late write", f"a write of n{boot.number} reached the disk after its fence")
 
 
 @_round(lambda plan: plan.reservations, weight=0)
@@ -334,7 +334,7 @@ def write_held_in_the_target(context: RoundContext) -> None:
 @_round(lambda plan: plan.reservations, weight=2)
 def write_held_in_the_network(context: RoundContext) -> None:
     target, last = context.cluster.target, [max(context.cluster.members)]
-    _write_during_the_fence(context, lambda: target.cut(last), lambda: target.mend(last))
+    _write_during_the_fence(context, lambda: target.cut(last), lambda: target.repair(last))
 
 
 # Administration. It harms nobody.
@@ -416,7 +416,7 @@ def removal_and_addition_of_a_node(context: RoundContext) -> None:
         _during_a_failure(context)
         context.until_logged("life_fenced")
     cluster.drop(number)
-    context.judge.await_writes(context.nodes[1:])
+    context.checker.await_writes(context.nodes[1:])
     cluster.members = members
     (boot,) = cluster.boot_up([number])
     cluster.reload(members, context.nodes[1].number)
@@ -431,7 +431,7 @@ def update_from_the_last_release(context: RoundContext) -> None:
     (boot,) = cluster.boot_up([old.number])
     boot.release = cache.entry(f"release-{LAST_RELEASE}", lambda new: older.unpack(new, LAST_RELEASE))
     cluster.in_background(boot, cluster.join)
-    context.judge.await_writes([boot])
+    context.checker.await_writes([boot])
     if context.plan.nodes > 2:
         _during_a_failure(context)
     _replace_daemons(context, boot)

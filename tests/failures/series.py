@@ -30,31 +30,31 @@ class Series:
     Args:
         cluster: with nothing on.
         logs: where the logs of all guests go if a round does not pass.
-        say: gets a line for each round.
+        log: gets a line for each round.
     """
 
-    def __init__(self, cluster: Cluster, logs: Path, say: Callable[[str], None]) -> None:
-        self.cluster, self.judge = cluster, Checker(cluster)
+    def __init__(self, cluster: Cluster, logs: Path, log: Callable[[str], None]) -> None:
+        self.cluster, self.checker = cluster, Checker(cluster)
         self.records: list[RoundRecord] = []
-        self._logs, self._say = logs, say
+        self._logs, self._log = logs, log
         self._most: int | None = None
 
     def close(self) -> None:
-        self.judge.close()
+        self.checker.close()
 
     def run(self, names: Sequence[str], go_on: Callable[[], bool]) -> None:
         """After a round that was stuck the cluster gets a cold start, so that its data can still be checked."""
-        if not self._judged("start", self._start):
+        if not self._run_round("start", self._start):
             return
         for index, name in enumerate(names):
-            if go_on() and not self._judged(name, partial(self._round, index, name)):
-                self._judged("cold start", self._cold_start)
+            if go_on() and not self._run_round(name, partial(self._round, index, name)):
+                self._run_round("cold start", self._cold_start)
                 break
-        self._judged("fsck", self._finish)
+        self._run_round("fsck", self._finish)
 
-    def _judged(self, name: str, play: Callable[[], None]) -> bool:
+    def _run_round(self, name: str, play: Callable[[], None]) -> bool:
         """Run a round and record it. Return whether it completed."""
-        checker, began, before, ended = self.judge, time.monotonic(), len(self.judge.findings), False
+        checker, began, before, ended = self.checker, time.monotonic(), len(self.checker.findings), False
         checker.starved, spoiled, self._most = "", "", None
         try:
             play()
@@ -82,7 +82,7 @@ class Series:
             self.cluster.keep(self._logs)
             texts.append(f"logs: {self._logs}")
         lines = (f"{name}: {outcome}, {deaths} died, {time.monotonic() - began:.0f} s", *texts, *notes[:3])
-        self._say("\n    ".join(lines))
+        self._log("\n    ".join(lines))
         return ended
 
     @staticmethod
@@ -93,10 +93,10 @@ class Series:
 
     def _start(self) -> None:
         self.cluster.create()
-        self.judge.await_writes(self.cluster.running)
+        self.checker.await_writes(self.cluster.running)
 
     def _round(self, index: int, name: str) -> None:
-        cluster, checker = self.cluster, self.judge
+        cluster, checker = self.cluster, self.checker
         context = rounds.RoundContext(cluster, checker, random.Random(f"{cluster.plan.seed} {index}"))  # noqa: S311 (no secret)
         try:
             rounds.ROUNDS[name].play(context)
@@ -115,7 +115,7 @@ class Series:
             harmed = {boot.number for boot in self.cluster.boots if boot.harmed and boot.lives}
             for boot in self.cluster.revive():
                 boot.harmed = boot.number in harmed
-            self.judge.await_writes(self.cluster.running, needs_quorum=True)
+            self.checker.await_writes(self.cluster.running, needs_quorum=True)
             if self.cluster.on == sorted(self.cluster.members):
                 for boot in self.cluster.running:
                     boot.harmed = False
@@ -123,7 +123,7 @@ class Series:
         raise AssertionError("nodes keep dying")
 
     def _check_data(self) -> None:
-        self.judge.check_data(self.cluster.running[0])
+        self.checker.check_data(self.cluster.running[0])
 
     def _cold_start(self) -> None:
         cluster = self.cluster
@@ -149,9 +149,9 @@ class Series:
             done = cluster.run(reader.number, volume.fsck)
             if not volume.is_clean(done.code, done.out):
                 (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
-                self.judge.find("fsck", f"{volume.point} ({volume.filesystem}) is damaged")
+                self.checker.find("fsck", f"{volume.point} ({volume.filesystem}) is damaged")
         cluster.run(reader.number, cluster.volumes.mount()).check()
-        self.judge.check_data(reader, again=True)
+        self.checker.check_data(reader, again=True)
 
 
 def run(
@@ -159,7 +159,7 @@ def run(
     names: Sequence[str],
     logs: Path,
     go_on: Callable[[], bool] = lambda: True,
-    say: Callable[[str], None] = lambda text: print(text, file=sys.stderr, flush=True),
+    log: Callable[[str], None] = lambda text: print(text, file=sys.stderr, flush=True),
 ) -> SeriesRecord:
     """Run these rounds, for as long as `go_on` allows.
 
@@ -170,7 +170,7 @@ def run(
     with (
         VmLab.up("uml", plan.suite) as lab,
         closing(Cluster(lab, plan)) as cluster,
-        closing(Series(cluster, logs, say)) as series,
+        closing(Series(cluster, logs, log)) as series,
     ):
         series.run(names, go_on)
         return SeriesRecord(
@@ -185,7 +185,7 @@ def run(
             lvm=plan.lvm,
             files=cluster.workload.promised(FILES),
             increments=cluster.workload.promised(*LOCKS),
-            lost_files=len(series.judge.lost_files),
-            lost_increments=series.judge.lost_increments,
+            lost_files=len(series.checker.lost_files),
+            lost_increments=series.checker.lost_increments,
             rounds=series.records,
         )

@@ -44,7 +44,7 @@ class Volume:
 
     def is_clean(self, code: int | None, output: str) -> bool:
         """By the result of that command."""
-        if self.filesystem == "ocfs2":  # it ends with 0 also after it has asked whether it shall mend something
+        if self.filesystem == "ocfs2":  # it ends with 0 also after it has asked whether it should repair something
             return code == 0 and "All passes succeeded" in output and not re.search(r"\[[A-Z_]+\]", output)
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
         passes, last, _ = output.partition("Starting check_statfs")

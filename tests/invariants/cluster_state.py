@@ -246,7 +246,7 @@ class ClusterState:
     def _end(self, node: Node, order: int) -> None:
         if node.life is not None:
             self.died[node.life] = order
-        node.life, node.told, node.paused = None, None, False
+        node.life, node.membership, node.paused = None, None, False
         for part in (
             node.tree,
             node.regions,
@@ -274,7 +274,7 @@ class ClusterState:
         node.address = fact.text("address")
 
     def _engine_members(self, node: Node, fact: Fact) -> None:
-        node.told = _told(fact)
+        node.membership = _seen_membership(fact)
 
     def _paused(self, node: Node, fact: Fact) -> None:
         node.paused = fact.kind == Engine.PAUSED
@@ -317,7 +317,7 @@ class ClusterState:
 
     def _starting(self, node: Node, fact: Fact) -> None:
         now = node.daemons[fact.daemon]
-        if now.ready or now.told is not None or not now.up:
+        if now.ready or now.membership is not None or not now.up:
             now = self._new(node, fact)
         now.classic = fact.text("driver") == "classic"
         now.dlm = fact.text("driver") == "dlm"
@@ -346,10 +346,10 @@ class ClusterState:
 
     def _engine_down(self, node: Node, fact: Fact) -> None:
         it = node.daemons[fact.daemon]
-        it.engine_down, it.told = True, None
+        it.engine_down, it.membership = True, None
 
     def _members(self, node: Node, fact: Fact) -> None:
-        node.daemons[fact.daemon].told = _told(fact)
+        node.daemons[fact.daemon].membership = _seen_membership(fact)
 
     def _wanted(self, node: Node, fact: Fact) -> None:
         node.daemons[fact.daemon].wanted[fact.number("number")] = fact.text("address")
@@ -403,5 +403,5 @@ class ClusterState:
         self.acknowledged.setdefault(self.life(fact.text("life")), fact.order)
 
 
-def _told(fact: Fact) -> SeenMembership:
+def _seen_membership(fact: Fact) -> SeenMembership:
     return SeenMembership(fact.order, fact.text("ring"), fact.flag("quorate"), frozenset(fact.numbers("members")))

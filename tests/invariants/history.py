@@ -210,7 +210,7 @@ class HistoryBuilder:
         """A daemon's process started or ended."""
         return self.add(node, Source.DAEMON, kind, daemon=daemon, **fields)
 
-    def say(self, node: str, daemon: str, event: Event, **fields: Value) -> Fact:
+    def daemon_logs(self, node: str, daemon: str, event: Event, **fields: Value) -> Fact:
         """A line of a daemon's log."""
         return self.add(node, Source.DAEMON, event, daemon=daemon, **fields)
 

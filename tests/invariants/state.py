@@ -62,7 +62,7 @@ class Daemon:
     incarnation: str = ""
     up: bool = True
     ready: bool = False
-    told: SeenMembership | None = None
+    membership: SeenMembership | None = None
     engine_down: bool = False
     wanted: dict[int, str] = field(default_factory=dict)
     queued: set[int] = field(default_factory=set)
@@ -107,7 +107,7 @@ class Node:
     mounts: dict[str, dict[str, int]] = field(default_factory=dict)
     daemons: dict[str, Daemon] = field(default_factory=dict)
     groups: dict[str, Group] = field(default_factory=dict)
-    told: SeenMembership | None = None
+    membership: SeenMembership | None = None
 
     def is_configured(self, name: str) -> bool:
         """Whether the entry of this name is in the engine's configuration, by number and address."""

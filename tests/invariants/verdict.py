@@ -9,7 +9,7 @@ from tests.invariants.cluster_state import ClusterState
 from tests.invariants.history import Fact, History, Source
 
 Key = tuple[Source, str]
-Hearing = Callable[[Fact], Iterator["Violation | Doubt"]]
+Handler = Callable[[Fact], Iterator["Violation | Doubt"]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class Rule(ABC):
         self.cluster = state
 
     @abstractmethod
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         """The kinds of facts that it handles, each with its handler."""
 
     def at_rest(self) -> Iterator[Violation]:
@@ -102,7 +102,7 @@ class Checker:
     owner: int = 0
     cluster: ClusterState = field(init=False)
     _bench: list[Rule] = field(init=False)
-    _hearings: dict[Key, list[Hearing]] = field(init=False)
+    _hearings: dict[Key, list[Handler]] = field(init=False)
     _doubts: dict[tuple[str, str], list[tuple[int, Violation]]] = field(init=False, default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -110,8 +110,8 @@ class Checker:
         self._bench = [rule(self.cluster) for rule in self.rules]
         self._hearings = {}
         for rule in self._bench:
-            for key, hearing in rule.hears().items():
-                self._hearings.setdefault(key, []).append(hearing)
+            for key, handler in rule.handlers().items():
+                self._hearings.setdefault(key, []).append(handler)
 
     def feed(self, fact: Fact) -> list[Violation]:
         """Process the next fact, and return the violations that it completes.
@@ -122,8 +122,8 @@ class Checker:
         found: list[Violation] = []
         if self.cluster.silenced(fact):
             return found
-        for hearing in self._hearings.get((fact.source, fact.kind), ()):
-            for logged in hearing(fact):
+        for handler in self._hearings.get((fact.source, fact.kind), ()):
+            for logged in handler(fact):
                 if isinstance(logged, Violation):
                     found.append(logged)
                 else:

@@ -1,8 +1,8 @@
 """Nodes that run the engine's real Follower on the model of o2hb, with a control volume in memory.
 
 Before each call of a follower to its volume or kernel, `HeartbeatCluster.interrupt` may let anything else happen.
-`judge` raises InvariantViolation if a node is disarmed while it has a lockspace, a healthy node is removed, or two
-processes disagree on a record.
+`check_invariants` raises InvariantViolation if a node is disarmed while it has a lockspace, a healthy node is
+removed, or two processes disagree on a record.
 """
 
 from functools import lru_cache
@@ -90,18 +90,18 @@ class Process:
         self.channel = self._subscribe("ocfs2_controld", next(cluster.ids))
 
     def _subscribe(self, name, serial):
-        subscription = Subscription(name, self._hear, serial)
+        subscription = Subscription(name, self._on_event, serial)
         self.follower.subscribe(subscription)
         return subscription
 
-    def _hear(self, event):
+    def _on_event(self, event):
         self.events.append(event)
         if isinstance(event, EngineUp):
             self.node.lockspace = self.cluster.mounts
         elif isinstance(event, Delivered):
-            self.cluster.heard.setdefault(self.channel, []).append(event.payload)
+            self.cluster.delivered.setdefault(self.channel, []).append(event.payload)
         elif isinstance(event, ChannelDown):
-            self.cluster.heard.setdefault(self.channel, [])
+            self.cluster.delivered.setdefault(self.channel, [])
 
     def step(self):
         if self.keeper.ended and not self.keeper.closing:
@@ -205,7 +205,7 @@ class HeartbeatCluster:
         mounts: whether a node creates a lockspace as soon as its engine is up.
         blind: by node, the others whose heartbeat it does not see.
         last_logs: by node, what it keeps on its local disk.
-        heard: by channel subscription, the messages delivered to it.
+        delivered: by channel subscription, the messages delivered to it.
     """
 
     def __init__(self, size):
@@ -215,7 +215,7 @@ class HeartbeatCluster:
         self.mounts = True
         self.blind: dict[int, set[int]] = {}
         self.last_logs: dict[int, str] = {}
-        self.heard: dict[Subscription, list[bytes]] = {}
+        self.delivered: dict[Subscription, list[bytes]] = {}
         self.interrupt = lambda _process: None
         self._members: set[tuple[int, str]] = set()
 
@@ -289,7 +289,7 @@ class HeartbeatCluster:
         if process.sleeping or process.node.process is not process:
             return False
         busy = process.step()
-        self.judge()
+        self.check_invariants()
         return busy
 
     def wait(self, seconds):
@@ -302,7 +302,7 @@ class HeartbeatCluster:
                     each.witness = observe(each.witness, each.node.number, self.region.slots, now, now)
             self.settle()
 
-    def judge(self):
+    def check_invariants(self):
         roster, writer = self.roster, self.region.beating.get(self.volume.newest().writer[0])
         for number, node in self.nodes.items():
             if node.lockspace and (is_disarmed(roster, number) or number not in roster.nodes):
@@ -314,7 +314,7 @@ class HeartbeatCluster:
 
     def check_messages(self, observer):
         """Check that each process received a contiguous part of the messages of the observer, which never left."""
-        everything = b" ".join((b"", *self.heard.get(observer.channel, ()), b""))
-        for messages in self.heard.values():
+        everything = b" ".join((b"", *self.delivered.get(observer.channel, ()), b""))
+        for messages in self.delivered.values():
             if messages and b" ".join((b"", *messages, b"")) not in everything:
                 raise InvariantViolation(f"a process has heard {messages}, and another {everything}")

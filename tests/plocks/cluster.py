@@ -86,7 +86,7 @@ class LockCluster:
         for _ in range(100_000):
             if (move := next((m for m in self.due() if m[0] not in but), None)) is None:
                 return received
-            received += move[0] == "hear"
+            received += move[0] == "receive"
             self.do(move)
         raise AssertionError("it never settles")
 
@@ -94,7 +94,7 @@ class LockCluster:
         """Return the events that must happen eventually."""
         for (a, b), wire in self.queues.items():
             if wire:
-                yield "hear", b, a
+                yield "receive", b, a
         for n, node in self.nodes.items():
             if not node.on:
                 yield ("fence" if n in self.members else "boot"), n
@@ -116,7 +116,7 @@ class LockCluster:
         due = list(self.due())
         if not due:
             self._check_final_state()
-        more = [("kill", m[1], p, m) for m in due if m[0] in ("read", "hear", "start") for p in KILL_POINTS]
+        more = [("kill", m[1], p, m) for m in due if m[0] in ("read", "receive", "start") for p in KILL_POINTS]
         for n, node in self.nodes.items() if self.faults.total() else ():
             kernel = node.kernel
             idle = not (kernel.calls or kernel.holds or kernel.read or any(not r[15] & CLOSE for r in kernel.unread))
@@ -174,7 +174,7 @@ class LockCluster:
             point = 1 if point == 2 else point
         self._act(n, node, point)
 
-    def _hear(self, n, node, sender, point=None):
+    def _receive(self, n, node, sender, point=None):
         what = self.queues[sender, n].pop(0)
         if isinstance(what, Reason):
             came = what in (Reason.JOIN, Reason.NODEUP)

@@ -69,13 +69,13 @@ class Tool:
         """Whether it has ended."""
         return self.process.poll() is not None
 
-    def said(self) -> str:
+    def printed(self) -> str:
         """What it has written so far."""
         return self.output.read_text()
 
     def check(self) -> None:
         """Wait for its exit, and assert that it succeeded."""
-        assert self.wait() == 0, self.said()
+        assert self.wait() == 0, self.printed()
 
     def stopped(self) -> None:
         """Wait until it is stopped by SIGSTOP."""

@@ -34,11 +34,11 @@ class Peer:
         self.socket.settimeout(DEADLINE)
         self.socket.connect(str(node.home.clients))
 
-    def say(self, *words: client.ClientMessage) -> None:
+    def send(self, *words: client.ClientMessage) -> None:
         """Send messages."""
         self.socket.sendall(b"".join(map(client.encode, words)))
 
-    def hear(self) -> client.ClientMessage | None:
+    def receive(self) -> client.ClientMessage | None:
         """The next message; None at the end."""
         data = b""
         while len(data) < RECORD:
@@ -51,17 +51,17 @@ class Peer:
 
     def code(self) -> int:
         """The code of the STATUS that comes next."""
-        answer = self.hear()
+        answer = self.receive()
         assert isinstance(answer, client.Status), answer
         assert answer.text
         return answer.code
 
     def items(self, asked: client.ClientMessage) -> tuple[str, ...]:
         """The items of a list, read as upstream's library reads it."""
-        self.say(asked)
+        self.send(asked)
         reader = lists.ListReader()
         while True:
-            answer = self.hear()
+            answer = self.receive()
             assert answer is not None
             if (found := reader.feed(answer)) is not None:
                 return found
@@ -113,14 +113,14 @@ def test_500_concurrent_clients_are_served_on_one_filesystem_and_on_100(up: Up) 
         for volumes in ([one], many):
             asked = [volumes[i % len(volumes)] for i in range(CROWD)]
             for peer, volume in zip(peers, asked, strict=True):
-                peer.say(mount(volume))
+                peer.send(mount(volume))
             bystander.served()
             codes = [peer.code() for peer in peers]
             assert Counter(codes) == {0: len(volumes), errno.EBUSY: CROWD - len(volumes)}
             winners = [(p, v) for p, v, code in zip(peers, asked, codes, strict=True) if code == 0]
             assert {v.uuid for _, v in winners} == {v.uuid for v in volumes}, "one for each filesystem"
             for peer, volume in winners:
-                peer.say(result(volume, errno.ENODEV))
+                peer.send(result(volume, errno.ENODEV))
             bystander.served()
             assert {peer.code() for peer, _ in winners} == {0}
             empty(n1)
@@ -150,7 +150,7 @@ def test_misbehaving_clients_are_answered_counted_and_delay_nobody(up: Up) -> No
     bystander = Peer(n1)
     with crowd(n1, MOST) as peers:  # with the bystander, one too many
         assert peers[-1].code() == errno.EMFILE
-        assert peers[-1].hear() is None
+        assert peers[-1].receive() is None
         halves, wordy, floods = peers[:300], peers[300:310], peers[310:320]
         for i, peer in enumerate(halves):
             peer.socket.sendall(b"M" * (1 + i % (RECORD - 1)))
@@ -166,13 +166,13 @@ def test_misbehaving_clients_are_answered_counted_and_delay_nobody(up: Up) -> No
                 assert peer.code() > 0
             peer.served()
         bystander.served()
-        bystander.say(mount(volume, "hand"))
+        bystander.send(mount(volume, "hand"))
         assert bystander.code() == 0
-        bystander.say(result(volume, 0, "hand"))
+        bystander.send(result(volume, 0, "hand"))
         assert bystander.code() == 0
         assert bystander.items(client.ListFs("ocfs2", CLUSTER)) == (volume.uuid,)
         assert bystander.items(client.ListMounts("ocfs2", volume.uuid)) == ("hand",)
-    bystander.say(client.Unmount("ocfs2", volume.uuid, "hand"))
+    bystander.send(client.Unmount("ocfs2", volume.uuid, "hand"))
     assert bystander.code() == 0
     dump = "".join(bystander.items(client.Dump()))
     assert dump.endswith("\n")
@@ -187,7 +187,9 @@ def test_misbehaving_clients_are_answered_counted_and_delay_nobody(up: Up) -> No
     screen = n1.tool("hb_ctl", "-I")
     assert screen.wait() == 0
     reported = next(
-        line for line in screen.said().splitlines() if line.startswith("protocol violations seen by ocfs2_controld: ")
+        line
+        for line in screen.printed().splitlines()
+        if line.startswith("protocol violations seen by ocfs2_controld: ")
     )
     for kind in ("half_record", "too_many_connections", "protocol"):
         assert f"{kind} {report.violations[kind]}" in reported
@@ -203,7 +205,7 @@ def test_client_closing_at_any_point_leaves_nothing_behind(up: Up) -> None:
         """Its MOUNT is answered as soon as the previous client's group has been left."""
 
         def reported() -> bool:
-            peer.say(mount(volume))
+            peer.send(mount(volume))
             code = peer.code()
             assert code in {0, errno.EBUSY}
             return code == 0
@@ -218,7 +220,7 @@ def test_client_closing_at_any_point_leaves_nothing_behind(up: Up) -> None:
             case 1 | 2 | 3:
                 peer.socket.sendall(record[: (1, 128, RECORD - 1)[place - 1]])
             case 4:
-                peer.say(mount(volume))
+                peer.send(mount(volume))
             case 5:
                 mounting(peer)
             case 6:
@@ -226,27 +228,27 @@ def test_client_closing_at_any_point_leaves_nothing_behind(up: Up) -> None:
                 peer.socket.sendall(client.encode(result(volume, 0))[:100])
             case 7:
                 mounting(peer)
-                peer.say(result(volume, errno.ENODEV))
+                peer.send(result(volume, errno.ENODEV))
             case 8:
                 mounting(peer)
-                peer.say(result(volume, errno.ENODEV))
+                peer.send(result(volume, errno.ENODEV))
                 assert peer.code() == 0
             case 9:
-                peer.say(client.Unmount("ocfs2", volume.uuid, "ocfs2"))
+                peer.send(client.Unmount("ocfs2", volume.uuid, "ocfs2"))
             case 10:
-                peer.say(client.Report())
+                peer.send(client.Report())
             case 11:
-                peer.say(client.Dump())
+                peer.send(client.Dump())
                 peer.socket.recv(100)
             case 12:
-                peer.say(mount(volume), result(volume, 0), client.Unmount("ocfs2", volume.uuid, "ocfs2"))
+                peer.send(mount(volume), result(volume, 0), client.Unmount("ocfs2", volume.uuid, "ocfs2"))
             case 13:
                 peer.socket.shutdown(socket.SHUT_WR)
-                assert peer.hear() is None
+                assert peer.receive() is None
             case _:
                 mounting(peer)
                 peer.socket.shutdown(socket.SHUT_RD)
-                peer.say(result(volume, errno.ENODEV))
+                peer.send(result(volume, errno.ENODEV))
 
     for place in range(15):
         peer = Peer(n1)

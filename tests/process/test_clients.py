@@ -77,7 +77,7 @@ def test_an_interrupt_of_a_waiting_mount_leaves_nothing(up: Up) -> None:
     assert not mount.ended()
     os.killpg(mount.process.pid, signal.SIGINT)
     assert mount.wait() == EXIT_INTERRUPTED
-    assert "nothing is left behind" in mount.said()
+    assert "nothing is left behind" in mount.printed()
     n1.until_ocfs2("nobody waits", lambda r: not any(g.here or g.queue for g in r.groups))
     assert n1.links(vm) == []
     assert not n1.lines(OCFS2, "mount_answered", code=0)

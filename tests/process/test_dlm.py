@@ -50,8 +50,8 @@ def changes(node: Node) -> list[str]:
 
 def ends(tool: Tool, code: int) -> str:
     """Check a command's exit code, and return its output with whitespace collapsed."""
-    assert tool.wait() == code, tool.said()
-    return " ".join(tool.said().split())
+    assert tool.wait() == code, tool.printed()
+    return " ".join(tool.printed().split())
 
 
 def violated_without(lab: Lab, copy: Path, words: str) -> set[int]:
@@ -136,7 +136,9 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
     assert f"join of {late.uuid[:8]} refused" in output
 
     waiting = n1.begin_mount(late, "/late")
-    until("the mount reports what it waits for", lambda: "for quorum (1/3 nodes present); gives up" in waiting.said())
+    until(
+        "the mount reports what it waits for", lambda: "for quorum (1/3 nodes present); gives up" in waiting.printed()
+    )
     n1.umount("/vm")
     assert not n1.dlm.spaces
     lab.hub("heal")
@@ -230,7 +232,7 @@ def test_join_and_leave_survive_a_daemon_kill_at_each_step(
         with killed_after(lab[name], OCFS2, *join):
             mount = n2.begin_mount(vm, "/vm")
         if mount.wait():
-            assert "ocfs2_controld refused the join" in mount.said()
+            assert "ocfs2_controld refused the join" in mount.printed()
             n2.mount(vm, "/vm")
         lab.rest()
         assert members(n1, vm.uuid) == members(n2, vm.uuid) == [1, 2], join

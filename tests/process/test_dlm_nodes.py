@@ -38,17 +38,17 @@ class Ocfs2:
         self.sock.setblocking(False)
         self.receiver = RecordReceiver(self.sock)
 
-    def say(self, message: ordering.OrderingMessage) -> None:
+    def send(self, message: ordering.OrderingMessage) -> None:
         self.sock.sendall(ordering.encode(message))
 
-    def hear(self) -> tuple[ordering.OrderingMessage, Received]:
+    def receive(self) -> tuple[ordering.OrderingMessage, Received]:
         got = until("an answer", self.receiver.next)
         (text,) = framing.Decoder().feed(got.record)
         return ordering.parse(text), got
 
     def receive_one_of(self, *kinds: type) -> tuple[ordering.OrderingMessage, Received]:
         """The next message of one of these types."""
-        while not isinstance((received := self.hear())[0], kinds):
+        while not isinstance((received := self.receive())[0], kinds):
             pass
         return received
 
@@ -133,12 +133,12 @@ def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
     dlm.lab.power_off("n2")
     until("n2 has left", lambda: (r := dlm.n1.o2cb()) and any("removal of n2" in (n.queue or "") for n in r.nodes))
     life = Life(2, "its-first-boot")
-    ocfs2.say(Forget(life, F))
+    ocfs2.send(Forget(life, F))
     assert 2 in dlm.entries(), "F still runs with this node"
 
     dlm.spaces.stop(F)
     dlm.spaces.unlink(F, 2)
-    ocfs2.say(Unlocked(2))
+    ocfs2.send(Unlocked(2))
     assert ocfs2.receive_one_of(Forgotten)[0] == Forgotten(life, F)
     assert 2 not in dlm.entries()
     dlm.spaces.start(F)
@@ -153,11 +153,11 @@ def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
     identity = NodeIdentity(2, n2.address, n2.port, "n2")
     assert report.engine.ring is not None
     representative, sequence = map(int, report.engine.ring.split("."))
-    ocfs2.say(LockIn(1, identity, Ring(sequence + 1, representative)))
+    ocfs2.send(LockIn(1, identity, Ring(sequence + 1, representative)))
     queued = ocfs2.receive_one_of(Queued, Locked)[0]
     assert isinstance(queued, Queued)
     assert f"ring {representative}.{sequence + 1}" in queued.reason
-    ocfs2.say(LockIn(2, identity, Ring(sequence, representative)))
+    ocfs2.send(LockIn(2, identity, Ring(sequence, representative)))
     output, got = ocfs2.receive_one_of(Queued, Locked)
     assert output == Locked(2)
     assert got.descriptor is not None
@@ -182,7 +182,7 @@ def test_restart_recreates_all_entries_except_linked_ones(dlm: Dlm) -> None:
     # n2 wants another lockspace, too: its entry is good, since it is linked.
     ocfs2 = Ocfs2(dlm.n1)
     identity = NodeIdentity(2, report.nodes[1].address, report.nodes[1].port, "n2")
-    ocfs2.say(LockIn(1, identity, Ring(0, 0)))
+    ocfs2.send(LockIn(1, identity, Ring(0, 0)))
     output, got = ocfs2.receive_one_of(Locked)
     assert output == Locked(1)
     dlm.spaces.stop(F)
@@ -191,7 +191,7 @@ def test_restart_recreates_all_entries_except_linked_ones(dlm: Dlm) -> None:
     assert dlm.calls() == before, "its lock is held"
     assert got.descriptor is not None
     got.descriptor.close()
-    ocfs2.say(Unlocked(2))
+    ocfs2.send(Unlocked(2))
     until("n2's entry is recreated", lambda: dlm.calls() == [*before, "rmdir 2", "mkdir 2"])
     ocfs2.close()
 

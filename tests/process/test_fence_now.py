@@ -11,7 +11,7 @@ pytestmark = pytest.mark.process
 
 def fence_now(node, *arguments):
     tool = node.lab.run(node, [sys.executable, "-m", "libo2cb.ctl", "fence", "now", *arguments], {})
-    return tool.wait(), tool.said()
+    return tool.wait(), tool.printed()
 
 
 def test_a_healthy_member_is_fenced_and_recovered(up):

@@ -19,8 +19,8 @@ def manage(node: Node, what: str, name: str, volume: Volume, code: int = 0) -> s
     """Declare on a node that it or another node is up or down, and return the command's output."""
     where = ("-d", str(volume.path)) if what == UP else ("-u", volume.uuid)
     tool: Tool = node.tool("hb_ctl", what, name, *where)
-    assert tool.wait() == code, tool.said()
-    return tool.said()
+    assert tool.wait() == code, tool.printed()
+    return tool.printed()
 
 
 def holders(node: Node, volume: Volume) -> list[str]:

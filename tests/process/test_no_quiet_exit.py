@@ -104,8 +104,8 @@ def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     for daemon in DAEMONS:
         answered = n1.event(daemon, "shutdown_answered", allow=False)
         assert answered["cause"]
-        assert daemon in asked.said()
-    assert "vm" in asked.said()
+        assert daemon in asked.printed()
+    assert "vm" in asked.printed()
 
     n1.umount("/vm")
     n1.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
@@ -113,7 +113,7 @@ def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     def allowed() -> bool:
         """The service lock is released a moment after the group is left."""
         asked = lab.command("ask-shutdown", "n1")
-        return asked.wait() == 0 and "allowed" in asked.said()
+        return asked.wait() == 0 and "allowed" in asked.printed()
 
     until("the engine may stop", allowed)
     for daemon in DAEMONS:

@@ -16,7 +16,7 @@ import pytest
 
 from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join, complete_group_join, group_leave
 from libo2cb.client.report import Unanswered, ask_report
-from libo2cb.client.report import ask as say
+from libo2cb.client.report import ask as send
 from libo2cb.kernel.processes import Process
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.kernel.tree import TreeKernel
@@ -222,7 +222,7 @@ def test_a_daemon_is_replaced_under_a_live_mount(running: Node) -> None:
     node.mount("/mnt/a")
     node.wait_for("the group runs", lambda r: any(g.state == "running" and g.mount_points for g in r.groups))
     before = node.process("ocfs2_controld")
-    output = say("ocfs2_controld", str(node.home.clients), TRUSTED, client.Replace())
+    output = send("ocfs2_controld", str(node.home.clients), TRUSTED, client.Replace())
     assert output.code == 0
     assert exit_code(before) == 0
     assert node.links() == {node.superblock.uuid: ["n1"]}

@@ -230,7 +230,7 @@ def test_late_mount_fails_after_the_successor_has_left_the_group(up: Up) -> None
     n1.until_ocfs2("no region stands", lambda r: r.live_regions == 0)
     os.killpg(mount.process.pid, signal.SIGCONT)
     assert mount.wait() == 32
-    assert "EINVAL" in mount.said()
+    assert "EINVAL" in mount.printed()
     assert n1.mounts.entries() == []
     n1.mount(vm, "/vm")
     n1.group(vm, members=["n1"], links=[1], mount_points=["/vm"])
@@ -288,8 +288,8 @@ def test_a_second_start_names_the_first(up: Up, daemon: Daemon) -> None:
     first = n1.process(daemon)
     again = n1.start_again(daemon)
     assert again.wait() == 1
-    assert str(first.pid) in again.said()
-    assert daemon in again.said()
+    assert str(first.pid) in again.printed()
+    assert daemon in again.printed()
     assert first.alive()
     assert len({line["incarnation"] for line in n1.lines(daemon)}) == 1
 

@@ -29,7 +29,7 @@ class Manager:
         self.ready = 0
         self.lines: list[str] = []
 
-    def hear(self) -> None:
+    def read_notifications(self) -> None:
         while True:
             try:
                 text = self._sock.recv(65536).decode()
@@ -46,12 +46,12 @@ class Manager:
     @property
     def line(self) -> str:
         """The last status line."""
-        self.hear()
+        self.read_notifications()
         return self.lines[-1] if self.lines else ""
 
     def until_ready(self) -> None:
         def found() -> bool:
-            self.hear()
+            self.read_notifications()
             return self.ready > 0
 
         until("READY", found)
@@ -114,8 +114,8 @@ def test_ready_is_sent_once_per_run_even_with_a_queued_change(monkeypatch: pytes
                 ocfs2_again.until_line("OK", "1 filesystem")
                 lab.rest()
                 assert (o2cb_again.ready, ocfs2_again.ready) == (1, 1)
-            o2cb.hear()
-            ocfs2.hear()
+            o2cb.read_notifications()
+            ocfs2.read_notifications()
             assert (o2cb.ready, ocfs2.ready) == (1, 1)
         assert lab.final_violations() == ""
 

@@ -20,7 +20,7 @@ def edit(node, old, new):
 
 def ctl(node, *arguments):
     tool = node.tool("hb_ctl", *arguments)
-    return tool.wait(), tool.said()
+    return tool.wait(), tool.printed()
 
 
 def test_another_driver_is_refused_under_a_mount_and_the_way_back_works():
@@ -36,7 +36,7 @@ def test_another_driver_is_refused_under_a_mount_and_the_way_back_works():
             n1.kill(daemon)
         (n1.home.run / RECORD).unlink()  # an older release leaves none
         for refused in [n1.start_again(daemon) for daemon in DAEMONS]:
-            assert (refused.wait(), way_back in refused.said()) == (1, True), refused.said()
+            assert (refused.wait(), way_back in refused.printed()) == (1, True), refused.printed()
 
         edit(n1, 'driver = "classic"', 'driver = "dlm"')
         for daemon in DAEMONS:

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.process
 def status(node: Node) -> tuple[int, str]:
     """Exit code and text of ocfs2_ctl status."""
     tool = node.tool("hb_ctl", "-I")
-    return tool.wait(), tool.said()
+    return tool.wait(), tool.printed()
 
 
 def test_status_follows_healthy_stopped_and_unreachable_states(up: Up) -> None:
@@ -40,7 +40,7 @@ def test_status_follows_healthy_stopped_and_unreachable_states(up: Up) -> None:
     assert text.startswith("OK")
     as_json = n1.tool("hb_ctl", "-I", "--json")
     assert as_json.wait() == 0
-    document = json.loads(as_json.said())
+    document = json.loads(as_json.printed())
     assert (document["exit"], document["findings"], document["silent"]) == (0, [], [])
     assert document["ocfs2"]["groups"][0]["fs"] == vm.uuid
 

@@ -42,9 +42,9 @@ class CheckedModel(InvariantCluster):
             raise InvariantViolation(f"invariant 6: n{node.number} evicts n{target} without quorum")
         super()._check_eviction(node, target)
 
-    def judge(self) -> None:
+    def check_invariants(self) -> None:
         """Check the invariants of the current state."""
-        super().judge()
+        super().check_invariants()
         self._check_tables()
         for node in self.nodes.values():
             self._check_running(node)

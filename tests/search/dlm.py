@@ -135,7 +135,7 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
     def _directory(self, identity: NodeIdentity) -> NodeIdentity:
         return replace(identity, name=str(identity.number))
 
-    def _hear_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
+    def _receive_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
         match message:
             case ordering.Forget(life, lockspace):
                 self._renew(node, life.node)
@@ -145,7 +145,7 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
                     self._renew(node, identity.number)
                 self._grant(node, ordering.Lock(request, self._directory(identity)))
             case _:
-                super()._hear_ordering(node, message)
+                super()._receive_ordering(node, message)
 
     def _renew(self, node: SimNode, number: int) -> None:
         """Recreate a node entry unless it is linked.

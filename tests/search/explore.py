@@ -160,7 +160,7 @@ class _Search:
             self.closed = False
             return None
         try:
-            self.cluster.judge()
+            self.cluster.check_invariants()
         except InvariantViolation as e:
             self._broken(str(e), index, option)
             return None
@@ -218,12 +218,12 @@ def trace_of(scenario: Scenario, finding: Finding) -> Iterator[str]:
     """The trace of a finding, step by step, with the daemons' actions."""
     model = model_of(scenario)
     lines: list[str] = []
-    model.tell = lines.append
+    model.narrate = lines.append
     for option in finding.path:
         yield _name(model, option.choice)
         with contextlib.suppress(InvariantViolation):
             model.take(option)
-            model.judge()
+            model.check_invariants()
         yield from (f"      {x}" for x in lines)
         lines.clear()
     yield f"=> {finding.invariant}"

@@ -65,7 +65,7 @@ class Machines(CheckedModel):
         loud: in the last step one did something else that is externally visible.
         runs: how often ocfs2_controld has been started on each node.
         lasting: controller states that are kept alive, by their ids.
-        said: all sent messages, kept alive, by envelope and view.
+        sent_messages: all sent messages, kept alive, by envelope and view.
         uttered: the messages that ocfs2_controld sent in the last step.
     """
 
@@ -84,7 +84,7 @@ class Machines(CheckedModel):
         self.begun = False
         self._steps: dict[tuple[object, ...], tuple[object, ...]] = {}
         self.lasting: dict[int, object] = {}
-        self.said: dict[tuple[int, View | None], SentMessage] = {}
+        self.sent_messages: dict[tuple[int, View | None], SentMessage] = {}
         self.uttered: tuple[SentMessage, ...] = ()
         self._passed_over: set[tuple[int, ViewMember, int]] = set()
 
@@ -169,19 +169,19 @@ class Machines(CheckedModel):
             case ocdo.Multicast(envelope):
                 node.ocfs2_todo.popleft()
                 with contextlib.suppress(ModelError):  # its engine's CPG group is gone, and the message is lost
-                    sent = self._say(node, envelope)
+                    sent = self._sent_message(node, envelope)
                     self.engine.send(node.number, OCFS2, sent)  # type: ignore[arg-type]  # no bytes
                     self.uttered += (sent,)
-                self.audible |= self._is_heard(node)
+                self.audible |= self._has_effect(node)
             case ocdo.KeepRefs():
                 node.ocfs2_todo.popleft()
             case ocdo.SendOrdering(message) if node.number not in self.scenario.full:
                 node.ocfs2_todo.popleft()
-                self._hear_ordering(node, message)
+                self._receive_ordering(node, message)
             case _:
                 super()._ocfs2_act(node)
 
-    def _say(self, node: SimNode, envelope: Envelope) -> SentMessage:
+    def _sent_message(self, node: SimNode, envelope: Envelope) -> SentMessage:
         first = envelope.words[0]
         if isinstance(first, Statement | Expel):
             view: View | None = first.view
@@ -189,9 +189,9 @@ class Machines(CheckedModel):
             view = None  # valid in any view
         else:
             view = node.ocfs2.view if node.ocfs2 is not None else None
-        return self.said.setdefault((id(envelope), view), SentMessage(envelope, view))
+        return self.sent_messages.setdefault((id(envelope), view), SentMessage(envelope, view))
 
-    def _is_heard(self, node: SimNode) -> bool:
+    def _has_effect(self, node: SimNode) -> bool:
         """Whether the message that this node has just sent can affect any node."""
         ring = self.engine.engines[node.number].ring
         for key, port in self.engine.ports.items():
@@ -236,7 +236,7 @@ class Machines(CheckedModel):
             )
         self._passed_over.add(known)
 
-    def _hear_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
+    def _receive_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
         if isinstance(message, ordering.Lock):
             self._grant(node, message)
 

@@ -78,7 +78,7 @@ class SearchModel(Machines):
             if found is None:
                 return
             self.take(found)
-            self.judge()
+            self.check_invariants()
         raise AssertionError("the initial state is not stable")
 
     # Choices.
@@ -239,7 +239,7 @@ class SearchModel(Machines):
             Whether it was possible: a `fuse` may be longer than the step that it was set for.
 
         Raises:
-            InvariantViolation: one of its actions violates an invariant. `judge` checks the resulting state.
+            InvariantViolation: one of its actions violates an invariant. `check_invariants` checks the resulting state.
         """
         choice = option.choice
         if option.spends:

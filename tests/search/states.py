@@ -35,7 +35,7 @@ class States:
         self._pieces: dict[Hashable, Piece] = {}
         self._from: Saved = ()
         self._at: Sequence[Piece | None] = _NOWHERE
-        self._told: dict[Hashable, Part] = {}
+        self._queued_parts: dict[Hashable, Part] = {}
         self._ignored: dict[int, Part] = {}
         self._fields = [f.name for f in fields(OcState) if f.name not in _LEFT_OUT]
 
@@ -168,9 +168,9 @@ class States:
                 continue
             # Sent messages are kept alive, so their ids are used; hashing them would be slow.
             key = event.sender, id(event.payload), queued.ring, queued.place
-            part = self._told.get(key)
+            part = self._queued_parts.get(key)
             if part is None:
-                part = self._told[key] = self._canon.part(queued)
+                part = self._queued_parts[key] = self._canon.part(queued)
             if not counts:
                 part = self._ignored.setdefault(id(part), Part(part.value, IGNORED, ()))
             found.append(part)

@@ -77,7 +77,7 @@ class Administration(StorageFaults):
         return True
 
     def _switch_returns(self):
-        self.cluster.tell("the switch is back")
+        self.cluster.narrate("the switch is back")
         self.cluster.devices_unreachable = False
         self.cluster.engine.heal()
 
@@ -224,7 +224,7 @@ CALL_SECONDS = 200.0
 
 
 class AdministrationRun:
-    """One seeded run. The arguments are those of `nemesis.Run`; `steps` is not used."""
+    """One seeded run. The arguments are those of `scheduler.Run`; `steps` is not used."""
 
     def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
         self.random = r = random.Random(seed)  # noqa: S311 (the seed determines the run)
@@ -232,7 +232,7 @@ class AdministrationRun:
         self.seed, self.size, self.steps = seed, size or drawn, steps
         self.trace, self.decisions = [], []
         self.method = r.choice((*Method, Method.SCSI))
-        options = {"tell": self.trace.append, "two_node": r.random() < 0.8, "recorded": recorded}
+        options = {"narrate": self.trace.append, "two_node": r.random() < 0.8, "recorded": recorded}
         self.cluster = w = HealthyNodes(self.size, self.method, seed, **options)
         w.san = blank(r.choice((1, 2)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))

@@ -87,7 +87,7 @@ class DlmRun(Run):
         if self.chance(0.3):
             self.fault("umount", n, self.random.choice(self.filesystems), True)
             self.walk(self.random.choice(WALKS))
-        self.fault("power off", n, self.last_words(n))
+        self.fault("power off", n, self.lost_senders(n))
         return n
 
     def between_calls(self) -> None:
@@ -108,7 +108,7 @@ class DlmRun(Run):
             self.fault("kill", *each)
         for each in r.sample(killed, len(killed)):
             if self.chance(0.4):
-                r.choice((self.mend, self.blow))()
+                r.choice((self.repair, self.blow))()
             self.walk(r.choice(WALKS))
             self.fault("start", *each)
 

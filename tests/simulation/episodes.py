@@ -70,7 +70,7 @@ class EpisodeGenerator(ABC):
     def some(self, odds: float = 0.4) -> tuple[int, ...]:
         return tuple(n for n in range(1, self.size + 1) if self.chance(odds))
 
-    def last_words(self, *mostly: int) -> tuple[int, ...]:
+    def lost_senders(self, *mostly: int) -> tuple[int, ...]:
         """The nodes whose last message no other node receives."""
         return tuple(n for n in range(1, self.size + 1) if self.chance(0.6 if n in mostly else 0.1))
 
@@ -172,12 +172,12 @@ class EpisodeGenerator(ABC):
             if self.cluster.fences and self.chance(0.8):
                 self.fault("fence", self.random.randrange(8))
             elif self.chance(0.6):
-                if not self.mend():
+                if not self.repair():
                     return
             else:
                 self.pass_time()
 
-    def mend(self) -> bool:
+    def repair(self) -> bool:
         """Repair one thing that is down, and return whether there was any."""
         w, found = self.cluster, list[tuple[object, ...]]()
         for n, node in w.nodes.items():
@@ -264,7 +264,7 @@ class EpisodeGenerator(ABC):
             self.walk(self.random.choice(WALKS))
         self.burst()
 
-    def last_word(self) -> None:
+    def lose_last_message(self) -> None:
         """A node receives its own message before any other node, acts on it, and fails; the message is lost."""
         fs = self.random.choice(self.filesystems)
         self.begin_change(fs)
@@ -279,7 +279,7 @@ class EpisodeGenerator(ABC):
         was = bool(self.cluster.nodes[n].mounts.get(fs))
         changed = self.until(lambda: bool(self.cluster.nodes[n].mounts.get(fs)) != was, 25)
         self.walk(0 if changed else self.random.choice(WALKS))
-        lost = self.last_words(n)
+        lost = self.lost_senders(n)
         match self.random.randrange(5):
             case 0:
                 self.fault("power off", n, lost)
@@ -320,7 +320,7 @@ class EpisodeGenerator(ABC):
         self.lag()
         for _ in range(self.random.randint(1, 2)):
             n = self.somebody()
-            self.fault("power off", n, self.last_words(n))
+            self.fault("power off", n, self.lost_senders(n))
             self.walk(self.random.choice(WALKS))
             self.fault("power on", n, self.address() if self.chance(0.6) else "", self.chance(0.5))
             self.walk(self.random.choice(WALKS))
@@ -337,7 +337,7 @@ class EpisodeGenerator(ABC):
             self.until(lambda: not self.cluster.choices(), 100)
         for _ in range(r.randint(1, 3)):
             minority = r.sample(range(1, self.size + 1), r.randint(1, max(1, (self.size - 1) // 2)))
-            self.fault("cut", tuple(sorted(minority)), self.last_words())
+            self.fault("cut", tuple(sorted(minority)), self.lost_senders())
             self.until(lambda: not self.cluster.choices(), r.choice((10, 60, 60)))
             majority = [n for n in range(1, self.size + 1) if n not in minority]
             if self.chance(0.7):
@@ -354,7 +354,7 @@ class EpisodeGenerator(ABC):
         """Some nodes lose and regain quorum without any failure, or the ring changes again before it is reported."""
         self.lag()
         for _ in range(self.random.randint(1, 3)):
-            self.fault("cut", self.some(0.5), self.last_words())
+            self.fault("cut", self.some(0.5), self.lost_senders())
             self.walk(self.random.choice(WALKS))
             if self.chance(0.8):
                 self.fault("heal")
@@ -385,7 +385,7 @@ class EpisodeGenerator(ABC):
         self.begin_change(fs)
         self.walk(self.random.choice(WALKS) * 3)
         if self.chance(0.8):
-            self.fault("cut", tuple(self.random.sample(range(1, self.size + 1), self.size // 2)), self.last_words())
+            self.fault("cut", tuple(self.random.sample(range(1, self.size + 1), self.size // 2)), self.lost_senders())
         for n in self.random.sample(range(1, self.size + 1), self.size):
             self.walk(self.random.choice(WALKS))
             self.fault("lower votes", n)
@@ -415,7 +415,7 @@ EPISODES: tuple[Callable[[EpisodeGenerator], None], ...] = (
     EpisodeGenerator.change,
     EpisodeGenerator.change,
     EpisodeGenerator.recovery,
-    EpisodeGenerator.last_word,
+    EpisodeGenerator.lose_last_message,
     EpisodeGenerator.respawn,
     EpisodeGenerator.reboot,
     EpisodeGenerator.majorities,
@@ -433,26 +433,26 @@ def _refuse(p: EpisodeGenerator) -> None:
 
 def _power_off(p: EpisodeGenerator) -> None:
     n = p.somebody()
-    p.fault("power off", n, p.last_words(n))
+    p.fault("power off", n, p.lost_senders(n))
 
 
-def _mend(p: EpisodeGenerator) -> None:
-    p.mend()
+def _repair(p: EpisodeGenerator) -> None:
+    p.repair()
 
 
 def _engine_crash(p: EpisodeGenerator) -> None:
     n = p.somebody()
-    p.fault("engine crash", n, p.last_words(n))
+    p.fault("engine crash", n, p.lost_senders(n))
 
 
 def _hang(p: EpisodeGenerator) -> None:
     n = p.somebody()
-    p.fault("hang", n, p.last_words(n))
+    p.fault("hang", n, p.lost_senders(n))
 
 
 def _fast_restart(p: EpisodeGenerator) -> None:
     n = p.somebody()
-    p.fault("fast restart", n, p.chance(0.5), p.last_words(n))
+    p.fault("fast restart", n, p.chance(0.5), p.lost_senders(n))
 
 
 def _client_dies(p: EpisodeGenerator) -> None:
@@ -472,12 +472,12 @@ BLOWS: dict[str, Callable[[EpisodeGenerator], object]] = {
     "lie": lambda p: p.fault("lie", p.random.randrange(8)) if p.chance(0.3) else None,
     "acknowledge": lambda p: p.fault("acknowledge", p.somebody(), p.somebody(), p.chance(0.85)),
     "time": lambda p: p.pass_time(p.random.choice((1.0, 10.0, 1000.0))),
-    "mend": _mend,
+    "repair": _repair,
     "power off": _power_off,
     "kill": lambda p: p.fault("kill", p.somebody(), p.random.choice((O2CB, OCFS2))),
     "pause": lambda p: p.fault("pause", p.somebody(), p.random.choice((O2CB, OCFS2))),
     "signal": lambda p: p.fault("signal", p.somebody(), p.random.choice((O2CB, OCFS2)), p.random.choice(SIGNALS)),
-    "cut": lambda p: p.fault("cut", p.some(), p.last_words()),
+    "cut": lambda p: p.fault("cut", p.some(), p.lost_senders()),
     "heal": lambda p: p.fault("heal"),
     "engine crash": _engine_crash,
     "engine stop": lambda p: p.fault("engine stop", p.somebody()),

@@ -23,12 +23,12 @@ class Faults:
 
     Args:
         cluster: the cluster.
-        tell: called with each fault that is injected.
+        narrate: called with each fault that is injected.
     """
 
-    def __init__(self, cluster: CheckedCluster, tell: Callable[[str], None]) -> None:
+    def __init__(self, cluster: CheckedCluster, narrate: Callable[[str], None]) -> None:
         self.cluster = cluster
-        self.tell = tell
+        self.narrate = narrate
         self.never: set[int] = set()
         self._known: dict[str, Callable[..., bool]] = {
             name.removeprefix("on_").replace("_", " "): getattr(self, name) for name in dir(self) if name[:3] == "on_"
@@ -43,13 +43,13 @@ class Faults:
         """Inject a fault, and return whether it applied."""
         w = self.cluster
         tables = [n.ocfs2.table for n in w.nodes.values() if n.ocfs2 is not None and n.ocfs2.table is not None]
-        self.tell(f"-- {' '.join([name, *map(_shown, args)])}")
+        self.narrate(f"-- {' '.join([name, *map(_shown, args)])}")
         if not self._known[name](*args):
-            self.tell("   (nothing to do)")
+            self.narrate("   (nothing to do)")
             return False
         w.tally.faults[name] = w.tally.faults.get(name, 0) + 1
         w.tally.met.update((name, str(g.phase)) for t in tables for g in t.groups.values())
-        w.judge()
+        w.check_invariants()
         return True
 
     def _node(self, n: int) -> SimNode:
@@ -75,7 +75,7 @@ class Faults:
         connection = sorted(node.clients)[which % len(node.clients)]
         client = node.clients[connection]
         if mounts and client.mounts and client.hold and client.answered in ([0], [114]):
-            w.mount_succeeds(n, connection, tell_daemon=False)
+            w.mount_succeeds(n, connection, notify_daemon=False)
             w.ocfs2(n)
         w.client_dies(n, connection)
         return True

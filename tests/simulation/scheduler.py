@@ -50,7 +50,7 @@ class Run(EpisodeGenerator):
             self.size,
             recorded=recorded,
             fencing=FencingKind.MANUAL if r.random() < 0.15 else FencingKind.COMMAND,
-            tell=self.trace.append,
+            narrate=self.trace.append,
             careful=r.random() < 0.4,
             two_node=self.size == 2 and r.random() < 0.3,
         )
@@ -167,7 +167,7 @@ def pass_time(cluster: CheckedCluster, most: float) -> None:
     if wake is not None:
         cluster.now = min(wake, cluster.now + most)
         cluster.tick()
-        cluster.judge()
+        cluster.check_invariants()
         cluster.check_waits()
 
 
@@ -231,7 +231,7 @@ def settle(w: CheckedCluster, r: random.Random, seconds: float) -> None:
             break
         w.now = wake
         w.tick()
-        w.judge()
+        w.check_invariants()
         w.check_waits()
     else:
         raise InvariantViolation("invariant 3: the cluster does not become stable: " + repr(w.choices()[:3]))

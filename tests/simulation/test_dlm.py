@@ -110,7 +110,7 @@ def test_an_unanswered_uevent_fails_the_run() -> None:
     cluster = after("hold n1 uevent", "umount n1 F")
     cluster._uevents(cluster.nodes[1])
     with pytest.raises(InvariantViolation, match="invariant 20: n1 leaves the leave of F waiting"):
-        cluster.judge()
+        cluster.check_invariants()
     with pytest.raises(InvariantViolation, match=r"invariant 20: .* hangs in the kernel"):
         cluster.finish()
 

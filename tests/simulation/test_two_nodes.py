@@ -39,7 +39,7 @@ class TwoNodes(InvariantCluster):
         while self.now < end:
             while found := self.choices():
                 self.do(self.chance.choice(found))
-                self.judge()
+                self.check_invariants()
             for asked in self.fences:
                 self.acts_at.setdefault(asked, self.now + self.chance.uniform(3, 12))
             self.now = min(at for at in (end, *self.wakes(), *self.acts_at.values()) if at > self.now)

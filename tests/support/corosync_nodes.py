@@ -38,8 +38,8 @@ def fenced_by_dummy(directory, keys="", of_device="", *, wired=False):
 
 def typed(node, *words, code=0):
     tool = node.tool("hb_ctl", *words)
-    assert tool.wait() == code, tool.said()
-    return tool.said()
+    assert tool.wait() == code, tool.printed()
+    return tool.printed()
 
 
 def finding(node: Node, words: str) -> Finding:

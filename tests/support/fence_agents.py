@@ -47,8 +47,8 @@ def configure(node, tables):
 
 def typed(node, *words, code=0, environ=None):
     tool = node.tool("hb_ctl", *words, environ=environ)
-    assert tool.wait() == code, tool.said()
-    return tool.said()
+    assert tool.wait() == code, tool.printed()
+    return tool.printed()
 
 
 def until_action(node, text):

@@ -59,10 +59,10 @@ class Peer:
         self.sock.setblocking(False)
         self.receiver = RecordReceiver(self.sock)
 
-    async def say(self, message: ordering.OrderingMessage) -> None:
+    async def send(self, message: ordering.OrderingMessage) -> None:
         await asyncio.get_running_loop().sock_sendall(self.sock, ordering.encode(message))
 
-    async def hear(self) -> tuple[ordering.OrderingMessage, Received]:
+    async def receive(self) -> tuple[ordering.OrderingMessage, Received]:
         async with asyncio.timeout(PATIENCE):
             while (got := self.receiver.next()) is None:
                 assert not self.receiver.ended, "the connection was closed"
@@ -71,9 +71,9 @@ class Peer:
 
     async def locked(self, request: int) -> Received:
         """Request n2's lock and wait for it; n2's entry may still be being created."""
-        await self.say(ordering.Lock(request, N2))
+        await self.send(ordering.Lock(request, N2))
         while True:
-            message, got = await self.hear()
+            message, got = await self.receive()
             if message == ordering.Locked(request):
                 return got
             assert isinstance(message, ordering.Queued)
@@ -85,10 +85,10 @@ class Peer:
         got.descriptor.close()
 
     async def report(self) -> O2cbReport:
-        await self.say(client.Report())
+        await self.send(client.Report())
         text = ""
         while True:
-            match (await self.hear())[0]:
+            match (await self.receive())[0]:
                 case client.Item(part):
                     text += part
                 case client.Status():
@@ -135,7 +135,7 @@ def play(
         peer = Peer(lab.path)
         try:
             await scenario(lab, peer)
-            await peer.say(client.Replace()) if trusted else running.cancel()
+            await peer.send(client.Replace()) if trusted else running.cancel()
             return await asyncio.wait_for(running, PATIENCE)
         except asyncio.CancelledError:
             return -1

@@ -73,12 +73,14 @@ class SlowWriter:
 
     def __init__(self, cluster: StockCluster, node: int, point: str = "/mnt/0") -> None:
         self.cluster, self.node, self.point, self.name = cluster, node, point, uuid4().hex[:8]
-        self.said = cluster.begin(node, shlex.join(("bash", "-c", WRITER, "writer", point, self.name)), self.name)
-        cluster.until("the writer has started", self.said.exists)
+        self.output_file = cluster.begin(
+            node, shlex.join(("bash", "-c", WRITER, "writer", point, self.name)), self.name
+        )
+        cluster.until("the writer has started", self.output_file.exists)
 
     def files(self) -> list[str]:
-        words = self.said.read_text().removesuffix("enough\n").split()
-        assert all(map(str.isdigit, words)), self.said.read_text()
+        words = self.output_file.read_text().removesuffix("enough\n").split()
+        assert all(map(str.isdigit, words)), self.output_file.read_text()
         return words
 
     def goes_on(self) -> None:
@@ -87,7 +89,7 @@ class SlowWriter:
 
     def end(self) -> None:
         self.cluster.run(self.node, f"touch /run/{self.name}.enough").check()
-        self.cluster.until("the writer ends", lambda: self.files() and "enough" in self.said.read_text())
+        self.cluster.until("the writer ends", lambda: self.files() and "enough" in self.output_file.read_text())
 
     def is_whole_on(self, node: int) -> None:
         files = self.files()

@@ -55,7 +55,7 @@ class ClassicNode(OrderingNode):
         self.beats: set[tuple[str, int]] = set()
         self.sees = True
         self._numbers: dict[str, int] = {}
-        self._judge = Checker([rule for rule in RULES if rule.invariant in ORDERING_INVARIANTS])
+        self._checker = Checker([rule for rule in RULES if rule.invariant in ORDERING_INVARIANTS])
         self._order = 0
         super().__init__(side)
 
@@ -72,7 +72,7 @@ class ClassicNode(OrderingNode):
 
     def at_rest(self) -> None:
         """Check what must hold once the cluster has settled."""
-        self._require_none(self._judge.finish(at_rest=True))
+        self._require_none(self._checker.finish(at_rest=True))
 
     # commands
 
@@ -154,7 +154,7 @@ class ClassicNode(OrderingNode):
                 regions = sorted(self.kernel.regions)
                 seen = tuple(fs for fs in regions if (fs, number) in self.beats) if self.sees else tuple(regions)
                 blind = bool(regions) and not self.sees
-                self.say(f"o2cb: beats of {name}: {'cannot be seen' if blind else ' '.join(seen) or 'none'}")
+                self.emit(f"o2cb: beats of {name}: {'cannot be seen' if blind else ' '.join(seen) or 'none'}")
                 self._inbox.append(ev.LinksListed(number, seen, blind=blind))
                 return
             case do.RemoveNode(_, name):
@@ -192,7 +192,7 @@ class ClassicNode(OrderingNode):
 
     def _fact(self, source: Source, kind: str, **fields: object) -> None:
         self._order += 1
-        self._require_none(self._judge.feed(Fact(self._order, "n1", source, kind, fields)))
+        self._require_none(self._checker.feed(Fact(self._order, "n1", source, kind, fields)))
 
     def _require_none(self, violations: list[Violation]) -> None:
         if violations:

@@ -71,7 +71,7 @@ class Interpreter:
             case ["no", "handover"]:
                 self.settings["hands_over"] = False
             case ["locks"]:
-                self.settings["tells_locks"] = True
+                self.settings["shows_locks"] = True
             case ["grace", seconds]:
                 self.settings["grace"] = float(seconds)
             case ["join", "delay", seconds]:
@@ -261,7 +261,7 @@ class Interpreter:
     def _do_client(self, words: list[str]) -> None:
         number, connection = _number(words[0]), self._connection(words)
         if words[2:] == ["mounts", "and", "dies"]:
-            self.cluster.mount_succeeds(number, connection, tell_daemon=False)
+            self.cluster.mount_succeeds(number, connection, notify_daemon=False)
         self.cluster.client_dies(number, connection)
 
     def _do_umount(self, words: list[str]) -> None:

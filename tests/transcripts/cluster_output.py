@@ -20,11 +20,11 @@ class TranscriptCluster(CheckedCluster):
 
     def __init__(self, size: int, **options: Any) -> None:
         self.lines: list[str] = []
-        self.tells_locks = False
+        self.shows_locks = False
         self._seen: dict[str, Counter[int]] = {}
         self._changes: set[str] = set()
         self._completing: set[int] = set()
-        super().__init__(size, tell=self._line, **options)
+        super().__init__(size, narrate=self._line, **options)
         self.manual_fences = True
 
     def _line(self, text: str) -> None:
@@ -36,14 +36,14 @@ class TranscriptCluster(CheckedCluster):
 
     def _answered(self, node: SimNode, connection: int, code: int, text: str) -> None:
         client = node.clients.get(connection)
-        says_result = client is not None and client.mounted
-        super()._answered(node, connection, code, f"{text}, to its result" if says_result else text)
+        sends_result = client is not None and client.mounted
+        super()._answered(node, connection, code, f"{text}, to its result" if sends_result else text)
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         super()._note(node, daemon, entry)
         line = shared_line(entry)
         if line is None:
-            own = own_line(node.number, daemon, entry, locks=self.tells_locks)
+            own = own_line(node.number, daemon, entry, locks=self.shows_locks)
             if own is not None:
                 self._line(own)
             return
@@ -63,7 +63,7 @@ class TranscriptCluster(CheckedCluster):
 
     def check_end(self) -> None:
         """Check the settled state: the nodes of one change have the same table, and link what it says."""
-        self.judge()
+        self.check_invariants()
         tables: dict[str, GroupTable] = {}
         for node in self.nodes.values():
             state = node.ocfs2

@@ -107,7 +107,7 @@ class OrderingNode:
 
     # for the transcript and the stand-ins
 
-    def say(self, line: str) -> None:
+    def emit(self, line: str) -> None:
         """Add an output line."""
         self.lines.append(line)
 
@@ -130,7 +130,7 @@ class OrderingNode:
             raise TranscriptError(f"no node {name}")
         return NodeIdentity(node.number, address or node.address, PORT, name)
 
-    def tell(self, event: ev.ControllerEvent) -> None:
+    def feed(self, event: ev.ControllerEvent) -> None:
         """Give o2cb_controld an event, and let it do all that follows."""
         self._inbox.append(event)
         self._over = self.state is None
@@ -145,7 +145,7 @@ class OrderingNode:
         """Close the other end of the connection, and notify o2cb_controld."""
         if self.connected:
             self.connected = False
-            self.tell(ev.ConnectionClosed(self.connection))
+            self.feed(ev.ConnectionClosed(self.connection))
 
     def _take(self) -> None:
         steps = 0
@@ -230,10 +230,10 @@ class OrderingNode:
             self._readdress(word.split("="))
 
     def _do_signal(self, words: list[str]) -> None:
-        self.tell(ev.Signal(words[0]))
+        self.feed(ev.Signal(words[0]))
 
     def _do_shutdown(self, _: list[str]) -> None:
-        self.tell(ShutdownAsked(1))
+        self.feed(ShutdownAsked(1))
 
     def _do_o2cb(self, words: list[str]) -> None:
         match words:
@@ -246,7 +246,7 @@ class OrderingNode:
             case ["killed", "in", "mkdir"]:
                 self._dies_in_mkdir = True
             case ["replaced"]:
-                self.tell(ev.Replace())
+                self.feed(ev.Replace())
             case _:
                 raise TranscriptError(f"o2cb {words}")
 
@@ -275,7 +275,7 @@ class OrderingNode:
             if wakes > MOST_STEPS:
                 raise AssertionError(f"o2cb_controld wants to be woken at {self._alarm:g} s for ever")
             self.now, self._alarm = self._alarm, None
-            self.tell(ev.Tick())
+            self.feed(ev.Tick())
         self.now = until
 
     def _do_pin(self, words: list[str]) -> None:
@@ -295,12 +295,12 @@ class OrderingNode:
         for n in k.nodes:
             what = f"{n.address}:{n.port}{' local' if n.local else ''}" if n.complete else "incomplete"
             links = f", linked by {' '.join(k.linked(n.name))}" if k.linked(n.name) else ""
-            self.say(f"kernel: {n.name} {what}{links}")
+            self.emit(f"kernel: {n.name} {what}{links}")
         for f in k.flocks:
             what = "service" if f.file == "service" else self.name(int(f.file))
-            self.say(f"kernel: {'exclusive' if f.exclusive else 'shared'} lock of {what} held by {f.holder}")
+            self.emit(f"kernel: {'exclusive' if f.exclusive else 'shared'} lock of {what} held by {f.holder}")
         if not k.nodes:
-            self.say(f"kernel: {f'cluster {k.cluster}' if k.cluster else 'no cluster'}, no nodes")
+            self.emit(f"kernel: {f'cluster {k.cluster}' if k.cluster else 'no cluster'}, no nodes")
 
     def _do_ocfs2(self, words: list[str]) -> None:
         self.ocfs2.command(words)
@@ -323,10 +323,10 @@ class OrderingNode:
 
     def _engine(self, event: MembershipEvent) -> None:
         self.ocfs2.engine(event)
-        self.tell(event)
+        self.feed(event)
 
     def _end(self, line: str) -> None:
-        self.say(line)
+        self.emit(line)
         self.state, self._alarm, self._over = None, None, True
         self._dies_in_mkdir = False
         self._inbox.clear()
@@ -348,11 +348,11 @@ class OrderingNode:
             case do.SendMessage(connection, message):
                 self._send(connection, message, None)
             case do.DropConnection(connection, why):
-                self.say(f"o2cb: closes the connection ({why})")
+                self.emit(f"o2cb: closes the connection ({why})")
                 self._inbox.append(ev.ConnectionClosed(connection))
                 self._disconnect()
             case do.AnswerShutdown(_, allow, reason):
-                self.say(f"o2cb -> engine: {'yes' if allow else 'no'}, {reason}")
+                self.emit(f"o2cb -> engine: {'yes' if allow else 'no'}, {reason}")
             case do.WakeAt(at):
                 self._alarm = at
             case do.Exit(code):
@@ -367,11 +367,11 @@ class OrderingNode:
 
     def _log(self, event: Event, fields: dict[str, object]) -> None:
         if event is Event.WAITING:
-            self.say(f"o2cb log: waiting {fields['seconds']} s: {fields['what']}: {fields['cause']}")
+            self.emit(f"o2cb log: waiting {fields['seconds']} s: {fields['what']}: {fields['cause']}")
         elif event in SHOWN:
             value = fields.get(SHOWN[event], "")
             shown = self.name(int(str(value))) if SHOWN[event] == "number" else value
-            self.say(f"o2cb log: {event.value}{f': {shown}' if value != '' else ''}")
+            self.emit(f"o2cb log: {event.value}{f': {shown}' if value != '' else ''}")
 
     def _call(self, action: do.Action) -> None:
         """Make a kernel call, and add a line about it."""
@@ -388,7 +388,7 @@ class OrderingNode:
         line = self._line_of(action, answer)
         if line:
             refused = isinstance(answer, ev.CallFailed | ev.ClusterRefused)
-            self.say(f"o2cb: {line}{f': {errorcode[answer.errno]}' if refused else ''}")
+            self.emit(f"o2cb: {line}{f': {errorcode[answer.errno]}' if refused else ''}")
         if answer is not None:
             self._inbox.append(answer)
 
@@ -429,7 +429,7 @@ class OrderingNode:
             raise AssertionError(f"a grant of {self.name(number)} while its lock is held exclusively")
         if not self._is_there(connection):
             # It was queued for the thread while its connection closed, so the daemon closes the lock without a reply.
-            self.say(f"o2cb: grants the lock of {self.name(number)} to nobody: who asked is gone")
+            self.emit(f"o2cb: grants the lock of {self.name(number)} to nobody: who asked is gone")
             return
         self.kernel = granted
         self._inbox.append(ev.GrantSent(connection, request))
@@ -443,7 +443,7 @@ class OrderingNode:
             return  # the close is on its way to the controller
         values = [str(getattr(message, name)) for name in message.__dataclass_fields__ if name != "word"]
         with_lock = f" with the lock of {self.name(number)}" if number is not None else ""
-        self.say(f"o2cb -> ocfs2: {message.word} {' '.join(values)}{with_lock}")
+        self.emit(f"o2cb -> ocfs2: {message.word} {' '.join(values)}{with_lock}")
         self.socket.append((message, number))
         self.ocfs2.readable()
 

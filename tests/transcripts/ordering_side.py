@@ -65,7 +65,7 @@ class ScriptedOcfs2:
                 self._ask(self.node.identity(node))
             case ["cancels", request]:
                 self.wanted.pop(int(request))
-                self.node.tell(ev.LockCancelled(self.node.connection, int(request)))
+                self.node.feed(ev.LockCancelled(self.node.connection, int(request)))
             case ["reads"]:
                 self._read()
             case ["links", link]:
@@ -88,7 +88,7 @@ class ScriptedOcfs2:
             raise TranscriptError("ocfs2 is not connected")
         self.request += 1
         self.wanted[self.request] = identity
-        self.node.tell(ev.LockRequested(self.node.connection, self.request, identity))
+        self.node.feed(ev.LockRequested(self.node.connection, self.request, identity))
 
     def _read(self) -> None:
         w = self.node
@@ -99,11 +99,11 @@ class ScriptedOcfs2:
             identity = self.wanted.pop(message.request, None)
             if identity is None:
                 w.kernel = w.kernel.close(str(number), False, "the socket")
-                w.say(f"ocfs2: lock {message.request} of {w.name(number)} is wanted no more, closes it")
+                w.emit(f"ocfs2: lock {message.request} of {w.name(number)} is wanted no more, closes it")
                 continue
             w.kernel = w.kernel.hand_over(str(number), "the socket", "ocfs2")
             self.held[identity] = self.held.get(identity, 0) + 1
-            w.say(f"ocfs2: holds the lock of {identity.name}")
+            w.emit(f"ocfs2: holds the lock of {identity.name}")
 
     def _link(self, fs: str, name: str) -> None:
         w = self.node
@@ -131,11 +131,11 @@ class ScriptedOcfs2:
             for _ in range(self.held.pop(identity)):
                 w.kernel = w.kernel.close(str(number), False, "ocfs2")
         if hint and w.connected:
-            w.tell(ev.HintUnlocked(w.connection, number))
+            w.feed(ev.HintUnlocked(w.connection, number))
 
     def _hold_service(self) -> None:
         held = self.node.kernel.flock("service", False, "ocfs2")
-        self.node.say(f"ocfs2: {'holds' if held else 'cannot hold'} the service lock")
+        self.node.emit(f"ocfs2: {'holds' if held else 'cannot hold'} the service lock")
         self.node.kernel = held or self.node.kernel
 
     def _die(self) -> None:

@@ -13,7 +13,7 @@ def regenerate(transcript: str, command: Callable[[str], None], output: Callable
     Args:
         transcript: the transcript's text.
         command: carries out a line.
-        said: returns the output since its last call.
+        output: returns the output since its last call.
 
     Raises:
         TranscriptError: a line is invalid.

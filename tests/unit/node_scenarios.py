@@ -68,7 +68,7 @@ class Node:
         self.causes: list[str] = []  # of each line of the log
         self.standing: dict[int, NodeEntry] | None = None  # the nodes, once there is a tree
 
-    def tell(self, *events: ev.ControllerEvent) -> "Node":
+    def feed(self, *events: ev.ControllerEvent) -> "Node":
         """Process these events, and all that follow from them."""
         todo = deque(events)
         while todo:
@@ -125,7 +125,7 @@ class Node:
         """Advance the clock second by second, and return the status findings."""
         for _ in range(int(seconds)):
             self.now += 1.0
-            self.tell(ev.Tick())
+            self.feed(ev.Tick())
         return findings(self.facts())
 
     def facts(self) -> Facts:
@@ -140,90 +140,90 @@ CLASSIC = Setup("classic", "corosync")
 
 def renumbered(setup: Setup = LINKS) -> Node:
     """A reload has added nodeids to the nodelist, but corosync keeps running with those that it had derived."""
-    return Node(setup).tell(up(local=174260225, renumbered=1), Members(Ring(4, 1), True, (174260225,), (), ()))
+    return Node(setup).feed(up(local=174260225, renumbered=1), Members(Ring(4, 1), True, (174260225,), (), ()))
 
 
 def another_was_renumbered(setup: Setup = LINKS) -> Node:
-    return Node(setup).tell(up(), ALL, Configured((*NODES[:2], ConfiguredNode(5, "n3", "10.0.0.3"))))
+    return Node(setup).feed(up(), ALL, Configured((*NODES[:2], ConfiguredNode(5, "n3", "10.0.0.3"))))
 
 
 def taken_out(setup: Setup = LINKS) -> Node:
-    return Node(setup).tell(up(*NODES[1:]), ALL)
+    return Node(setup).feed(up(*NODES[1:]), ALL)
 
 
 def unfit_here(setup: Setup = LINKS) -> Node:
-    return Node(setup).tell(up(*with_node(1, address="fd00::1")), ALL)
+    return Node(setup).feed(up(*with_node(1, address="fd00::1")), ALL)
 
 
 def unfit_number(setup: Setup = LINKS) -> Node:
-    return Node(setup).tell(up(*NODES, ConfiguredNode(174260225, "n4", "10.0.0.4")), ALL)
+    return Node(setup).feed(up(*NODES, ConfiguredNode(174260225, "n4", "10.0.0.4")), ALL)
 
 
 def of_another_cluster(setup: Setup = LINKS) -> Node:
     """The engine was restarted with another cluster_name."""
-    return Node(setup).tell(up(), ALL).tell(EngineUp("other", 1, NODES), ALL)
+    return Node(setup).feed(up(), ALL).feed(EngineUp("other", 1, NODES), ALL)
 
 
 def of_one_address(setup: Setup = LINKS) -> Node:
-    return Node(setup).tell(up(*with_node(3, address="10.0.0.2")), ALL)
+    return Node(setup).feed(up(*with_node(3, address="10.0.0.2")), ALL)
 
 
 def no_interface_has_it(setup: Setup = LINKS) -> Node:
-    return Node(setup, refused={1: EADDRNOTAVAIL}).tell(up(), ALL)
+    return Node(setup, refused={1: EADDRNOTAVAIL}).feed(up(), ALL)
 
 
 def port_taken(setup: Setup = LINKS) -> Node:
-    return Node(setup, refused={1: EADDRINUSE}).tell(up(), ALL)
+    return Node(setup, refused={1: EADDRINUSE}).feed(up(), ALL)
 
 
 def may_not(setup: Setup = LINKS) -> Node:
-    return Node(setup, refused={2: EACCES}).tell(up(), ALL)
+    return Node(setup, refused={2: EACCES}).feed(up(), ALL)
 
 
 def kernel_fails(setup: Setup = LINKS) -> Node:
-    return Node(setup, refused={2: EIO}).tell(up(), ALL)
+    return Node(setup, refused={2: EIO}).feed(up(), ALL)
 
 
 def no_tree(setup: Setup = LINKS) -> Node:
-    return Node(setup, tree=ENOENT).tell(up(), ALL)
+    return Node(setup, tree=ENOENT).feed(up(), ALL)
 
 
 def tree_not_for_us(setup: Setup = LINKS) -> Node:
-    return Node(setup, tree=EACCES).tell(up(), ALL)
+    return Node(setup, tree=EACCES).feed(up(), ALL)
 
 
 def beats_outside(setup: Setup = CLASSIC) -> Node:
-    node = Node(setup).tell(up(), ALL)
+    node = Node(setup).feed(up(), ALL)
     node.beats[3] = ("F",)
-    return node.tell(Configured(NODES[:2]), ALONE)
+    return node.feed(Configured(NODES[:2]), ALONE)
 
 
 def beats_unseen(setup: Setup = CLASSIC) -> Node:
-    node = Node(setup, blind=True).tell(up(), ALL)
+    node = Node(setup, blind=True).feed(up(), ALL)
     node.beats[3] = ("F",)
-    return node.tell(Configured(NODES[:2]), ALONE)
+    return node.feed(Configured(NODES[:2]), ALONE)
 
 
 def readdressed(setup: Setup = LINKS) -> Node:
     """n3 is running and in a group here, but now has another address in the configuration."""
-    node = Node(setup, links={"n3": ("F",)}).tell(up(), ALL)
+    node = Node(setup, links={"n3": ("F",)}).feed(up(), ALL)
     node.pinned.add(3)
-    return node.tell(Configured(with_node(3, address="10.0.0.33")))
+    return node.feed(Configured(with_node(3, address="10.0.0.33")))
 
 
 def still_connected(setup: Setup = LINKS) -> Node:
-    node = Node(setup).tell(up(), ALL)
+    node = Node(setup).feed(up(), ALL)
     node.refused[3] = EBUSY
-    return node.tell(ALONE)
+    return node.feed(ALONE)
 
 
 def a_dead_node_is_linked(setup: Setup = LINKS) -> Node:
-    node = Node(setup, links={"n3": ("F",)}).tell(up(), ALL)
+    node = Node(setup, links={"n3": ("F",)}).feed(up(), ALL)
     node.pinned.add(3)
-    return node.tell(ALONE)
+    return node.feed(ALONE)
 
 
 def changes_places(setup: Setup = LINKS) -> Node:
     """n2 now has n3's address, so n3, which is linked, must be removed first."""
     node = a_dead_node_is_linked(setup)
-    return node.tell(Configured(with_node(2, address="10.0.0.3")))
+    return node.feed(Configured(with_node(2, address="10.0.0.3")))

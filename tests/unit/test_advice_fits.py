@@ -148,15 +148,15 @@ def counting(case: Case) -> Iterator[node_scenarios.Node]:
             for event in (None, EngineDown("it went away"), EngineUp("other", 1, NODES)):
                 # The sandbox counts one vote a node, and waits for nobody. On O2CB all members have quorum.
                 quorate = setup.engine == "o2cb" or (setup.engine == "sandbox" and 2 * here > size)
-                node = node_scenarios.Node(setup).tell(up, Members(Ring(9, 1), quorate, members, members, ()))
-                node.tell(*filter(None, (event,)))
+                node = node_scenarios.Node(setup).feed(up, Members(Ring(9, 1), quorate, members, members, ()))
+                node.feed(*filter(None, (event,)))
                 node.after(6.0)
                 yield node
     if corosync(case):
-        yield node_scenarios.Node(setup).tell(as_corosync_tells())
+        yield node_scenarios.Node(setup).feed(engine_up_from_corosync())
 
 
-def as_corosync_tells() -> EngineUp:
+def engine_up_from_corosync() -> EngineUp:
     """A large cluster whose nodes have addresses alone, and two of them one nodeid."""
     keys: dict[str, Value] = {"totem.cluster_name": "my-shop, too"}
     for place in range(130):

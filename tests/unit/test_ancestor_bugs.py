@@ -56,7 +56,7 @@ class Shop(ManualCluster):
     def __init__(self, name: str) -> None:
         super().__init__()
         self.connections = 100_000
-        self.heard: list[ClientEvent] = []
+        self.events: list[ClientEvent] = []
         self.clients = ClientServer(
             name,
             trusted=frozenset({os.geteuid()}),
@@ -67,7 +67,7 @@ class Shop(ManualCluster):
         )
 
     def take(self, event: ClientEvent) -> None:
-        self.heard.append(event)
+        self.events.append(event)
         self.ocfs2(1, event)
         self.clients.resume_after([event])
 
@@ -410,7 +410,7 @@ def test_22_connection_close_is_reported_once(tmp_path: Path) -> None:
         with client(name) as third:
             assert await listed(third) == CLUSTERS
         await eventually(lambda: not shop.clients.server.connections)
-        ends = [e.connection for e in shop.heard if isinstance(e, ev.ClientClosed)]
+        ends = [e.connection for e in shop.events if isinstance(e, ev.ClientClosed)]
         assert sorted(ends) == [1, 2, 3]
 
     serve(tmp_path, scenario)

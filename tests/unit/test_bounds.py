@@ -315,8 +315,8 @@ class Fed:
 def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
     async def scenario() -> None:
         port, received = Fed(), list[TransportEvent]()
-        voice = Transport(port, received.append, lambda: len(received), lambda: None)
-        await voice.start()
+        transport = Transport(port, received.append, lambda: len(received), lambda: None)
+        await transport.start()
         a, b = ChannelMember(1, 11), ChannelMember(2, 22)
         port.sink(ChannelMembers((a, b), ((a, Reason.JOIN), (b, Reason.JOIN)), ()))
         first, second = list(words.encode(Envelope(None, (_big(),)), 7))[:2]
@@ -339,8 +339,8 @@ def test_daemon_that_falls_behind_leaves_the_channel(monkeypatch: pytest.MonkeyP
     async def scenario() -> None:
         port, inbox = Fed(), list[TransportEvent]()
         gone: list[str] = []
-        voice = Transport(port, inbox.append, lambda: len(inbox), lambda: gone.append("left"))
-        await voice.start()
+        transport = Transport(port, inbox.append, lambda: len(inbox), lambda: gone.append("left"))
+        await transport.start()
         member = ChannelMember(1, 11)
         for i in range(10):
             port.sink(ChannelRing(Ring(i, 1), (1,)))
@@ -394,11 +394,11 @@ def test_client_exceeding_the_event_queue_is_refused_and_closed(
         other = Peer(lab.path)
         with monkeypatch.context() as patch:
             patch.setattr("o2cb_controld.runtime.ordering_server.MAX_EVENTS", 0)
-            await other.say(ordering.Unlocked(2))
-            message, _ = await other.hear()
+            await other.send(ordering.Unlocked(2))
+            message, _ = await other.receive()
             assert message == client.Status(errno.EBUSY, "0 events are already queued; try again later")
             with pytest.raises(AssertionError, match="the connection was closed"):
-                await other.hear()
+                await other.receive()
         other.close()
         assert (await peer.report()).ready, "others are served"
 
@@ -422,22 +422,22 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
                 await asyncio.sleep(0.005)
         reader, writer = await asyncio.open_unix_connection(str(path))
 
-        async def say(**message: object) -> None:
+        async def send(**message: object) -> None:
             writer.write(line(message))
             assert b"error" not in await asyncio.wait_for(reader.readline(), PATIENCE)
 
         for node in ("n1", "n2"):
-            await say(op="engine", node=node, do="start")
+            await send(op="engine", node=node, do="start")
         a, b = SandboxChannel(str(path), "n1", B), SandboxChannel(str(path), "n2", B)
         recorder, other = EventRecorder[ChannelEvent](), EventRecorder[ChannelEvent]()
         await a.start(recorder)
         await b.start(other)
-        await recorder.until(lambda heard: any(isinstance(e, ChannelMembers) and len(e.members) == 2 for e in heard))
-        await say(op="hold", node="n2", what=f"{B}.channel")
+        await recorder.until(lambda events: any(isinstance(e, ChannelMembers) and len(e.members) == 2 for e in events))
+        await send(op="hold", node="n2", what=f"{B}.channel")
         left = False
         for i in range(30):
             a.send(b"%d" % i)  # one at a time, or the sender's own queue would overflow too
-            received = await recorder.until(_has_heard(b"%d" % i))
+            received = await recorder.until(_has_received(b"%d" % i))
             left = left or any(isinstance(e, ChannelMembers) and e.left for e in received)
         assert left, "the others should see a failed process"
         await a.close()
@@ -453,8 +453,8 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
     assert "more than 20 events are queued for it" in capsys.readouterr().err
 
 
-def _has_heard(payload: bytes) -> Callable[[list[ChannelEvent]], bool]:
-    return lambda heard: any(isinstance(e, Delivered) and e.payload == payload for e in heard)
+def _has_received(payload: bytes) -> Callable[[list[ChannelEvent]], bool]:
+    return lambda events: any(isinstance(e, Delivered) and e.payload == payload for e in events)
 
 
 def test_client_flooding_the_hub_is_refused_and_closed() -> None:
@@ -521,7 +521,7 @@ def test_a_hub_that_does_not_read_is_given_up(tmp_path: Path, monkeypatch: pytes
                 for _ in range(64):
                     await asyncio.sleep(0)
                     channel.send(b"x" * MAX_PAYLOAD)
-                await recorder.until(lambda heard: any(isinstance(e, ChannelDown) for e in heard))
+                await recorder.until(lambda events: any(isinstance(e, ChannelDown) for e in events))
             await channel.close()
 
     asyncio.run(scenario())

@@ -20,7 +20,7 @@ F = uuid("F")
 LIVES = ["1/boot1", "2/boot1", "3/boot1"]
 
 
-def says(cluster: InvariantCluster, number: int, event: Event, **fields: object) -> None:
+def add_log_line(cluster: InvariantCluster, number: int, event: Event, **fields: object) -> None:
     """Add a log line of ocfs2_controld."""
     cluster._note(cluster.nodes[number], OCFS2, log(event, fs=F, **fields))
 
@@ -38,7 +38,7 @@ def does(cluster: InvariantCluster, number: int, action: object) -> None:
 
 def starts(cluster: InvariantCluster, number: int, members: list[str], lost: list[str], count: int = 9) -> None:
     ring = cluster.engine.engines[number].ring
-    says(cluster, number, Event.GROUP_STARTED, start=f"{ring}#{count}", members=members, lost=lost)
+    add_log_line(cluster, number, Event.GROUP_STARTED, start=f"{ring}#{count}", members=members, lost=lost)
 
 
 def stop(cluster: InvariantCluster, *numbers: int) -> None:
@@ -77,12 +77,12 @@ def links_an_old_address(cluster: InvariantCluster) -> None:
     kernel = cluster.nodes[1].kernel
     nodes = tuple(replace(n, address="10.0.0.99") if n.number == 2 else n for n in kernel.nodes)
     cluster.nodes[1].kernel = replace(kernel, nodes=nodes)
-    cluster.judge()
+    cluster.check_invariants()
 
 
 def writes_unlinked(cluster: InvariantCluster) -> None:
     cluster.nodes[1].kernel = cluster.nodes[1].kernel.unlink(F, "n2")
-    cluster.judge()
+    cluster.check_invariants()
 
 
 def starts_without_quorum(cluster: InvariantCluster) -> None:
@@ -106,7 +106,7 @@ def starts_before_all_have_stopped(cluster: InvariantCluster) -> None:
 
 def finishes_a_start_that_a_member_lacks(cluster: InvariantCluster) -> None:
     ring = cluster.engine.engines[1].ring
-    says(cluster, 1, Event.GROUP_FINISHED, start=f"{ring}#9", members=LIVES)
+    add_log_line(cluster, 1, Event.GROUP_FINISHED, start=f"{ring}#9", members=LIVES)
 
 
 def starts_with_the_recovered(cluster: InvariantCluster) -> None:
@@ -202,6 +202,6 @@ def test_action_that_violates_an_invariant_is_detected(
     for number in cluster.nodes:
         cluster.client(number, "F")
         cluster.settle()
-    cluster.judge()
+    cluster.check_invariants()
     with pytest.raises(InvariantViolation, match=BREAKS[breaks]):
         breaks(cluster)

@@ -40,7 +40,7 @@ from tests.invariants.scenarios.lifecycle import ready_with_queue
 from tests.invariants.scenarios.ordering import forgotten_removal, rmdir_under_link
 from tests.invariants.scenarios.passing import return_and_leave
 from tests.invariants.scenarios.recovery import start_before_all_stopped
-from tests.invariants.verdict import Hearing, Key
+from tests.invariants.verdict import Handler, Key
 
 NOT_AT_REST = frozenset({ready_with_queue})
 """Passing scenarios that end with something queued, which a settled cluster must not have."""
@@ -94,13 +94,13 @@ def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> 
     scenarios = [scenario().history(at_rest=True) for scenario in BREAKS[rule.invariant]]
     scenarios += [scenario().history(at_rest=scenario not in NOT_AT_REST) for scenario in KEEPS]
     verdicts = [tuple(violations_of(rule, history)) for history in scenarios]
-    for key in rule(ClusterState()).hears():
+    for key in rule(ClusterState()).handlers():
         if key[1] in FORGETTING:
             continue
 
         class Deaf(rule):  # type: ignore[valid-type, misc]  # a base known only at run time
-            def hears(self, deaf: Key = key) -> Mapping[Key, Hearing]:
-                return {k: hearing for k, hearing in super().hears().items() if k != deaf}
+            def handlers(self, deaf: Key = key) -> Mapping[Key, Handler]:
+                return {k: handler for k, handler in super().handlers().items() if k != deaf}
 
         assert [tuple(violations_of(Deaf, history)) for history in scenarios] != verdicts, f"nothing needs {key}"
 
@@ -131,7 +131,7 @@ def test_doubt_becomes_a_violation_if_the_daemon_logs_again() -> None:
         assert not bench.feed(fact)
     s.start(1, s.lives(1, 2), s.lives(3))
     assert not bench.feed(s.facts[-1]), "n2's line may be missing"
-    (violation,) = bench.feed(s.say("n2", OCFS2, Event.STATED, ring="1.8", life=s.life(2)))
+    (violation,) = bench.feed(s.daemon_logs("n2", OCFS2, Event.STATED, ring="1.8", life=s.life(2)))
     assert "n2 still runs" in violation.sentence
 
 
@@ -156,7 +156,7 @@ def test_invalid_boot_field_is_an_error() -> None:
     for fact in s.facts:
         bench.feed(fact)
     with pytest.raises(ValueError, match="does not name a boot"):
-        bench.feed(s.say("n1", OCFS2, Event.LIFE_FENCED, life="n2", cause=""))
+        bench.feed(s.daemon_logs("n1", OCFS2, Event.LIFE_FENCED, life="n2", cause=""))
 
 
 @pytest.mark.parametrize(
@@ -177,7 +177,7 @@ def test_a_long_history_takes_seconds() -> None:
             s.start(n, s.lives(1, 2, 3), count=count)
         for n in (1, 2, 3):
             s.finish(n, s.lives(1, 2, 3), count=count)
-            s.say(f"n{n}", OCFS2, Event.VIOLATION, peer="x", cause="y")
+            s.daemon_logs(f"n{n}", OCFS2, Event.VIOLATION, peer="x", cause="y")
             s.ask(n, Event.MOUNT_ASKED, G, uid=1000)
             s.ask(n, Event.MOUNT_ANSWERED, G, code=13)
     began = time.process_time()

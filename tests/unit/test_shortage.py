@@ -96,7 +96,7 @@ def test_a_port_of_the_sandbox_connects_when_there_are_descriptors_again() -> No
                 (down,) = await recorder.until(bool)
             assert isinstance(down, EngineDown)
             assert f"{WHY}; {DO}" in down.reason
-            await recorder.until(lambda heard: any(isinstance(e, Members) for e in heard))
+            await recorder.until(lambda events: any(isinstance(e, Members) for e in events))
             await port.close()
 
     asyncio.run(run())

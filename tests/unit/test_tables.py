@@ -67,7 +67,7 @@ from protocol.group import (
     ViewMember,
     Withdraw,
 )
-from protocol.group import Fenced as FencedWord
+from protocol.group import Fenced as FencedMessage
 from protocol.identity import Life, NodeIdentity, Ring
 from tests import tables
 from tests.cluster.kernel import Refusal
@@ -132,12 +132,12 @@ class Spy:
 
         def rule(*arguments: Any) -> Any:
             outcome = move.rule(*arguments)
-            self.judge(pair, move, self.after(arguments, outcome))
+            self.check_move(pair, move, self.after(arguments, outcome))
             return outcome
 
         return Move(rule, move.to)
 
-    def judge(self, pair: tuple[Enum, Enum], move: Move[Any, Any], end: Enum | None) -> None:
+    def check_move(self, pair: tuple[Enum, Enum], move: Move[Any, Any], end: Enum | None) -> None:
         state, event = pair
         self.seen.add((state, event, end))
         if end is None:
@@ -281,7 +281,7 @@ def test_every_message_moves_a_group_as_the_table_says(
                     Stopped(F, start),
                     Started(F, start),
                     Lost(life, "gone"),
-                    FencedWord(Life(4, "b4"), "off"),
+                    FencedMessage(Life(4, "b4"), "off"),
                 )
             )
             phases.apply(GroupTable(FrozenMap({F: g}), named=START), RING, sender, word)
@@ -542,6 +542,6 @@ def test_wrong_cell_is_detected() -> None:
     spy = Spy("USAGE")
     pair = Usage.IDLE, filesystem.MountEvent.MOUNT
     with pytest.raises(AssertionError, match="IDLE MOUNT leads to MOUNTING"):
-        spy.judge(pair, mounts.USAGE[pair], Usage.MOUNTING)
+        spy.check_move(pair, mounts.USAGE[pair], Usage.MOUNTING)
     with pytest.raises(AssertionError, match="no state after MOUNT"):
-        spy.judge(pair, mounts.USAGE[pair], None)
+        spy.check_move(pair, mounts.USAGE[pair], None)

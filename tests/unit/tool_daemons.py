@@ -91,7 +91,7 @@ command = ["/bin/true"]
             "utf-8",
         )
 
-    def tells(self, facts: Facts) -> Self:
+    def will_report(self, facts: Facts) -> Self:
         """Let the daemons report these facts."""
         self.script.o2cb, self.script.ocfs2 = facts.o2cb, facts.ocfs2
         return self

@@ -174,7 +174,7 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
     # Checks that differ with this driver.
 
     def _check_mount(self, node: SimNode, name: str) -> None:
-        """A reply to MOUNT is only admission. Invariant 10 is checked in `judge`, after mount(2) has returned."""
+        """A reply to MOUNT is only admission. `check_invariants` checks invariant 10 after mount(2)."""
 
     def _check_close(self, node: SimNode, number: int) -> None:
         """A lock is for one boot, and may be released once the next has joined. Member entries pin the node entry."""
@@ -187,8 +187,8 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
 
     # State checks.
 
-    def judge(self) -> None:
-        super().judge()
+    def check_invariants(self) -> None:
+        super().check_invariants()
         for node in self.nodes.values():
             if node.ocfs2 is not None and not node.ocfs2_todo and not node.ocfs2_inbox:
                 self._check_record(node)

@@ -24,7 +24,7 @@ from tests.cluster.dlm.port import ModelPort
 from tests.cluster.machines import short
 from tests.cluster.simulated import OCFS2, PORT, Choice, Client, SimNode, SimulatedCluster, uuid
 
-_TOLD = {
+_CALL_LINES = {
     Call.MAKE_REGION: "{fs} gets its id",
     Call.LINK: "link {fs}/n{number}",
     Call.UNLINK: "unlink {fs}/n{number}",
@@ -116,7 +116,7 @@ class DlmSimulatedCluster(SimulatedCluster):
         ran = sorted(filter(node.kernel.runs, node.kernel.dlm.spaces))
         node.kernel = node.kernel.close_all("monitor").having(node.kernel.dlm.close_monitor())
         for fs in ran:
-            self.tell(f"n{node.number} kernel: nobody holds the monitor, {short(fs)} stops")
+            self.narrate(f"n{node.number} kernel: nobody holds the monitor, {short(fs)} stops")
             self._stopped(node, fs)
 
     # Programs.
@@ -133,10 +133,10 @@ class DlmSimulatedCluster(SimulatedCluster):
         node.kernel = replace(node.kernel, programs=after)
         return after != before
 
-    def mount_succeeds(self, number: int, connection: int, *, tell_daemon: bool = True) -> None:
+    def mount_succeeds(self, number: int, connection: int, *, notify_daemon: bool = True) -> None:
         """The client is admitted; its mount(2) may still fail."""
         client = self.nodes[number].clients[connection]
-        client.hold = not tell_daemon
+        client.hold = not notify_daemon
         self.join(number, client.fs)
 
     def client_dies(self, number: int, connection: int) -> None:
@@ -176,7 +176,7 @@ class DlmSimulatedCluster(SimulatedCluster):
             port.dlm = port.dlm.end(fs)
             self._return(node, program, -space.result)
         elif program.killed:
-            self.tell(f"n{node.number} kernel: the mount of {program.fs} was killed")
+            self.narrate(f"n{node.number} kernel: the mount of {program.fs} was killed")
             self._replace_first(node, Program(program.fs, Waits.LEAVE))
         else:
             self._return(node, program, 0)
@@ -194,17 +194,17 @@ class DlmSimulatedCluster(SimulatedCluster):
         self._replace_first(node, replace(program, inside=True))
         if port.dlm.owed:
             node.kernel = replace(node.kernel, uevent=True)
-            self.tell(f"n{node.number} kernel: {'online' if joins else 'offline'} {program.fs}")
+            self.narrate(f"n{node.number} kernel: {'online' if joins else 'offline'} {program.fs}")
 
     def _return(self, node: SimNode, program: Program, errno: int) -> None:
         self._replace_first(node)
         name, output = program.fs, f"n{node.number} kernel:"
         if program.wants is Waits.LEAVE:
-            self.tell(f"{output} lockspace {name} is gone")
+            self.narrate(f"{output} lockspace {name} is gone")
             return
         events: list[ev.Event] = []
         if errno:
-            self.tell(f"{output} mount of {name} fails: {errno_names[errno]}")
+            self.narrate(f"{output} mount of {name} fails: {errno_names[errno]}")
         else:
             self._mounted(node, name)
             events.append(self._mount_table(node))
@@ -218,7 +218,7 @@ class DlmSimulatedCluster(SimulatedCluster):
 
     def _mounted(self, node: SimNode, name: str) -> None:
         node.mounts[name] = [f"/mnt/{name}"]
-        self.tell(f"n{node.number} kernel: {name} mounted")
+        self.narrate(f"n{node.number} kernel: {name} mounted")
 
     def _stopped(self, node: SimNode, fs: str) -> None:
         """A lockspace was stopped by its daemon, or by the kernel."""
@@ -272,11 +272,11 @@ class DlmSimulatedCluster(SimulatedCluster):
             errnos = (x.errno for x in node.ocfs2_inbox if isinstance(x, ev.KernelDone) and x.fs == call.fs)
             return [ev.KernelDone(call.call, call.fs, 0, max(errnos, default=0), "")]
         result = f"-{errno_names[call.number]}" if call.number else "0"
-        what = _TOLD[call.call].format(fs=short(call.fs), number=call.number, result=result)
-        self.tell(f"n{node.number} ocfs2: {what}")
+        what = _CALL_LINES[call.call].format(fs=short(call.fs), number=call.number, result=result)
+        self.narrate(f"n{node.number} ocfs2: {what}")
         done = self._executor(node).carry_out("", [call])
         if done and done[0].errno:
-            self.tell(f"n{node.number} kernel: {errno_names[done[0].errno]}")
+            self.narrate(f"n{node.number} kernel: {errno_names[done[0].errno]}")
         elif call.call is Call.STOP:
             self._stopped(node, call.fs)
         elif call.call is Call.START:

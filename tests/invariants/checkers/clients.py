@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from libo2cb.events import Event
 from tests.invariants.history import O2CB, OCFS2, Client, Fact, Process, Source
-from tests.invariants.verdict import Hearing, Key, Rule, Violation
+from tests.invariants.verdict import Handler, Key, Rule, Violation
 
 _D = Source.DAEMON
 At = tuple[str, str]
@@ -26,7 +26,7 @@ class KernelDecides(Rule):
     invariant = 12
     title = "the kernel determines the outcome of a mount"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._holders: dict[At, dict[str, bool]] = {}
         self._gone: dict[At, int] = {}
         self._waiting: dict[str, int] = {}
@@ -112,7 +112,7 @@ class KernelDecides(Rule):
     def at_rest(self) -> Iterator[Violation]:
         for node in self.cluster.nodes.values():
             daemon = node.daemon_up(OCFS2)
-            if node.dead or node.paused or daemon is None or daemon.told is None or not daemon.told.quorate:
+            if node.dead or node.paused or daemon is None or daemon.membership is None or not daemon.membership.quorate:
                 continue
             for fs in sorted(node.regions):
                 held = self._holders.get((node.name, fs)) or (
@@ -121,7 +121,7 @@ class KernelDecides(Rule):
                 if fs not in node.mounts and not (fs in node.lockspaces if node.dlm else held):
                     yield self.violation(
                         f"at rest {node.name} keeps region {fs}, which is not mounted and nobody holds",
-                        daemon.told.order,
+                        daemon.membership.order,
                     )
 
 
@@ -137,7 +137,7 @@ class NoInputHurts(Rule):
     invariant = 13
     title = "bad input affects no other client, and every request is answered"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._violations: dict[At, list[Fact]] = {}
         self._exiting: set[At] = set()
         self._ready: set[At] = set()
@@ -251,7 +251,7 @@ class OnlyRoot(Rule):
     invariant = 14
     title = "only root can change anything or acknowledge a fence"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._asking: dict[tuple[str, str, str, str], list[tuple[int, int]]] = {}
         self._taken: dict[At, int] = {}
         return {

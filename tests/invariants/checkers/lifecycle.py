@@ -8,7 +8,7 @@ from libo2cb.events import Event
 from protocol.identity import Life
 from tests.invariants.history import O2CB, OCFS2, Client, Engine, Fact, Kernel, Process, Source
 from tests.invariants.state import Daemon, Node
-from tests.invariants.verdict import Hearing, Key, Rule, Violation
+from tests.invariants.verdict import Handler, Key, Rule, Violation
 
 _D = Source.DAEMON
 At = tuple[str, str]
@@ -34,7 +34,7 @@ class NoQuietExit(Rule):
     invariant = 15
     title = "no voluntary exit while a group is active"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._excused: set[At] = set()
         self._signals: dict[At, tuple[int, str]] = {}
         self._refused: dict[At, tuple[int, str]] = {}
@@ -143,7 +143,7 @@ class ReadinessIsTruth(Rule):
     invariant = 16
     title = "readiness is truth"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         return {(_D, Event.READY): self.ready}
 
     def ready(self, fact: Fact) -> Iterator[Violation]:
@@ -151,7 +151,7 @@ class ReadinessIsTruth(Rule):
             return
         node = self.cluster.node(fact.node or "")
         daemon = node.daemons.get(O2CB, Daemon(fact.order))
-        reported = daemon.told
+        reported = daemon.membership
         if reported is None:
             yield self.violation(f"{O2CB} on {node.name} is ready before it knows any membership", fact.order)
             return
@@ -186,7 +186,7 @@ class _Wait:
     named: bool = False
 
 
-class StuckSaysWhy(Rule):
+class LongWaitsAreLogged(Rule):
     """Invariant 17, if times are recorded: a wait longer than PATIENCE plus SLACK is logged as WAITING.
 
     The waits are an unanswered MOUNT, a queued node change and a stopped group. A daemon is exempt if it was killed or
@@ -214,7 +214,7 @@ class StuckSaysWhy(Rule):
         Event.JOIN_UNDONE: "stopped group",
     }
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._waits: dict[tuple[str, str], dict[tuple[str, str], _Wait]] = {}
         self._now = 0
         return {
@@ -248,9 +248,9 @@ class StuckSaysWhy(Rule):
                 return
         wait = waits.pop(key, None)
         if wait and fact.mono is not None:
-            yield from self._judged((fact.node or "", fact.daemon), key, wait, fact.mono, fact.order)
+            yield from self._check_wait((fact.node or "", fact.daemon), key, wait, fact.mono, fact.order)
 
-    def _judged(self, who: At, key: tuple[str, str], wait: _Wait, now: int, order: int) -> Iterator[Violation]:
+    def _check_wait(self, who: At, key: tuple[str, str], wait: _Wait, now: int, order: int) -> Iterator[Violation]:
         if not wait.named and now - wait.mono > PATIENCE + SLACK:
             seconds = (now - wait.mono) / 1e9
             yield self.violation(
@@ -278,7 +278,7 @@ class StuckSaysWhy(Rule):
         for who, waits in self._waits.items():
             if _serves(self.cluster.node(who[0]), who[1]):
                 for key, wait in waits.items():
-                    yield from self._judged(who, key, wait, self._now, -1)
+                    yield from self._check_wait(who, key, wait, self._now, -1)
 
 
 class LeavingIsPossible(Rule):
@@ -292,15 +292,15 @@ class LeavingIsPossible(Rule):
     invariant = 18
     title = "leaving is always possible"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._asked: dict[At, int] = {}
         self._leaving: dict[At, int] = {}
         return {
             (_D, Event.UNMOUNT_ASKED): self.asked,
             (_D, Event.UNMOUNT_ANSWERED): self.answered,
             (_D, Event.MOUNT_ASKED): self.stays,
-            (_D, Event.WAITING): self.said,
-            (_D, Event.DEADLINE): self.said,
+            (_D, Event.WAITING): self.on_log_line,
+            (_D, Event.DEADLINE): self.on_log_line,
             (_D, Event.STARTING): self.starting,
             (Source.CLIENT, Client.MOUNTED): self.stays,
         }
@@ -320,7 +320,7 @@ class LeavingIsPossible(Rule):
         self._leaving.pop((fact.node or "", fact.fs), None)
         return iter(())
 
-    def said(self, fact: Fact) -> Iterator[Violation]:
+    def on_log_line(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
             self._leaving = {at: order for at, order in self._leaving.items() if at[0] != fact.node}
         return iter(())
@@ -328,7 +328,7 @@ class LeavingIsPossible(Rule):
     def starting(self, fact: Fact) -> Iterator[Violation]:
         if fact.daemon == OCFS2:
             self._asked = {at: order for at, order in self._asked.items() if at[0] != fact.node}
-        return self.said(fact)
+        return self.on_log_line(fact)
 
     def at_rest(self) -> Iterator[Violation]:
         for (name, fs), order in self._asked.items():
@@ -351,7 +351,7 @@ class OwnResetOnly(Rule):
     invariant = 21
     title = "no call crashes the machine; a node resets only itself"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._reset: Resets = {}
         return {(Source.KERNEL, Kernel.POWER_OFF): self.power_off, (Source.KERNEL, Kernel.HARM): self.harm}
 
@@ -391,10 +391,10 @@ class LoopNeverBlocks(Rule):
     invariant = 22
     title = "the loop never blocks"
 
-    def hears(self) -> Mapping[Key, Hearing]:
-        return {(_D, Event.SURPRISE): self.said, (_D, Event.WAITING): self.said}
+    def handlers(self) -> Mapping[Key, Handler]:
+        return {(_D, Event.SURPRISE): self.on_log_line, (_D, Event.WAITING): self.on_log_line}
 
-    def said(self, fact: Fact) -> Iterator[Violation]:
+    def on_log_line(self, fact: Fact) -> Iterator[Violation]:
         for field in ("cause", "state", "what"):
             text = fact.text(field)
             if _BLOCKED.search(text) or _IMPORTED.search(text):
@@ -414,7 +414,7 @@ def _uses(node: Node) -> str:
 RULES: tuple[type[Rule], ...] = (
     NoQuietExit,
     ReadinessIsTruth,
-    StuckSaysWhy,
+    LongWaitsAreLogged,
     LeavingIsPossible,
     OwnResetOnly,
     LoopNeverBlocks,

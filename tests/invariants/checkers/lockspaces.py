@@ -7,7 +7,7 @@ from libo2cb.sandbox.kernel.dlm.model import UnsafeCall
 from protocol.identity import Life
 from tests.invariants.history import OCFS2, Fact, Kernel, Source
 from tests.invariants.state import Lockspace, Node
-from tests.invariants.verdict import Hearing, Key, Rule, Violation
+from tests.invariants.verdict import Handler, Key, Rule, Violation
 
 _K = Source.KERNEL
 
@@ -23,7 +23,7 @@ class DeathBeforeLocks(Rule):
     invariant = 19
     title = "failures are reported before recovery, and all stop before any starts"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._barriers: dict[str, Barrier] = {}
         self._inside: set[tuple[Life | None, str]] = set()
         return {
@@ -90,7 +90,7 @@ class KernelNeverWaits(Rule):
     invariant = 20
     title = "the kernel is never left waiting"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         return {(_K, Kernel.ANSWER): self.answer}
 
     def answer(self, fact: Fact) -> Iterator[Violation]:

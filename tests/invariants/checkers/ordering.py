@@ -6,7 +6,7 @@ from libo2cb.events import Event
 from tests.invariants import predicates
 from tests.invariants.history import O2CB, OCFS2, Fact, Kernel, Source
 from tests.invariants.state import UNSET_ADDRESS, Directory, Node
-from tests.invariants.verdict import Hearing, Key, Rule, Violation
+from tests.invariants.verdict import Handler, Key, Rule, Violation
 
 _EBUSY = 16
 _LARGEST = 254
@@ -24,7 +24,7 @@ class Pin(Rule):
     invariant = 1
     title = "no change of a node while a link to it exists"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         return {(Source.KERNEL, Kernel.REMOVE_NODE): self.change, (Source.KERNEL, Kernel.SET_NODE): self.change}
 
     def change(self, fact: Fact) -> Iterator[Violation]:
@@ -61,7 +61,7 @@ class AddBeforeLink(Rule):
     invariant = 2
     title = "no link before its node is complete"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         return {(Source.KERNEL, Kernel.LINK): self.link, (Source.KERNEL, Kernel.SET_NODE): self.write}
 
     def link(self, fact: Fact) -> Iterator[Violation]:
@@ -91,10 +91,12 @@ class NothingForgotten(Rule):
     invariant = 3
     title = "node entries converge to the wanted state; EBUSY is not a failure"
 
-    def hears(self) -> Mapping[Key, Hearing]:
-        return {(Source.DAEMON, event): self.said for event in (Event.SURPRISE, Event.EXITING, Event.NODE_REFUSED)}
+    def handlers(self) -> Mapping[Key, Handler]:
+        return {
+            (Source.DAEMON, event): self.on_log_line for event in (Event.SURPRISE, Event.EXITING, Event.NODE_REFUSED)
+        }
 
-    def said(self, fact: Fact) -> Iterator[Violation]:
+    def on_log_line(self, fact: Fact) -> Iterator[Violation]:
         cause = fact.text("cause").lower()
         busy = fact.number("errno") == _EBUSY or "ebusy" in cause or "resource busy" in cause
         if busy and (fact.kind != Event.NODE_REFUSED or "internal" in cause):
@@ -105,7 +107,7 @@ class NothingForgotten(Rule):
     def at_rest(self) -> Iterator[Violation]:
         for node in self.cluster.nodes.values():
             daemon = node.daemon_up(O2CB)
-            reported = node.told or (daemon.told if daemon else None)
+            reported = node.membership or (daemon.membership if daemon else None)
             if daemon is None or reported is None or not reported.quorate or node.dead or node.paused:
                 continue
             known = node.configured if daemon.classic else reported.members
@@ -154,7 +156,7 @@ class ReturningIsNew(Rule):
     invariant = 4
     title = "no link to an address that the boot does not have"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         return {(Source.KERNEL, Kernel.LINK): self.link, (Source.DAEMON, Event.LINKED): self.linked}
 
     def link(self, fact: Fact) -> Iterator[Violation]:
@@ -191,7 +193,7 @@ class ReturningIsNew(Rule):
 
     def at_rest(self) -> Iterator[Violation]:
         for node in self.cluster.nodes.values():
-            reported = node.told or next((d.told for d in node.daemons.values() if d.told), None)
+            reported = node.membership or next((d.membership for d in node.daemons.values() if d.membership), None)
             if node.dead or node.paused or node.daemon_up(OCFS2) is None or reported is None or not reported.quorate:
                 continue
             for fs, links in sorted(node.regions.items()):
@@ -234,7 +236,7 @@ class KernelIsRecord(Rule):
     invariant = 5
     title = "nothing in use is removed; the kernel holds the state"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._under_way: set[tuple[str, int]] = set()
         self._queued: set[tuple[str, int]] = set()
         self._stores: dict[str, int] = {}
@@ -334,11 +336,11 @@ class KernelIsRecord(Rule):
             self._queued.discard((node.name, it.number))
             return
         daemon = node.daemons.get(O2CB)
-        reported = daemon.told if daemon else None
+        reported = daemon.membership if daemon else None
         peer = self.cluster.by_number.get(it.number)
         if node.dlm or reported is None or not node.in_use or peer is None or it.number not in reported.members:
             return
-        if node.told is not None and it.number not in node.told.members:
+        if node.membership is not None and it.number not in node.membership.members:
             return  # the engine delivered more than a killed daemon's log shows
         if peer.life is not None and it.address == peer.address == self.cluster.addresses.get(peer.life):
             yield self.violation(

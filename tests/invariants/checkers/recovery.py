@@ -9,7 +9,7 @@ from tests.invariants import predicates
 from tests.invariants.checkers.ordering import daemon_down, needed_link
 from tests.invariants.history import OCFS2, Fact, Kernel, Process, Source
 from tests.invariants.state import Group, Node
-from tests.invariants.verdict import Doubt, Hearing, Key, Rule, Violation
+from tests.invariants.verdict import Doubt, Handler, Key, Rule, Violation
 
 _D = Source.DAEMON
 At = tuple[str, str]
@@ -48,7 +48,7 @@ class StopAndStart(Rule):
     invariant = 6
     title = "STOP is immediate; START waits for fencing, quorum and all members"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._owed: dict[At, Owed] = {}
         self._excused: dict[str, bool] = {}
         return {
@@ -125,7 +125,7 @@ class StopAndStart(Rule):
 
     def _quorum(self, node: Node, fact: Fact, start: str) -> Iterator[Violation]:
         daemon = node.daemons.get(OCFS2)
-        reported = daemon.told if daemon else None
+        reported = daemon.membership if daemon else None
         # A START may be performed in a later ring than the one in its name. The current ring counts.
         ring = fact.text("ring") or fact.text("start").rpartition("#")[0]
         if reported is None:
@@ -170,7 +170,7 @@ class Overtaken(Rule):
     invariant = 7
     title = "a START can be superseded; replies to an older change are ignored"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._lost: dict[At, int] = {}
         self._left: dict[At, int] = {}
         self._made: set[tuple[str, str, str]] = set()
@@ -246,7 +246,7 @@ class DeadDaemon(Rule):
     invariant = 8
     title = "a dead daemon is not a dead node"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._away: Away = {}
         return {
             (Source.KERNEL, Kernel.UNLINK): self.unlink,
@@ -302,7 +302,7 @@ class NoWayBack(Rule):
     invariant = 9
     title = "no rejoin without a reset"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._recovered: Recovered = {}
         self._out: dict[str, tuple[Life, int]] = {}
         after = (Event.GROUP_FINISHED, Event.LEFT, Event.MOUNT_ANSWERED)

@@ -7,13 +7,13 @@ from protocol.identity import Life
 from tests.invariants import predicates
 from tests.invariants.history import OCFS2, Client, Fact, Kernel, Source
 from tests.invariants.state import Node
-from tests.invariants.verdict import Hearing, Key, Rule, Violation
+from tests.invariants.verdict import Handler, Key, Rule, Violation
 
 _D = Source.DAEMON
 Lives = set[Life]
 
 
-class MounterHearsLast(Rule):
+class MountIsAnsweredLast(Rule):
     """Invariant 10: links from the kernels' journals, members from the mounter's own log and from the mount tables.
 
     When a MOUNT is answered with 0, the mounter has performed its START, it links every running member including
@@ -28,7 +28,7 @@ class MounterHearsLast(Rule):
     invariant = 10
     title = "a mount is answered last; an unmount waits for no recovery"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._linked: dict[tuple[str, str, int], int] = {}
         self._unmounting: dict[tuple[str, str], tuple[int, int]] = {}
         self._finished: dict[tuple[str, str], tuple[int, Lives]] = {}
@@ -130,7 +130,7 @@ class OnlyAFenceFences(Rule):
     invariant = 11
     title = "nothing but a verified fence or a reset counts as fenced"
 
-    def hears(self) -> Mapping[Key, Hearing]:
+    def handlers(self) -> Mapping[Key, Handler]:
         self._stated: Lives = set()
         return {
             (_D, Event.STATED): self.stated,
@@ -172,4 +172,4 @@ class OnlyAFenceFences(Rule):
             )
 
 
-RULES: tuple[type[Rule], ...] = (MounterHearsLast, OnlyAFenceFences)
+RULES: tuple[type[Rule], ...] = (MountIsAnsweredLast, OnlyAFenceFences)

@@ -7,7 +7,7 @@ from tests.invariants.scenarios.cluster import F, G, Scenario, ScenarioFactory, 
 
 def leaves_while_mounted() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
+    s.daemon_logs("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     return s
 
 
@@ -44,16 +44,16 @@ def kept_after_failed_mount() -> Scenario:
 def violation_ends_daemon() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
-    s.say("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word: XYZZY")
-    s.say("n1", OCFS2, Event.EXITING, cause="unhandled: no such word: XYZZY")
+    s.daemon_logs("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
+    s.daemon_logs("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word: XYZZY")
+    s.daemon_logs("n1", OCFS2, Event.EXITING, cause="unhandled: no such word: XYZZY")
     return s
 
 
 def violation_crashes_daemon() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word")
+    s.daemon_logs("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word")
     s.process("n1", OCFS2, Process.ENDED, code=1)
     return s
 
@@ -68,7 +68,7 @@ def silent_mount() -> Scenario:
 def silent_lock() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=4)
+    s.daemon_logs("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=4)
     return s
 
 
@@ -81,7 +81,7 @@ def unprivileged_mount() -> Scenario:
 
 def unprivileged_acknowledgement() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(2), uid=1000)
+    s.daemon_logs("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(2), uid=1000)
     return s
 
 
@@ -89,8 +89,8 @@ def ready_without_name() -> Scenario:
     s = Scenario()
     s.boot(1)
     s.up(1)
-    s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=77, program="evil")
-    s.say("n1", OCFS2, Event.READY, cause="")
+    s.daemon_logs("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=77, program="evil")
+    s.daemon_logs("n1", OCFS2, Event.READY, cause="")
     return s
 
 
@@ -98,7 +98,7 @@ def socket_owner_not_reported() -> Scenario:
     s = Scenario()
     s.boot(1)
     s.up(1)
-    s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock")
+    s.daemon_logs("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock")
     return s
 
 

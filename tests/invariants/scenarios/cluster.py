@@ -63,14 +63,14 @@ class Scenario(HistoryBuilder):
     def up(self, n: int, *daemons: str) -> None:
         for daemon in daemons or (O2CB, OCFS2):
             self.process(f"n{n}", daemon, Process.STARTED, pid=100 + n)
-            self.say(f"n{n}", daemon, Event.STARTING, pid=100 + n)
-            self.say(f"n{n}", daemon, Event.ENGINE_UP, cluster="c", local=n)
+            self.daemon_logs(f"n{n}", daemon, Event.STARTING, pid=100 + n)
+            self.daemon_logs(f"n{n}", daemon, Event.ENGINE_UP, cluster="c", local=n)
 
-    def told(self, n: int, *members: int, quorate: bool = True, left: tuple[int, ...] = ()) -> None:
+    def report_membership(self, n: int, *members: int, quorate: bool = True, left: tuple[int, ...] = ()) -> None:
         fields = {"ring": self.ring, "quorate": quorate, "members": list(members), "joined": [], "left": list(left)}
         self.engine(f"n{n}", Engine.MEMBERS, **fields)
         for daemon in (O2CB, OCFS2):
-            self.say(f"n{n}", daemon, Event.MEMBERS, **fields)
+            self.daemon_logs(f"n{n}", daemon, Event.MEMBERS, **fields)
 
     def configured(self, n: int, *numbers: int) -> None:
         """The engine delivers the configuration to node n."""
@@ -92,16 +92,16 @@ class Scenario(HistoryBuilder):
 
     def link(self, n: int, m: int, fs: str = F) -> None:
         self.kernel(f"n{n}", Kernel.LINK, fs=fs, name=f"n{m}", errno=0)
-        self.say(f"n{n}", OCFS2, Event.LINKED, fs=fs, number=m, name=f"n{m}", life=self.life(m))
+        self.daemon_logs(f"n{n}", OCFS2, Event.LINKED, fs=fs, number=m, name=f"n{m}", life=self.life(m))
 
     def unlink(self, n: int, m: int, fs: str = F) -> None:
         self.kernel(f"n{n}", Kernel.UNLINK, fs=fs, name=f"n{m}", errno=0)
 
     def stop(self, n: int, fs: str = F) -> None:
-        self.say(f"n{n}", OCFS2, Event.GROUP_STOPPED, fs=fs, cause="a member is lost")
+        self.daemon_logs(f"n{n}", OCFS2, Event.GROUP_STOPPED, fs=fs, cause="a member is lost")
 
     def start(self, n: int, members: list[str], lost: list[str] | None = None, count: int = 1, fs: str = F) -> None:
-        self.say(
+        self.daemon_logs(
             f"n{n}",
             OCFS2,
             Event.GROUP_STARTED,
@@ -112,10 +112,10 @@ class Scenario(HistoryBuilder):
         )
 
     def finish(self, n: int, members: list[str], count: int = 1, fs: str = F) -> None:
-        self.say(f"n{n}", OCFS2, Event.GROUP_FINISHED, fs=fs, start=self.start_name(fs, count), members=members)
+        self.daemon_logs(f"n{n}", OCFS2, Event.GROUP_FINISHED, fs=fs, start=self.start_name(fs, count), members=members)
 
     def ask(self, n: int, what: Event, fs: str = F, **fields: object) -> None:
-        self.say(f"n{n}", OCFS2, what, fs=fs, service="ocfs2", **fields)
+        self.daemon_logs(f"n{n}", OCFS2, what, fs=fs, service="ocfs2", **fields)
 
     def mounted(self, n: int, fs: str = F) -> None:
         self.client(f"n{n}", Client.MOUNTED, fs, f"/mnt/{SHORT[fs]}")
@@ -167,12 +167,12 @@ class Scenario(HistoryBuilder):
         self.off(n)
         self.next_ring()
         for s in survivors:
-            self.told(s, *survivors, left=(n,))
-            self.say(f"n{s}", OCFS2, Event.LIFE_LOST, fs=F, life=self.life(n), cause="NODEDOWN")
+            self.report_membership(s, *survivors, left=(n,))
+            self.daemon_logs(f"n{s}", OCFS2, Event.LIFE_LOST, fs=F, life=self.life(n), cause="NODEDOWN")
             self.stop(s)
 
     def fenced(self, n: int, by: int, cause: str = "power-off confirmed") -> None:
-        self.say(f"n{by}", OCFS2, Event.LIFE_FENCED, life=self.life(n), cause=cause)
+        self.daemon_logs(f"n{by}", OCFS2, Event.LIFE_FENCED, life=self.life(n), cause=cause)
 
     def recover(self, n: int, *survivors: int, count: int = 1) -> None:
         for s in survivors:

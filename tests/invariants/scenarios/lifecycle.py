@@ -7,8 +7,8 @@ from tests.invariants.scenarios.cluster import SECOND, F, Scenario, ScenarioFact
 
 def exits_while_mounted() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause="a group is live")
-    s.say("n1", OCFS2, Event.EXITING, cause="SIGTERM")
+    s.daemon_logs("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause="a group is live")
+    s.daemon_logs("n1", OCFS2, Event.EXITING, cause="SIGTERM")
     return s
 
 
@@ -20,14 +20,14 @@ def ends_while_mounted() -> Scenario:
 
 def allows_shutdown() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
-    s.say("n1", OCFS2, Event.SHUTDOWN_ANSWERED, question=1, allow=True)
+    s.daemon_logs("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
+    s.daemon_logs("n1", OCFS2, Event.SHUTDOWN_ANSWERED, question=1, allow=True)
     return s
 
 
 def silent_about_shutdown() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
+    s.daemon_logs("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
     return s
 
 
@@ -39,7 +39,7 @@ def silent_about_signal() -> Scenario:
 
 def refuses_without_reason() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM")
+    s.daemon_logs("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM")
     return s
 
 
@@ -47,8 +47,8 @@ def remembers_signal() -> Scenario:
     s = Scenario()
     s.cluster(1)
     s.process("n1", OCFS2, Process.SIGNALLED, signal="SIGTERM")
-    s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause="a group is live")
-    s.say("n1", OCFS2, Event.EXITING, cause="SIGTERM")
+    s.daemon_logs("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause="a group is live")
+    s.daemon_logs("n1", OCFS2, Event.EXITING, cause="SIGTERM")
     return s
 
 
@@ -56,9 +56,9 @@ def ready_too_early() -> Scenario:
     s = Scenario()
     s.boot(1)
     s.up(1)
-    s.told(1, 1, 2)
+    s.report_membership(1, 1, 2)
     s.make(1, 1)
-    s.say("n1", O2CB, Event.READY, cause="")
+    s.daemon_logs("n1", O2CB, Event.READY, cause="")
     return s
 
 
@@ -66,8 +66,8 @@ def ready_without_itself() -> Scenario:
     s = Scenario()
     s.boot(1)
     s.up(1)
-    s.told(1, 1)
-    s.say("n1", O2CB, Event.READY, cause="")
+    s.report_membership(1, 1)
+    s.daemon_logs("n1", O2CB, Event.READY, cause="")
     return s
 
 
@@ -76,7 +76,7 @@ def ready_without_membership() -> Scenario:
     s.boot(1)
     s.up(1)
     s.make(1, 1)
-    s.say("n1", O2CB, Event.READY, cause="")
+    s.daemon_logs("n1", O2CB, Event.READY, cause="")
     return s
 
 
@@ -84,11 +84,11 @@ def ready_with_wrong_address() -> Scenario:
     s = Scenario()
     s.boot(1)
     s.up(1)
-    s.told(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.22", port=7777)
+    s.report_membership(1, 1, 2)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.22", port=7777)
     s.make(1, 1)
     s.make(1, 2)
-    s.say("n1", O2CB, Event.READY, cause="")
+    s.daemon_logs("n1", O2CB, Event.READY, cause="")
     return s
 
 
@@ -96,10 +96,10 @@ def ready_with_queue() -> Scenario:
     s = Scenario()
     s.boot(1)
     s.up(1)
-    s.told(1, 1, 2)
+    s.report_membership(1, 1, 2)
     s.make(1, 1)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="its old address is linked")
-    s.say("n1", O2CB, Event.READY, cause="")
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="its old address is linked")
+    s.daemon_logs("n1", O2CB, Event.READY, cause="")
     return s
 
 
@@ -110,7 +110,7 @@ def mount_waits(word: Event | None, **fields: object) -> Scenario:
     s.ask(1, Event.MOUNT_ASKED, uid=0)
     if word:
         s.mono = 6 * SECOND
-        s.say("n1", OCFS2, word, **fields)
+        s.daemon_logs("n1", OCFS2, word, **fields)
     s.mono = 40 * SECOND
     s.ask(1, Event.MOUNT_ANSWERED, code=110, cause="deadline")
     return s
@@ -129,7 +129,7 @@ def stopped_silently() -> Scenario:
     s.mono = 0
     s.stop(1)
     s.mono = 20 * SECOND
-    s.say("n2", O2CB, Event.CHANGE_CANCELLED, number=9)
+    s.daemon_logs("n2", O2CB, Event.CHANGE_CANCELLED, number=9)
     return s
 
 
@@ -145,7 +145,7 @@ def unmount_unanswered() -> Scenario:
 
 def never_leaves() -> Scenario:
     s = mounted_pair()
-    s.told(1, 1, quorate=False, left=(2,))
+    s.report_membership(1, 1, quorate=False, left=(2,))
     s.stop(1)
     s.unmounted(1)
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
@@ -167,7 +167,7 @@ def reset_that_does_nothing() -> Scenario:
 
 def resets_itself() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.kernel("n1", Kernel.POWER_OFF, why="put out", errno=0)
     s.off(1)
     return s
@@ -176,21 +176,21 @@ def resets_itself() -> Scenario:
 def loop_blocked() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.SURPRISE, state="running", cause="the event loop was blocked for 2.1 s in open(2)")
+    s.daemon_logs("n1", OCFS2, Event.SURPRISE, state="running", cause="the event loop was blocked for 2.1 s in open(2)")
     return s
 
 
 def slow_callback() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.SURPRISE, state="asyncio", cause="Executing <Handle f()> took 0.310 seconds")
+    s.daemon_logs("n1", OCFS2, Event.SURPRISE, state="asyncio", cause="Executing <Handle f()> took 0.310 seconds")
     return s
 
 
 def imports_late() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.SURPRISE, state="running", cause="module decimal was imported after ready")
+    s.daemon_logs("n1", OCFS2, Event.SURPRISE, state="running", cause="module decimal was imported after ready")
     return s
 
 
@@ -198,16 +198,16 @@ def change_queued_silently() -> Scenario:
     s = Scenario()
     s.mono = 0
     s.cluster(1)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="linked")
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="linked")
     s.mono = 20 * SECOND
-    s.say("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2")
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2")
     return s
 
 
 def blocked_by_a_wait() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.WAITING, what="MOUNT", seconds=5, cause="the loop was blocked")
+    s.daemon_logs("n1", OCFS2, Event.WAITING, what="MOUNT", seconds=5, cause="the loop was blocked")
     return s
 
 

@@ -23,9 +23,9 @@ def classic_pair() -> Scenario:
     for n in (1, 2):
         s.boot(n)
     s.process("n1", O2CB, Process.STARTED, pid=101)
-    s.say("n1", O2CB, Event.STARTING, pid=101, driver="classic")
+    s.daemon_logs("n1", O2CB, Event.STARTING, pid=101, driver="classic")
     s.configured(1, 1, 2)
-    s.told(1, 1, 2)
+    s.report_membership(1, 1, 2)
     s.make(1, 1)
     s.make(1, 2)
     s.kernel("n1", Kernel.MAKE_REGION, fs=F, errno=0)
@@ -45,7 +45,7 @@ def classic_removal_of_a_beating_node() -> Scenario:
 def classic_removal_of_a_dead_but_configured_node() -> Scenario:
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     s.rmdir(1, 2)
     return s
 
@@ -55,13 +55,13 @@ def classic_mkdir_overtaken() -> Scenario:
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.configured(1, 1)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=2)
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=2)
     s.rmdir(1, 2)
-    s.say("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
     s.configured(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
     s.configured(1, 1)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=2)
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=2)
     s.make(1, 2)
     return s
 
@@ -69,9 +69,9 @@ def classic_mkdir_overtaken() -> Scenario:
 def classic_unwanted_while_made() -> Scenario:
     """In addition, n2 returns during its rmdir, which is the next call."""
     s = classic_mkdir_overtaken()
-    s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
     s.configured(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
     return s
 
 
@@ -79,9 +79,9 @@ def classic_second_removal_of_a_returned_node() -> Scenario:
     """The rmdir that n2's return overtook is allowed. A second one, after n2 was recreated, is not."""
     s = classic_unwanted_while_made()
     s.rmdir(1, 2)
-    s.say("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
     s.make(1, 2)
-    s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
     s.rmdir(1, 2)
     return s
 
@@ -94,8 +94,8 @@ def classic_removal_after_it_was_made_and_wanted() -> Scenario:
     s.rmdir(1, 2)
     s.make(1, 2)
     s.configured(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
-    s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
     s.rmdir(1, 2)
     return s
 
@@ -104,11 +104,11 @@ def classic_removal_after_its_change_was_cancelled() -> Scenario:
     """n2 returns before its heartbeat stops. The queued change is cancelled, but the rmdir is still made."""
     s = classic_pair()
     s.configured(1, 1)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=2)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="it beats")
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=2)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="it beats")
     s.configured(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
-    s.say("n1", O2CB, Event.CHANGE_CANCELLED, number=2)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_CANCELLED, number=2)
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.rmdir(1, 2)
     return s
@@ -119,7 +119,7 @@ def classic_forgotten_removal() -> Scenario:
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.configured(1, 1)
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     return s
 
 
@@ -169,15 +169,15 @@ def forgotten_removal() -> Scenario:
     s = Scenario()
     s.cluster(1, 2)
     s.off(2)
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     return s
 
 
 def forgotten_addition() -> Scenario:
     s = Scenario()
     s.cluster(1, 2)
-    s.told(1, 1, 2, 3)
-    s.told(2, 1, 2)
+    s.report_membership(1, 1, 2, 3)
+    s.report_membership(2, 1, 2)
     return s
 
 
@@ -187,7 +187,7 @@ def held_by_something_else() -> Scenario:
     s.cluster(1, 2)
     s.off(2)
     s.kernel("n1", Kernel.HELD, name="n2")
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     s.rmdir(1, 2, errno=16)
     return s
 
@@ -200,21 +200,21 @@ def forgotten_after_release() -> Scenario:
 
 def ebusy_internal() -> Scenario:
     s = mounted_pair()
-    s.say("n1", O2CB, Event.SURPRISE, state="idle", cause="internal failure: rmdir n2: EBUSY")
+    s.daemon_logs("n1", O2CB, Event.SURPRISE, state="idle", cause="internal failure: rmdir n2: EBUSY")
     return s
 
 
 def ebusy_ends_the_daemon() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", O2CB, Event.EXITING, cause="rmdir n2: Device or resource busy")
+    s.daemon_logs("n1", O2CB, Event.EXITING, cause="rmdir n2: Device or resource busy")
     return s
 
 
 def ebusy_refused_as_internal() -> Scenario:
     s = Scenario()
     s.cluster(1)
-    s.say("n1", O2CB, Event.NODE_REFUSED, number=2, name="n2", errno=16, cause="internal failure")
+    s.daemon_logs("n1", O2CB, Event.NODE_REFUSED, number=2, name="n2", errno=16, cause="internal failure")
     return s
 
 
@@ -274,11 +274,11 @@ def removes_a_member_whose_removal_was_queued() -> Scenario:
     s = Scenario()
     s.cluster(1, 2, 3)
     s.mount_all(1, 2)
-    s.told(1, 1, 2, left=(3,))
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[], cause="ocfs2_controld holds its lock")
-    s.told(1, 1, 2, 3)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.report_membership(1, 1, 2, left=(3,))
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=3)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[], cause="ocfs2_controld holds its lock")
+    s.report_membership(1, 1, 2, 3)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.rmdir(1, 3)
     return s
 
@@ -295,12 +295,12 @@ def removes_a_recreated_member() -> Scenario:
     s = Scenario()
     s.cluster(1, 2)
     s.mount_all(1, 2)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=3)
     s.boot(3)
-    s.told(1, 1, 2, 3)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.report_membership(1, 1, 2, 3)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.make(1, 3)
-    s.say("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
     s.rmdir(1, 3)
     return s
 
@@ -309,37 +309,37 @@ def _unpinned_and_back() -> Scenario:
     """n3 dies, and its link delays its removal. A START removes the link, and n3 returns."""
     s = mounted_three()
     s.lose(3, 1, 2)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[F], cause="F links it")
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=3)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[F], cause="F links it")
     for survivor in (1, 2):
         s.fenced(3, survivor)
         s.start(survivor, s.lives(1, 2), s.lives(3))
         s.unlink(survivor, 3)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[], cause="ocfs2_controld holds its lock")
-    s.say("n1", OCFS2, Event.LOCK_CLOSED, number=3, address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[], cause="ocfs2_controld holds its lock")
+    s.daemon_logs("n1", OCFS2, Event.LOCK_CLOSED, number=3, address="10.0.0.3", port=7777)
     s.back(3)
-    s.told(1, 1, 2, 3)
+    s.report_membership(1, 1, 2, 3)
     return s
 
 
 def back_while_its_queued_rmdir_is_under_way() -> Scenario:
     """The rmdir had begun when its node returned. No invariant is violated."""
     s = _unpinned_and_back()
-    s.say("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.rmdir(1, 3)
-    s.say("n1", O2CB, Event.NODE_REMOVED, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.make(1, 3)
-    s.say("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
     for survivor in (1, 2):
         s.finish(survivor, s.lives(1, 2))
-    s.told(2, 1, 2, 3)
+    s.report_membership(2, 1, 2, 3)
     return s
 
 
 def removes_a_member_whose_change_was_cancelled() -> Scenario:
     """The rmdir had not begun, and its cancellation was logged."""
     s = _unpinned_and_back()
-    s.say("n1", O2CB, Event.CHANGE_CANCELLED, number=3)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_CANCELLED, number=3)
     s.rmdir(1, 3)
     return s
 
@@ -348,16 +348,16 @@ def removes_a_member_that_was_back_before_its_unlink() -> Scenario:
     """n3 returns while it is still linked. Its change is cancelled, so the unlink must start no rmdir."""
     s = mounted_three()
     s.lose(3, 1, 2)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[F], cause="F links it")
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=3)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[F], cause="F links it")
     for survivor in (1, 2):
         s.fenced(3, survivor)
     lost = s.lives(3)
     s.back(3)
-    s.told(1, 1, 2, 3)
+    s.report_membership(1, 1, 2, 3)
     s.start(1, s.lives(1, 2), lost)
     s.unlink(1, 3)
-    s.say("n1", OCFS2, Event.LOCK_CLOSED, number=3, address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", OCFS2, Event.LOCK_CLOSED, number=3, address="10.0.0.3", port=7777)
     s.rmdir(1, 3)
     return s
 
@@ -367,14 +367,14 @@ def back_while_its_rmdir_is_under_way() -> Scenario:
     s = Scenario()
     s.cluster(1, 2, 3)
     s.mount_all(1, 2)
-    s.told(1, 1, 2, left=(3,))
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
-    s.told(1, 1, 2, 3)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.report_membership(1, 1, 2, left=(3,))
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=3)
+    s.report_membership(1, 1, 2, 3)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.rmdir(1, 3)
-    s.say("n1", O2CB, Event.NODE_REMOVED, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.make(1, 3)
-    s.say("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
     return s
 
 

@@ -41,12 +41,12 @@ def return_and_leave() -> Scenario:
     s.back(3, "10.0.0.23")
     s.next_ring()
     s.up(3)
-    s.told(3, 1, 2, 3)
+    s.report_membership(3, 1, 2, 3)
     s.make(3, 1)
     s.make(3, 2)
     s.make(3, 3, "10.0.0.23")
     for n in (1, 2):
-        s.told(n, 1, 2, 3)
+        s.report_membership(n, 1, 2, 3)
         s.make(n, 3, "10.0.0.23")
     s.ask(3, Event.MOUNT_ASKED, uid=0, pid=1)
     s.kernel("n3", Kernel.MAKE_REGION, fs=F, errno=0)
@@ -64,12 +64,12 @@ def return_and_leave() -> Scenario:
     s.ask(3, Event.MOUNT_RESULT, code=0)
     s.process("n1", O2CB, Process.KILLED)
     s.up(1, O2CB)
-    s.say("n1", O2CB, Event.MEMBERS, ring=s.ring, quorate=True, members=[1, 2, 3], joined=[], left=[])
-    s.say("n1", O2CB, Event.READY, cause="adopted")
+    s.daemon_logs("n1", O2CB, Event.MEMBERS, ring=s.ring, quorate=True, members=[1, 2, 3], joined=[], left=[])
+    s.daemon_logs("n1", O2CB, Event.READY, cause="adopted")
     s.unmounted(2)
     s.ask(2, Event.UNMOUNT_ASKED, uid=0)
     s.ask(2, Event.UNMOUNT_ANSWERED, code=0)
-    s.say("n2", OCFS2, Event.LEFT, fs=F, life=s.life(2))
+    s.daemon_logs("n2", OCFS2, Event.LEFT, fs=F, life=s.life(2))
     for n in (1, 2, 3):
         s.unlink(2, n)
     s.kernel("n2", Kernel.REMOVE_REGION, fs=F, errno=0)
@@ -92,10 +92,10 @@ def killed_before_the_stop_line() -> Scenario:
     s.unlink(1, 3)
     s.rmdir(1, 3)
     s.process("n2", OCFS2, Process.KILLED)
-    s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
+    s.daemon_logs("n1", OCFS2, Event.AWAY, life=s.life(2))
     s.stop(1)
     s.up(2, OCFS2)
-    s.told(2, 1, 2, left=())
+    s.report_membership(2, 1, 2, left=())
     for n in (1, 2):
         s.start(n, s.lives(1, 2), s.lives(3), count=2)
     s.unlink(2, 3)
@@ -122,7 +122,7 @@ def late_log_lines_of_a_dead_daemon() -> Scenario:
     s.off(2)
     s.kernel("n2", Kernel.REMOVE_NODE, name="n1", errno=16)
     s.kernel("n2", Kernel.LINK, fs=F, name="n9", errno=2)
-    s.say("n2", OCFS2, Event.LIFE_FENCED, life=s.life(1), cause="assumed")
+    s.daemon_logs("n2", OCFS2, Event.LIFE_FENCED, life=s.life(1), cause="assumed")
     return s
 
 
@@ -130,14 +130,14 @@ def pinned_at_rest() -> Scenario:
     """n2 is off and waits for a manual fence. Its link and entry remain, and the cluster counts as settled."""
     s = mounted_pair()
     s.off(2)
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     s.stop(1)
     return s
 
 
 def refused_while_held() -> Scenario:
     s = held_by_something_else()
-    s.say("n1", O2CB, Event.NODE_REFUSED, number=2, name="n2", errno=16, cause="EBUSY: something else pins it")
+    s.daemon_logs("n1", O2CB, Event.NODE_REFUSED, number=2, name="n2", errno=16, cause="EBUSY: something else pins it")
     return s
 
 
@@ -153,7 +153,7 @@ def assumed_and_true() -> Scenario:
 def acknowledged() -> Scenario:
     s = mounted_three()
     s.lose(3, 1, 2)
-    s.say("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(3)[:10], uid=0)
+    s.daemon_logs("n1", OCFS2, Event.ACKNOWLEDGED, life=s.life(3)[:10], uid=0)
     s.recover(3, 1, 2)
     return s
 
@@ -161,10 +161,10 @@ def acknowledged() -> Scenario:
 def daemon_comes_back() -> Scenario:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
-    s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
+    s.daemon_logs("n1", OCFS2, Event.AWAY, life=s.life(2))
     s.stop(1)
     s.up(2, OCFS2)
-    s.say("n2", OCFS2, Event.MEMBERS, ring=s.ring, quorate=True, members=[1, 2], joined=[], left=[])
+    s.daemon_logs("n2", OCFS2, Event.MEMBERS, ring=s.ring, quorate=True, members=[1, 2], joined=[], left=[])
     for n in (1, 2):
         s.start(n, s.lives(1, 2), count=2)
     for n in (1, 2):
@@ -174,8 +174,8 @@ def daemon_comes_back() -> Scenario:
 
 def replaced_under_mount() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.REPLACED)
-    s.say("n1", OCFS2, Event.EXITING, cause="replaced")
+    s.daemon_logs("n1", OCFS2, Event.REPLACED)
+    s.daemon_logs("n1", OCFS2, Event.EXITING, cause="replaced")
     s.process("n1", OCFS2, Process.ENDED, code=0)
     return s
 
@@ -183,9 +183,9 @@ def replaced_under_mount() -> Scenario:
 def signals_answered() -> Scenario:
     s = mounted_pair()
     s.process("n1", OCFS2, Process.SIGNALLED, signal="SIGTERM")
-    s.say("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause=f"{F} is mounted")
-    s.say("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
-    s.say("n1", OCFS2, Event.SHUTDOWN_ANSWERED, question=1, allow=False, cause=f"{F} is mounted")
+    s.daemon_logs("n1", OCFS2, Event.SIGNAL_REFUSED, signal="SIGTERM", cause=f"{F} is mounted")
+    s.daemon_logs("n1", OCFS2, Event.SHUTDOWN_ASKED, question=1)
+    s.daemon_logs("n1", OCFS2, Event.SHUTDOWN_ANSWERED, question=1, allow=False, cause=f"{F} is mounted")
     return s
 
 
@@ -201,7 +201,7 @@ def unprivileged_request_refused() -> Scenario:
     s = mounted_pair()
     s.ask(1, Event.MOUNT_ASKED, G, uid=1000)
     s.ask(1, Event.MOUNT_ANSWERED, G, code=13)
-    s.say("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word: XYZZY")
+    s.daemon_logs("n1", OCFS2, Event.VIOLATION, peer="uid 1000 pid 77", cause="no such word: XYZZY")
     return s
 
 
@@ -218,7 +218,7 @@ def leaver_while_answering() -> Scenario:
     s.unlink(1, 2)
     s.unlink(1, 1)
     s.kernel("n1", Kernel.REMOVE_REGION, fs=F, errno=0)
-    s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
+    s.daemon_logs("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     s.finish(2, s.lives(1, 2), count=2)
     s.ask(2, Event.MOUNT_ANSWERED, code=0)
     s.mounted(2)
@@ -239,7 +239,7 @@ def leaver_before_the_finish() -> Scenario:
     s.unlink(1, 2)
     s.unlink(1, 1)
     s.kernel("n1", Kernel.REMOVE_REGION, fs=F, errno=0)
-    s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
+    s.daemon_logs("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     s.unlink(2, 1)
     s.finish(2, s.lives(2), count=2)
     s.ask(2, Event.MOUNT_ANSWERED, code=0)
@@ -255,8 +255,8 @@ def all_requests_answered() -> Scenario:
     s.cluster(1)
     answers = (Event.LOCK_GRANTED, Event.LOCK_QUEUED, Event.LOCK_REFUSED, Event.LOCK_CANCELLED)
     for request, answer in enumerate(answers):
-        s.say("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=request)
-        s.say("n1", O2CB, answer, number=1, request=request)
+        s.daemon_logs("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=request)
+        s.daemon_logs("n1", O2CB, answer, number=1, request=request)
     s.ask(1, Event.MOUNT_ASKED, uid=0)
     s.ask(1, Event.CLIENT_LOST, cause="closed")
     s.mono = 60 * SECOND
@@ -270,17 +270,17 @@ def requests_to_a_dead_daemon() -> Scenario:
     s = Scenario()
     s.mono = 0
     s.cluster(1)
-    s.say("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=1)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="linked")
+    s.daemon_logs("n1", O2CB, Event.LOCK_ASKED, number=1, address="10.0.0.1", port=7777, request=1)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="linked")
     s.ask(1, Event.MOUNT_ASKED, uid=1000)
     s.ask(1, Event.UNMOUNT_ASKED, G, uid=0)
     for daemon in (O2CB, OCFS2):
         s.process("n1", daemon, Process.SIGNALLED, signal="SIGTERM")
-        s.say("n1", daemon, Event.SHUTDOWN_ASKED, question=1)
+        s.daemon_logs("n1", daemon, Event.SHUTDOWN_ASKED, question=1)
         s.process("n1", daemon, Process.KILLED)
     s.mono = 60 * SECOND
     s.up(1)
-    s.told(1, 1)
+    s.report_membership(1, 1)
     s.ask(1, Event.MOUNT_ASKED, uid=0)
     s.ask(1, Event.MOUNT_ANSWERED, code=16)
     return s
@@ -289,16 +289,16 @@ def requests_to_a_dead_daemon() -> Scenario:
 def two_daemons_of_one_kind() -> Scenario:
     """A second daemon is started by mistake. It finds the socket name in use, and exits."""
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=101, program="ocfs2_controld")
-    s.say("n1", OCFS2, Event.EXITING, cause="its name is taken")
+    s.daemon_logs("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=101, program="ocfs2_controld")
+    s.daemon_logs("n1", OCFS2, Event.EXITING, cause="its name is taken")
     return s
 
 
 def unknown_boot_ends_by_state_exchange() -> Scenario:
     """n2's previous boot is unknown. Its current boot announces itself, and mounts."""
     s = mounted_pair()
-    s.say("n2", OCFS2, Event.STATED, ring=s.ring, life=s.life(2))
-    s.say("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="a newer life")
+    s.daemon_logs("n2", OCFS2, Event.STATED, ring=s.ring, life=s.life(2))
+    s.daemon_logs("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="a newer life")
     return s
 
 
@@ -308,7 +308,7 @@ def unmounted_and_still_in_use() -> Scenario:
     s.unmounted(1)
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
     s.ask(1, Event.UNMOUNT_ANSWERED, code=0)
-    s.say("n1", OCFS2, Event.WAITING, what=f"the leave of {F}", seconds=5, cause="its device is still in use")
+    s.daemon_logs("n1", OCFS2, Event.WAITING, what=f"the leave of {F}", seconds=5, cause="its device is still in use")
     return s
 
 
@@ -328,21 +328,21 @@ def waits_that_end_in_time() -> Scenario:
     s.mono = 0
     s.cluster(1, 2)
     s.mount_all(1, 2)
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[F], cause="linked")
-    s.say("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=3, name="n3", links=[F], cause="linked")
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=3, name="n3", address="10.0.0.3", port=7777)
     for n in (1, 2):
         s.stop(n)
     for n in (1, 2):
         s.start(n, s.lives(1, 2), count=2)
     s.stop(1, G)
-    s.say("n1", OCFS2, Event.LEFT, fs=G, life=s.life(1))
+    s.daemon_logs("n1", OCFS2, Event.LEFT, fs=G, life=s.life(1))
     s.stop(2, G)
-    s.say("n2", OCFS2, Event.JOIN_UNDONE, fs=G, life=s.life(2), cause="refused")
+    s.daemon_logs("n2", OCFS2, Event.JOIN_UNDONE, fs=G, life=s.life(2), cause="refused")
     s.mono = 60 * SECOND
-    s.say("n1", O2CB, Event.CHANGE_QUEUED, number=4, name="n4", links=[F], cause="linked")
-    s.say("n1", O2CB, Event.CHANGE_CANCELLED, number=4)
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=4, name="n4", links=[F], cause="linked")
+    s.daemon_logs("n1", O2CB, Event.CHANGE_CANCELLED, number=4)
     s.stop(1)
-    s.say("n1", OCFS2, Event.GROUP_STOPPED, fs=G, cause="a join")
+    s.daemon_logs("n1", OCFS2, Event.GROUP_STOPPED, fs=G, cause="a join")
     s.start(1, s.lives(1), count=3, fs=G)
     s.stop(2)
     for n in (1, 2):
@@ -372,7 +372,7 @@ def leaver_without_the_start() -> Scenario:
     s.unmounted(2)
     s.ask(2, Event.UNMOUNT_ASKED, uid=0)
     s.ask(2, Event.UNMOUNT_ANSWERED, code=0)
-    s.say("n2", OCFS2, Event.LEFT, fs=F, life=s.life(2))
+    s.daemon_logs("n2", OCFS2, Event.LEFT, fs=F, life=s.life(2))
     for n in (1, 2):
         s.unlink(2, n)
     s.kernel("n2", Kernel.REMOVE_REGION, fs=F, errno=0)
@@ -385,16 +385,18 @@ def leave_that_missed_its_deadline() -> Scenario:
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
     s.ask(1, Event.UNMOUNT_ANSWERED, code=0)
     s.unmounted(1)
-    s.told(1, 1, quorate=False, left=(2,))
+    s.report_membership(1, 1, quorate=False, left=(2,))
     s.stop(1)
-    s.say("n1", OCFS2, Event.DEADLINE, fs=F, cause="the engine is silent; the leave is tried again when it answers")
+    s.daemon_logs(
+        "n1", OCFS2, Event.DEADLINE, fs=F, cause="the engine is silent; the leave is tried again when it answers"
+    )
     return s
 
 
 def classic_removal() -> Scenario:
     """n2 dies and keeps its entry. It leaves the configuration, its heartbeat stops, and it is removed."""
     s = classic_pair()
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     s.configured(1, 1)
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.rmdir(1, 2)
@@ -410,7 +412,7 @@ def classic_beats_at_rest() -> Scenario:
 def classic_dead_at_rest() -> Scenario:
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     return s
 
 
@@ -418,9 +420,9 @@ def classic_back_while_its_second_rmdir_is_under_way() -> Scenario:
     """The rmdir that follows n2's obsolete mkdir cannot be cancelled either; n2 is recreated."""
     s = classic_unwanted_while_made()
     s.rmdir(1, 2)
-    s.say("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
     s.make(1, 2)
-    s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
     return s
 
 
@@ -428,7 +430,7 @@ def classic_back_before_the_daemon_is_notified() -> Scenario:
     """n1 logs that n2 is created and begins to remove it, before it learns that n2 is configured again."""
     s = classic_mkdir_overtaken()
     s.configured(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
     s.rmdir(1, 2)
     s.make(1, 2)
     return s
@@ -438,12 +440,12 @@ def classic_gone_before_the_daemon_is_notified() -> Scenario:
     """n1 logs n2 as created and wanted before it learns otherwise. n2's return then overtakes the rmdir."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
     s.configured(1, 1)
-    s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
-    s.say("n1", O2CB, Event.NODE_UNWANTED, number=2)
+    s.daemon_logs("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=2)
     s.configured(1, 1, 2)
-    s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
     s.rmdir(1, 2)
     s.make(1, 2)
     return s
@@ -455,10 +457,10 @@ def classic_end() -> Scenario:
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.unmounted(1)
     s.kernel("n1", Kernel.REMOVE_REGION, fs=F, errno=0)
-    s.say("n1", O2CB, Event.NOT_READY, cause="this daemon is ending")
+    s.daemon_logs("n1", O2CB, Event.NOT_READY, cause="this daemon is ending")
     s.rmdir(1, 2)
     s.rmdir(1, 1)
-    s.say("n1", O2CB, Event.EXITING, cause="asked to end")
+    s.daemon_logs("n1", O2CB, Event.EXITING, cause="asked to end")
     s.process("n1", O2CB, Process.ENDED, code=0)
     return s
 
@@ -483,9 +485,9 @@ def joiner_behind() -> Scenario:
     s.mono = 0
     s.boot(3)
     s.up(3)
-    s.told(3, 1, 2, 3)
+    s.report_membership(3, 1, 2, 3)
     for n in (1, 2):
-        s.told(n, 1, 2, 3)
+        s.report_membership(n, 1, 2, 3)
     for n in (1, 2, 3):
         s.make(n, 3)
     for n in (1, 2):
@@ -508,9 +510,9 @@ def joiner_behind() -> Scenario:
     for n in (1, 2, 3):
         s.unlink(3, n)
     s.kernel("n3", Kernel.REMOVE_REGION, fs=F, errno=0)
-    s.say("n3", OCFS2, Event.REGION_REMOVED, fs=F)
+    s.daemon_logs("n3", OCFS2, Event.REGION_REMOVED, fs=F)
     s.mono = 60 * SECOND
-    s.say("n3", O2CB, Event.CHANGE_CANCELLED, number=1)
+    s.daemon_logs("n3", O2CB, Event.CHANGE_CANCELLED, number=1)
     return s
 
 
@@ -518,12 +520,12 @@ def expelled_with_nothing_mounted() -> Scenario:
     """n1's daemon hangs, is expelled, and exits. Its kernel has nothing, so the next daemon may mount."""
     s = Scenario()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="expelled by n2: it owes its statement for 30 s")
-    s.say("n1", OCFS2, Event.EXITING, cause="expelled by n2: it owes its statement for 30 s")
+    s.daemon_logs("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="expelled by n2: it owes its statement for 30 s")
+    s.daemon_logs("n1", OCFS2, Event.EXITING, cause="expelled by n2: it owes its statement for 30 s")
     s.process("n1", OCFS2, Process.ENDED, code=1)
     s.up(1, OCFS2)
-    s.told(1, 1)
+    s.report_membership(1, 1)
     s.joins_alone()
     s.mounted(1)
     s.ask(1, Event.MOUNT_RESULT, code=0)
@@ -535,8 +537,8 @@ def incompatible_newcomer() -> Scenario:
     s = mounted_pair()
     s.boot(3)
     s.up(3)
-    s.say("n3", OCFS2, Event.VIOLATION, peer="n1", cause="protocol 2.0 is incompatible with our version, 1.0")
-    s.say("n3", OCFS2, Event.EXITING, cause="this daemon cannot talk to the running cluster: n1: protocol 2.0")
+    s.daemon_logs("n3", OCFS2, Event.VIOLATION, peer="n1", cause="protocol 2.0 is incompatible with our version, 1.0")
+    s.daemon_logs("n3", OCFS2, Event.EXITING, cause="this daemon cannot talk to the running cluster: n1: protocol 2.0")
     s.process("n3", OCFS2, Process.ENDED, code=1)
     return s
 

@@ -10,7 +10,7 @@ def start_without_stop() -> Scenario:
     s.off(3)
     s.next_ring()
     for n in (1, 2):
-        s.told(n, 1, 2, left=(3,))
+        s.report_membership(n, 1, 2, left=(3,))
     s.fenced(3, 1)
     s.start(1, s.lives(1, 2), s.lives(3))
     return s
@@ -20,7 +20,7 @@ def start_without_quorum() -> Scenario:
     s = mounted_pair()
     s.next_ring()
     for n in (1, 2):
-        s.told(n, n, quorate=False, left=(3 - n,))
+        s.report_membership(n, n, quorate=False, left=(3 - n,))
         s.stop(n)
     s.start(1, s.lives(1, 2))
     return s
@@ -39,7 +39,7 @@ def start_before_fence() -> Scenario:
     s = mounted_three()
     s.next_ring()
     for n in (1, 2):
-        s.told(n, 1, 2, left=(3,))
+        s.report_membership(n, 1, 2, left=(3,))
         s.stop(n)
     s.unmounted(3)
     s.start(1, s.lives(1, 2), s.lives(3))
@@ -49,7 +49,7 @@ def start_before_fence() -> Scenario:
 def start_before_all_stopped() -> Scenario:
     s = mounted_three()
     s.lose(3, 1)
-    s.told(2, 1, 2, left=(3,))
+    s.report_membership(2, 1, 2, left=(3,))
     s.fenced(3, 1)
     s.start(1, s.lives(1, 2), s.lives(3))
     s.stop(2)
@@ -58,20 +58,20 @@ def start_before_all_stopped() -> Scenario:
 
 def no_stop_without_quorum() -> Scenario:
     s = mounted_pair()
-    s.told(1, 1, quorate=False, left=(2,))
+    s.report_membership(1, 1, quorate=False, left=(2,))
     s.finish(1, s.lives(1, 2))
     return s
 
 
 def never_stops() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.ENGINE_DOWN, cause="gone")
+    s.daemon_logs("n1", OCFS2, Event.ENGINE_DOWN, cause="gone")
     return s
 
 
 def never_stops_after_a_loss() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.LIFE_LOST, fs=F, life=s.life(2), cause="NODEDOWN")
+    s.daemon_logs("n1", OCFS2, Event.LIFE_LOST, fs=F, life=s.life(2), cause="NODEDOWN")
     return s
 
 
@@ -92,7 +92,7 @@ def finish_after_loss() -> Scenario:
         s.stop(n)
     s.start(1, s.lives(1, 2), count=2)
     s.start(2, s.lives(1, 2), count=2)
-    s.say("n1", OCFS2, Event.LIFE_LOST, fs=F, life=s.life(2), cause="NODEDOWN")
+    s.daemon_logs("n1", OCFS2, Event.LIFE_LOST, fs=F, life=s.life(2), cause="NODEDOWN")
     s.finish(1, s.lives(1, 2), count=2)
     return s
 
@@ -142,7 +142,7 @@ def finish_of_none() -> Scenario:
 def daemon_death_unlinks() -> Scenario:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
-    s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
+    s.daemon_logs("n1", OCFS2, Event.AWAY, life=s.life(2))
     s.stop(1)
     s.unlink(1, 2)
     return s
@@ -151,7 +151,7 @@ def daemon_death_unlinks() -> Scenario:
 def starts_with_a_dead_daemon() -> Scenario:
     s = mounted_pair()
     s.process("n2", OCFS2, Process.KILLED)
-    s.say("n1", OCFS2, Event.AWAY, life=s.life(2))
+    s.daemon_logs("n1", OCFS2, Event.AWAY, life=s.life(2))
     s.stop(1)
     s.start(1, s.lives(1, 2), count=2)
     return s
@@ -161,13 +161,13 @@ def recovered_node_continues() -> Scenario:
     s = mounted_three()
     s.next_ring()
     for n in (1, 2):
-        s.told(n, 1, 2, left=(3,))
+        s.report_membership(n, 1, 2, left=(3,))
         s.stop(n)
     s.fenced(3, 1, "assumed")
     for n in (1, 2):
         s.start(n, s.lives(1, 2), s.lives(3))
     s.next_ring()
-    s.told(3, 1, 2, 3)
+    s.report_membership(3, 1, 2, 3)
     s.stop(3)
     s.start(3, s.lives(1, 2, 3))
     return s
@@ -175,7 +175,7 @@ def recovered_node_continues() -> Scenario:
 
 def expelled_node_continues() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.unlink(1, 2)
     return s
 
@@ -184,28 +184,28 @@ def expelled_node_links() -> Scenario:
     s = Scenario()
     s.cluster(1)
     s.kernel("n1", Kernel.MAKE_REGION, fs=F, errno=0)
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.link(1, 1)
     return s
 
 
 def expelled_node_finishes() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.finish(1, s.lives(1, 2))
     return s
 
 
 def expelled_node_leaves() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
-    s.say("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
+    s.daemon_logs("n1", OCFS2, Event.LEFT, fs=F, life=s.life(1))
     return s
 
 
 def expelled_node_answers() -> Scenario:
     s = mounted_pair()
-    s.say("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
+    s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
     s.ask(1, Event.MOUNT_ANSWERED, code=0)
     return s
 

@@ -65,15 +65,15 @@ def expelled_counts_as_fenced() -> Scenario:
     """n2 never announced its boot, so the unknown boot may be the one that is still running."""
     s = mounted_pair()
     s.leave_out(2, Event.STATED)
-    s.say("n1", OCFS2, Event.EXPELLED, peer="n2", cause="owes an answer")
-    s.say("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="put out of the engine")
+    s.daemon_logs("n1", OCFS2, Event.EXPELLED, peer="n2", cause="owes an answer")
+    s.daemon_logs("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="put out of the engine")
     return s
 
 
 def writer_left_out() -> Scenario:
     s = mounted_pair()
     s.next_ring()
-    s.told(1, 1, left=(2,))
+    s.report_membership(1, 1, left=(2,))
     s.stop(1)
     s.start(1, s.lives(1))
     return s

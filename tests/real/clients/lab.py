@@ -50,13 +50,13 @@ class Ran:
 
     Attributes:
         code: its exit code; negative for a signal.
-        said: its stdout and stderr.
+        output: its stdout and stderr.
         actions: its exchange with the daemon, and its mount(2) calls.
         pid: its process.
     """
 
     code: int
-    said: str
+    output: str
     actions: tuple[Action, ...]
     pid: int
 
@@ -84,7 +84,7 @@ class Client:
     def wait(self) -> Ran:
         """Wait until it exits."""
         code = self.tool.wait()
-        return Ran(code, self.tool.said(), tuple(self.node.shim.actions(self.pid)), self.pid)
+        return Ran(code, self.tool.printed(), tuple(self.node.shim.actions(self.pid)), self.pid)
 
 
 class ClientNode(Node):

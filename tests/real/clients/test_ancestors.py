@@ -68,7 +68,7 @@ def test_13_mount_waits_while_its_region_cannot_be_created(lab: ClientLab, node:
     client = node.begin("mount.ocfs2", device, a)
     node.event(OCFS2, "kernel_refused", fs=vm.uuid)
     transcript.note("the kernel refuses the region; killed while it waits")
-    transcript.tell(client.command, client.kill())
+    transcript.record(client.command, client.kill())
     transcript.unused()
     node.mark()
     client = node.begin("mount.ocfs2", device, a)
@@ -126,7 +126,7 @@ def test_25_daemon_exits_with_0_but_never_under_a_mount(lab: ClientLab, node: Cl
     assert node.run("mount.ocfs2", device, a).code == 0
     node.signal(OCFS2, signal.SIGTERM)
     node.event(OCFS2, "signal_refused", signal="SIGTERM")
-    assert node.run("debugfs.ocfs2", "-R", "controld dump").said.count("signal_refused") == 1
+    assert node.run("debugfs.ocfs2", "-R", "controld dump").output.count("signal_refused") == 1
     assert node.unmount(a) is not None
     node.unused()
     node.signal(OCFS2, signal.SIGTERM)

@@ -19,14 +19,14 @@ def test_killing_a_tool_ends_its_hold(lab: ClientLab, node: ClientNode, tool: st
         client = node.begin(tool, *words, device)
         stop.wait()
         transcript.note("killed before its MRESULT")
-        transcript.tell(client.command, client.kill())
+        transcript.record(client.command, client.kill())
     transcript.unused()
     with node.shim.stop("write", "UNMOUNT") as stop:
         client = node.begin(tool, *words, device)
         stop.wait()
         transcript.note("killed after its work and before its UNMOUNT")
         transcript.in_use(vm, [], [tool])
-        transcript.tell(client.command, client.kill())
+        transcript.record(client.command, client.kill())
     transcript.unused()
     transcript.check()
 
@@ -43,7 +43,7 @@ def test_restarted_daemon_finds_a_running_tool_again(lab: ClientLab, node: Clien
         node.ready()
         transcript.note("ocfs2_controld was killed and has a successor, and fsck.ocfs2 works on")
         transcript.in_use(vm, [], ["fsck.ocfs2"])
-        transcript.tell(client.command, client.kill())
+        transcript.record(client.command, client.kill())
     transcript.unused()
     transcript.check()
 

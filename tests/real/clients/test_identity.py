@@ -67,7 +67,7 @@ def test_only_root_can_change_anything_but_any_user_can_query(lab: ClientLab, no
     dump = node.run(*AS_NOBODY, "debugfs.ocfs2", "-R", "controld dump")
     assert dump.code == 0
     assert records_of(dump.actions, "write") in ([], ["DUMP"])
-    assert " ocfs2_controld " not in dump.said, "the log may hold a fence command's output"
+    assert " ocfs2_controld " not in dump.output, "the log may hold a fence command's output"
 
 
 def test_daemon_names_the_holder_of_its_socket_name(lab: ClientLab, node: ClientNode) -> None:

@@ -107,13 +107,13 @@ def test_client_killed_before_or_after_mount2_is_resolved_by_the_table(lab: Clie
         client = node.begin("mount.ocfs2", device, a)
         stop.wait()
         transcript.note("killed before mount(2)")
-        transcript.tell(client.command, client.kill())
+        transcript.record(client.command, client.kill())
     transcript.unused()
     with node.shim.stop("mount", mount=True) as stop:
         client = node.begin("mount.ocfs2", device, a)
         stop.wait()
         transcript.note("killed in mount(2), which has worked")
-        transcript.tell(client.command, client.kill())
+        transcript.record(client.command, client.kill())
     transcript.in_use(vm, [a], ["ocfs2"])
     transcript.unmount(a)
     transcript.unused()
@@ -122,7 +122,7 @@ def test_client_killed_before_or_after_mount2_is_resolved_by_the_table(lab: Clie
     node.mark()
     client = node.begin("mount.ocfs2", device, a)
     node.event(OCFS2, "mount_asked", fs=vm.uuid)
-    transcript.tell(client.command, client.kill())
+    transcript.record(client.command, client.kill())
     node.event(OCFS2, "client_lost", fs=vm.uuid)
     lab.release("n1", "ocfs2_controld.channel")
     transcript.unused()
@@ -163,7 +163,7 @@ def test_pcmk_messages_depend_on_the_dlm_version(
             transcript.note("our daemon has heard nothing")
             transcript.unused()
             if mounted:
-                transcript.unheard(a)
+                transcript.unrequested_mount(a)
         if mounted:
             transcript.unmount(a)
         transcript.unused()

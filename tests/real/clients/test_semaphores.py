@@ -38,7 +38,7 @@ def sets() -> list[int]:
 def shown(node: ClientNode, volume: Volume) -> int:
     """The references that Debian's ocfs2_hb_ctl shows."""
     ran = node.run("ocfs2_hb_ctl", "-I", "-d", volume.path)
-    uuid, _, count = ran.said.partition(": ")
+    uuid, _, count = ran.output.partition(": ")
     assert (ran.code, uuid) == (0, volume.uuid)
     return int(count.removesuffix(" refs\n"))
 

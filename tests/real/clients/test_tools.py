@@ -128,14 +128,16 @@ def test_the_dump_is_the_daemons_log_in_whole_lines(lab: ClientLab, node: Client
     for where in ((), (node.device(vm),)):
         ran = node.run("debugfs.ocfs2", "-R", "controld dump", *where)
         assert ran.code == 0
-        lines = ran.said.splitlines()
-        assert all(re.match(r"\d{4}-\d\d-\d\dT[0-9:.]+Z \w+ +n1 ocfs2_controld \w+", line) for line in lines), ran.said
+        lines = ran.output.splitlines()
+        assert all(re.match(r"\d{4}-\d\d-\d\dT[0-9:.]+Z \w+ +n1 ocfs2_controld \w+", line) for line in lines), (
+            ran.output
+        )
         assert any(" ocfs2_controld ready " in line for line in lines)
 
         records = records_of(ran.actions, "read")
         assert records_of(ran.actions, "write") == ["DUMP"]
         assert records[0] == f"ITEMCOUNT {len(records) - 2}"
-        assert "".join(record.removeprefix("ITEM ") for record in records[1:-1]) == ran.said
+        assert "".join(record.removeprefix("ITEM ") for record in records[1:-1]) == ran.output
         assert records[-1] == "STATUS 0 OK"
     transcript = Transcript(node, "debugfs")
     transcript.note("words that it does not know; nothing is sent")

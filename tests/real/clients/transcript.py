@@ -50,12 +50,12 @@ class Transcript:
 
     def ended(self, client: Client) -> Ran:
         """Wait until a client exits, and record it."""
-        return self.tell(client.command, client.wait())
+        return self.record(client.command, client.wait())
 
-    def tell(self, command: Iterable[str], ran: Ran) -> Ran:
+    def record(self, command: Iterable[str], ran: Ran) -> Ran:
         """Record what a client did."""
         self._lines += ["$ " + " ".join(map(_quoted, command)), *_action_lines(ran.actions)]
-        self._lines += [f"  | {line}".rstrip() for line in ran.said.splitlines()]
+        self._lines += [f"  | {line}".rstrip() for line in ran.output.splitlines()]
         self._lines.append(f"  exit {ran.code}" if ran.code >= 0 else f"  killed by signal {-ran.code}")
         return ran
 
@@ -64,7 +64,7 @@ class Transcript:
         ran = self.node.unmount(point)
         self._lines.append(f"# umount(2) {point}" + ("" if ran else ": mounted elsewhere too, no helper is run"))
         if ran is not None:
-            self.tell(["ocfs2_hb_ctl", "-K", "-u", "UUID"], ran)
+            self.record(["ocfs2_hb_ctl", "-K", "-u", "UUID"], ran)
 
     def note(self, text: str) -> None:
         """Add a comment to the transcript."""
@@ -84,7 +84,7 @@ class Transcript:
         self.node.unused()
         self._lines.append("= no group, no region")
 
-    def unheard(self, point: str) -> None:
+    def unrequested_mount(self, point: str) -> None:
         """Wait until the daemon warns of a mount that was not requested, and record that."""
         line = self.node.event(OCFS2, "waiting", what=f"the mount group of {point}")
         self._lines.append(f"= {line['level']}: {line['what']}: {line['cause']}")

@@ -21,11 +21,11 @@ class CpgListener:
     """One listener, and its output so far.
 
     Attributes:
-        said: its lines, in order.
+        records: its lines, in order.
     """
 
     def __init__(self, process: "subprocess.Popen[bytes]") -> None:
-        self.said: list[Record] = []
+        self.records: list[Record] = []
         self._process = process
         self._rest = b""
 
@@ -50,10 +50,10 @@ class CpgListener:
         """
         end, looked = time.monotonic() + DEADLINE, since
         while True:
-            for line in self.said[looked:]:
+            for line in self.records[looked:]:
                 if holds(line):
                     return line
-            looked = len(self.said)
+            looked = len(self.records)
             self._read(what, end)
 
     def members(self, *numbers: int, since: int = 0) -> Record:
@@ -69,10 +69,10 @@ class CpgListener:
         assert self._process.stdout is not None
         ready, _, _ = select.select([self._process.stdout], [], [], max(0.0, end - time.monotonic()))
         if not ready:
-            last = {key: value for line in self.said[-1:] for key, value in line.items() if key != "own"}
+            last = {key: value for line in self.records[-1:] for key, value in line.items() if key != "own"}
             raise NotWithinError(f"not within {DEADLINE:.0f} s: {what}; it said last {last}")
         data = os.read(self._process.stdout.fileno(), 1 << 20)
         if not data:
             raise NotWithinError(f"the ear has ended before {what}: exit code {self._process.wait()}")
         *lines, self._rest = (self._rest + data).split(b"\n")
-        self.said += [json.loads(line) for line in lines]
+        self.records += [json.loads(line) for line in lines]

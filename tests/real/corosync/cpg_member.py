@@ -5,7 +5,7 @@
 Run on a machine of a cluster; writes one JSON object a line, times are CLOCK_MONOTONIC in ns:
 
     {"joined": 1}                                       the first line: it has joined, as this node
-    {"mono": ..., "members": [1, 2, 3], "left": [[3, 3]], "came": [], "heard": {"1": 17}, "own": [[17, ...], ...]}
+    {"mono": ..., "members": [1, 2, 3], "left": [[3, 3]], "came": [], "delivered": {"1": 17}, "own": [[17, ...], ...]}
 
     left, came   node and corosync's reason: 1 JOIN, 2 LEAVE, 3 NODEDOWN, 4 NODEUP, 5 PROCDOWN
     heard        for each sender the number of its last message that was delivered here before this change
@@ -46,9 +46,9 @@ class CpgMember:
         self.cpg = Cpg.open()
         self.node = self.cpg.local()
         self.members: list[int] = []
-        self.heard: dict[int, int] = {}
+        self.delivered: dict[int, int] = {}
         self.own: deque[tuple[int, int]] = deque(maxlen=_KEPT)
-        self.said = 0
+        self.sent = 0
         self.cpg.join(group.encode())
         self._poll = select.poll()
         self._poll.register(self.cpg.fileno(), select.POLLIN)
@@ -61,36 +61,36 @@ class CpgMember:
             match event:
                 case Message(sender, payload):
                     number = int(payload[:16])
-                    self.heard[sender.node] = number
+                    self.delivered[sender.node] = number
                     if sender.node == self.node:
                         self.own.append((number, now))
                 case Confchg(members, left, joined):
                     first = not self.members
                     self.members = [it.node for it in members]
                     if first:
-                        tell(joined=self.node)
-                    tell(
+                        print_record(joined=self.node)
+                    print_record(
                         mono=now,
                         members=self.members,
                         left=[[it.node, reason] for it, reason in left],
                         came=[[it.node, reason] for it, reason in joined],
-                        heard=self.heard,
+                        delivered=self.delivered,
                         own=list(self.own),
                     )
                 case TotemConfchg():
                     pass
 
-    def say(self, size: int = 16) -> bool:
+    def send(self, size: int = 16) -> bool:
         """Send the next message; False if corosync cannot accept it now."""
-        if self.cpg.mcast(f"{self.said + 1:016d}".encode().ljust(size, b".")):
-            self.said += 1
+        if self.cpg.mcast(f"{self.sent + 1:016d}".encode().ljust(size, b".")):
+            self.sent += 1
             return True
         return False
 
     def talk(self) -> None:
         """Keep enough messages in flight that every visit of the token finds some."""
         while True:
-            while self.said - self.heard.get(self.node, 0) < _ON_THE_WAY and self.say(_TALK_SIZE):
+            while self.sent - self.delivered.get(self.node, 0) < _ON_THE_WAY and self.send(_TALK_SIZE):
                 pass
             self.listen(0.001)
 
@@ -99,15 +99,15 @@ class CpgMember:
         found = []
         for _ in range(count):
             began = time.monotonic_ns()
-            while not self.say(size):
+            while not self.send(size):
                 self.listen(0.001)
-            while self.heard.get(self.node) != self.said:
+            while self.delivered.get(self.node) != self.sent:
                 self.listen(None)
             found.append(time.monotonic_ns() - began)
         return found
 
 
-def tell(**fields: object) -> None:
+def print_record(**fields: object) -> None:
     """Write a line."""
     sys.stdout.write(json.dumps(fields) + "\n")
     sys.stdout.flush()
@@ -124,7 +124,7 @@ def main() -> int:
     while not recorder.members:
         recorder.listen(None)
     if options.rounds:
-        tell(rounds=recorder.rounds(*options.rounds))
+        print_record(rounds=recorder.rounds(*options.rounds))
         return 0
     try:
         if options.talk:
@@ -132,7 +132,7 @@ def main() -> int:
         while True:
             recorder.listen(None)
     except CorosyncError as gone:
-        tell(ended=str(gone))
+        print_record(ended=str(gone))
         return 1
 
 

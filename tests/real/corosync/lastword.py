@@ -57,8 +57,8 @@ def measure(rounds: int, settings: Settings, seed: int, *, one_way: bool = False
         }
         for _ in range(rounds):
             for recorder in recorders.values():
-                recorder.members(1, 2, 3, since=max(0, len(recorder.said) - 1))
-            since = {n: len(recorder.said) for n, recorder in recorders.items()}
+                recorder.members(1, 2, 3, since=max(0, len(recorder.records) - 1))
+            since = {n: len(recorder.records) for n, recorder in recorders.items()}
             time.sleep(drawn.uniform(0.05, 0.15))  # any instant will do
             if one_way:
                 cluster.mute(CUT)
@@ -76,11 +76,11 @@ def measure(rounds: int, settings: Settings, seed: int, *, one_way: bool = False
 
 
 def _compare(cut_off: Record, others: Sequence[Record]) -> Cut:
-    reached = max(other["heard"].get(str(CUT), 0) for other in others)
+    reached = max(other["delivered"].get(str(CUT), 0) for other in others)
     alone = [(number, mono) for number, mono in cut_off["own"] if number > reached]
     waited = (cut_off["mono"] - alone[-1][1]) / 1e9 if alone else 0.0
     together = others[0]["members"] == others[1]["members"]
-    return Cut(len(alone), waited, not together or others[0]["heard"] == others[1]["heard"])
+    return Cut(len(alone), waited, not together or others[0]["delivered"] == others[1]["delivered"])
 
 
 def report(cuts: Sequence[Cut]) -> str:

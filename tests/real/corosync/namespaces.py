@@ -135,10 +135,10 @@ class Machines:
             printed = output.readline()
         if printed != "ready\n":
             raise RuntimeError(f"a machine could not be made: exit code {holder.wait()}; see what it wrote above")
-        self._tell(str(holder.pid))
+        self._send_to_keeper(str(holder.pid))
         return holder
 
-    def _tell(self, line: str) -> None:
+    def _send_to_keeper(self, line: str) -> None:
         assert self._keeper.stdin is not None
         self._keeper.stdin.write(line + "\n")
         self._keeper.stdin.flush()

@@ -166,7 +166,7 @@ def begun(seed: int, number: int, nodes: Sequence[str]) -> list[tuple[str, int]]
 
 
 @dataclass(slots=True)
-class Nemesis:
+class FaultInjector:
     """Performs the actions on a lab.
 
     Attributes:
@@ -193,12 +193,12 @@ class Nemesis:
         before = lives(self.lab)
         for tool in [self._mount(name, volume) for name, volume in begun(seed, number, nodes)]:
             # A busy machine can lose a ring without any fault.
-            assert tool.wait() == 0 or lives(self.lab) != before, tool.said()
+            assert tool.wait() == 0 or lives(self.lab) != before, tool.printed()
         for action in actions(seed, number, nodes):
             if any(self._do(action, name) for name in (action.order if action.what in MENDS else action.order[:1])):
                 self.done[action.name] += 1
             time.sleep(action.pause * self.lab.cluster.settings.token / UDPU.token)
-        self.lab.mend()
+        self.lab.repair()
         until("all clients have their answers", lambda: all(tool.ended() for tool in self._tools), PATIENCE)
         self._tools.clear()
         self.lab.restore()
@@ -290,19 +290,19 @@ def run(seed: int, rounds: int | None, minutes: float | None, nodes: int, settin
     end, number, done = time.monotonic() + (math.inf if minutes is None else 60 * minutes), 0, Counter[str]()
     while time.monotonic() < end and number != rounds:
         with RealLab.of(nodes, settings) as lab:
-            nemesis = Nemesis(lab, [lab.volume(f"v{i}") for i in range(VOLUMES)])
+            injector = FaultInjector(lab, [lab.volume(f"v{i}") for i in range(VOLUMES)])
             for _ in range(ROUNDS_A_LAB):
                 if time.monotonic() >= end or number == rounds:
                     break
                 try:
-                    nemesis.round(seed, number)
+                    injector.round(seed, number)
                 except Exception as wrong:
                     reported = ", ".join(map(str, actions(seed, number, tuple(sorted(lab.nodes)))))
                     raise AssertionError(
                         f"seed {seed}, round {number} ({reported}) in {lab.sandbox.root}: {wrong}"
                     ) from wrong
                 number += 1
-        done += nemesis.done
+        done += injector.done
     done["rounds"] = number
     return done
 

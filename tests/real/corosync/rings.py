@@ -20,7 +20,7 @@ SWITCH: Final = "libo2cb.sandbox.cli"
 """The program of fence commands, which is called with the argument "kill"."""
 
 
-def hearers(lab: "RealLab", name: str) -> list[int]:
+def listeners(lab: "RealLab", name: str) -> list[int]:
     """The numbers of the nodes on this one's side of the network whose corosync runs and is not suspended."""
     side = lab.cluster.machines.side(lab.number(name))
     return sorted(
@@ -40,7 +40,7 @@ def undelivered(lab: "RealLab") -> Iterator[str]:
         number = lab.number(name)
         if not lab.is_on(name) or lab.engine_hangs(name):
             continue
-        wanted = hearers(lab, name) if lab.cluster.seats[number].lives() else []
+        wanted = listeners(lab, name) if lab.cluster.seats[number].lives() else []
         ring = rings[number]
         if wanted and list(ring.members) != wanted:
             yield f"{name}: corosync's ring is {list(ring.members)}, not {wanted}"

@@ -28,7 +28,7 @@ print("accepted", flush=True)
 
 def check(node, grade="wrong"):
     tool = node.tool("hb_ctl", "--check", "--json")
-    code, output = tool.wait(), json.loads(tool.said())
+    code, output = tool.wait(), json.loads(tool.printed())
     assert code == output["exit"] == (2 if any(line["grade"] == "wrong" for line in output["lines"]) else 0)
     assert all(line["do"] for line in output["lines"] if line["grade"] == "wrong")
     return [f"{line['topic']}: {line['what']}" for line in output["lines"] if line["grade"] == grade]
@@ -75,9 +75,9 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
             names(n1, "fencing: n2: fence_dummy monitor: Failed")
 
         listener = lab.run(n2, [sys.executable, "-c", LISTEN], {})
-        until("it listens", lambda: "listens" in listener.said())
+        until("it listens", lambda: "listens" in listener.printed())
         names(n2, f"ports: .*pid {listener.process.pid}. is listening on TCP port 7777")
-        assert "accepted" not in listener.said(), "the probe must not complete a connection"
+        assert "accepted" not in listener.printed(), "the probe must not complete a connection"
         listener.process.kill()
         listener.wait()
 

@@ -57,7 +57,7 @@ def test_ipv6_large_ids_and_dlm_addr_work_together():
         assert entries(n1) == {65534: "fd01::1", 65535: "fd01::2"}
         check = n1.tool("hb_ctl", "--check", "--json")
         check.wait()
-        ports = [line["what"] for line in json.loads(check.said())["lines"] if line["topic"] == "ports"]
+        ports = [line["what"] for line in json.loads(check.printed())["lines"] if line["topic"] == "ports"]
         assert ports == ["TCP port 7777 is open from here to n2, and back"]
         lab.power_off("n2")
         n1.group(volume, members=["n1"], links=[65534], lost=[])
@@ -97,7 +97,7 @@ def test_a_derived_id_of_32_bits_is_refused_with_the_remedy():
         n1.until_ocfs2("it has quorum", lambda report: report.engine.quorate)
         mount = n1.begin_mount(lab.volume("vm"), "/vm")
         assert mount.wait() == 32
-        assert "clear_node_high_bit" in mount.said()
+        assert "clear_node_high_bit" in mount.printed()
 
 
 @pytest.mark.apart

@@ -127,7 +127,7 @@ def test_mount_waits_while_corosync_hangs(shared: Shared) -> None:
     lab.hang_engine("n3")
     lab["n1"].group(vm, "stopped", lost=["n3"])
     mount = n3.begin_mount(other, "/during")
-    until("the client is told what the mount waits for", lambda: "waiting" in mount.said())
+    until("the client is told what the mount waits for", lambda: "waiting" in mount.printed())
     assert not mount.ended()
     assert n3.status() != 0
     lab.resume_engine("n3")

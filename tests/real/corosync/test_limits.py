@@ -90,7 +90,7 @@ def test_running_invalid_node_is_refused_its_mount_without_affecting_others() ->
         lab["n1"].mount(vm, "/vm")
         mount = lab["n3"].begin_mount(vm, "/vm")
         assert mount.wait() == NOT_MOUNTED
-        assert "its name has 65 bytes, but the limit is 64" in mount.said()
+        assert "its name has 65 bytes, but the limit is 64" in mount.printed()
         lab["n2"].mount(vm, "/vm")
         for name in ("n1", "n2"):
             lab[name].group(vm, members=["n1", "n2"], links=[1, 2])

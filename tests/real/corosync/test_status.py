@@ -92,7 +92,7 @@ def test_addresses_that_the_kernel_still_uses_are_named_and_probed() -> None:
 
         def ports() -> list[tuple[str, str]]:
             (tool := lab["n1"].tool("hb_ctl", "--check", "--json")).wait()
-            return [(x["grade"], x["what"]) for x in json.loads(tool.said())["lines"] if x["topic"] == "ports"]
+            return [(x["grade"], x["what"]) for x in json.loads(tool.printed())["lines"] if x["topic"] == "ports"]
 
         for seat in lab.cluster.seats.values():
             conf = seat.directory / "etc" / "corosync.conf"

@@ -54,7 +54,7 @@ def _applications(cluster: StockCluster) -> None:
 
 
 def _outcomes(cluster: StockCluster) -> list[str]:
-    file = cluster.guests[1].out / "applications.said"
+    file = cluster.guests[1].out / "applications.output"
     return (
         [line.partition("line 1: ")[2] or line for line in file.read_text().split("\n")[:-1]] if file.exists() else []
     )
@@ -67,34 +67,36 @@ def _without_order(paper: Paper, cluster: StockCluster) -> None:
         "Our daemons are frozen, and a shell plays both, with a gap of seconds in place of milliseconds.",
     )
 
-    def say(who: str, text: str) -> None:
+    def print_line(who: str, text: str) -> None:
         paper.line(f"  {who:<13} {text}"[:WIDTH])
 
     def kernel(pattern: str) -> None:
         lines = cluster.until(f"the kernel says {pattern}", lambda: cluster.guests[1].messages(pattern))
-        say("kernel", re.sub(r"^\(.*?\):\S+ |CPU: \d+ PID: \d+ |\+0x.*| on resource.*", "", lines[0]))
+        print_line("kernel", re.sub(r"^\(.*?\):\S+ |CPU: \d+ PID: \d+ |\+0x.*| on resource.*", "", lines[0]))
 
     uuid = cluster.disks[0].uuid
     _share(cluster)
     cluster.run(1, "echo 0 >/proc/sys/kernel/panic_on_oops; pkill -STOP _controld").check()
     cluster.power_off(2)
     cluster.run(1, f"rmdir {TREE}{CLUSTER}comms/2").check()
-    say("shell", "rmdir comms/2 succeeds, though the lockspace runs with n2")
+    print_line("shell", "rmdir comms/2 succeeds, though the lockspace runs with n2")
     _applications(cluster)
-    say("application", cluster.until("one fails", lambda: [it for it in _outcomes(cluster) if it != "ok"])[0])
+    print_line("application", cluster.until("one fails", lambda: [it for it in _outcomes(cluster) if it != "ok"])[0])
     kernel("WARNING: .*midcomms")
     kernel("DLM error")
     cluster.begin(1, "sh -c 'sleep 2; echo 2 >/proc/sys/vm/drop_caches'", "squeeze")
-    say("shell", "inodes leave the cache, as when memory is short")
+    print_line("shell", "inodes leave the cache, as when memory is short")
     kernel("kernel BUG")
     control = f"{TREE}dlm/{uuid}/control"
     cluster.run(
         1, f"echo 0 >{control} && rmdir {TREE}{CLUSTER}spaces/{uuid}/nodes/2 && echo 1 >{control} && sleep 5"
     ).check()
-    say("shell", "stops the lockspace, unlinks n2, starts it, and waits for five seconds")
+    print_line("shell", "stops the lockspace, unlinks n2, starts it, and waits for five seconds")
     ended = _outcomes(cluster)
     worked = ended.count("ok")
-    say("application", f"of {FILES} appends {worked} worked, {len(ended) - worked} failed, {FILES - len(ended)} hang")
+    print_line(
+        "application", f"of {FILES} appends {worked} worked, {len(ended) - worked} failed, {FILES - len(ended)} hang"
+    )
 
 
 def _with_order(paper: Paper, stage: Stage) -> None:
@@ -123,7 +125,7 @@ def _with_order(paper: Paper, stage: Stage) -> None:
     assert set(_outcomes(cluster)) == {"ok"}
     paper.line(f"  application   all {FILES} appends worked")
     output = stage.finish()
-    cluster.judge()
+    cluster.check_kernel_log()
     paper.line()
     paper.text(output)
 

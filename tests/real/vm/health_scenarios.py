@@ -36,7 +36,7 @@ def check_replay(c: StockCluster) -> None:
 def check_history(c: StockCluster, node: int) -> None:
     """Give a guest's logs to `ocfs2_ctl history` on the host, where it is quicker."""
     out = c.guests[node].out
-    logs = (out / f"{OCFS2}.jsonl", out / "syslog.said")
+    logs = (out / f"{OCFS2}.jsonl", out / "syslog.output")
     c.until("lock recovery is in the syslog", lambda: " done: " in logs[1].read_text())
     command = (sys.executable, "-m", "libo2cb.ctl", "history", "--json", *logs)
     assert_whole_recovery(subprocess.check_output(command, text=True), c.rig.token / 1000)

@@ -48,29 +48,29 @@ class Locker:
 
     def __init__(self, c: StockCluster, node: int, file: str) -> None:
         name = f"locker{next(_NAMES)}"
-        self.c, self.node, self.pipe, self.heard = c, node, f"/run/{name}", 0
+        self.c, self.node, self.pipe, self.lines_read = c, node, f"/run/{name}", 0
         self.output = c.guests[node].out / name
         c.run(node, f"mkfifo {self.pipe}; setsid locker obey {file} <>{self.pipe} >/out/{name} 2>&1 &").check()
         self.pid = int(self.answer())
 
     def news(self) -> list[str]:
-        return self.output.read_text().split("\n")[self.heard : -1] if self.output.exists() else []
+        return self.output.read_text().split("\n")[self.lines_read : -1] if self.output.exists() else []
 
     def answer(self) -> str:
         line = self.c.until(f"{self.pipe} of n{self.node} answers", self.news)[0]
-        self.heard += 1
+        self.lines_read += 1
         return line
 
-    def tell(self, order: str, then: str = "") -> None:
+    def send(self, order: str, then: str = "") -> None:
         self.c.run(self.node, f"echo {order} >{self.pipe}; {then}").check()
 
     def __call__(self, order: str) -> str:
-        self.tell(order)
+        self.send(order)
         return self.answer()
 
     def waits(self, order: str) -> None:
         """Send a command, and wait until the process sleeps in it."""
-        self.tell(order, f"until grep -q dlm_posix /proc/{self.pid}/stack; do sleep 0.05; done")
+        self.send(order, f"until grep -q dlm_posix /proc/{self.pid}/stack; do sleep 0.05; done")
 
     def kill(self) -> None:
         ended = f"while grep -qs '^State:.[RSD]' /proc/{self.pid}/status; do sleep 0.05; done"
@@ -114,7 +114,7 @@ def rules(c: StockCluster) -> None:
     b.kill()
     assert a.answer() == "ok"
     last.waits("W 0 0")
-    a.tell("x 0 0")
+    a.send("x 0 0")
     assert last.answer() == "ok"
     c.umount(2).check()
     c.mount(2).check()
@@ -183,7 +183,7 @@ def kills(c: StockCluster) -> None:
 
     def attempt(*inject: str) -> str:
         trace = c.guests[1].out / f"trace{next(_NAMES)}"
-        holder.tell("w 0 3 u 2 1")
+        holder.send("w 0 3 u 2 1")
         assert (holder.answer(), holder.answer()) == ("ok", "ok")
         c.run(1, f"kill -STOP {DAEMON}").check()
         for byte, locker in enumerate((waiter, refused, granted)):

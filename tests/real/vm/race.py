@@ -69,7 +69,7 @@ def order_in(trace):
 
 
 class RaceCluster(StockCluster):
-    def judge(self):
+    def check_kernel_log(self):
         """Accept the kernel's warnings: here they are a result, which `one_round` prints."""
 
 

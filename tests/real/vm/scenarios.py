@@ -164,11 +164,11 @@ def restart(stage: Stage, number: int, daemon: str, how: str) -> None:
     """A daemon is "killed", "restarted" as systemd does it, or "replaced" by a new interpreter."""
     cluster = stage.cluster
     if how == "replaced":
-        before = (cluster.guests[number].out / "manager.said").read_text()
+        before = (cluster.guests[number].out / "manager.output").read_text()
         cluster.begin(number, f"ours ocfs2_hb_ctl --replace {daemon}", "replace")
         cluster.until(
             "the daemon exits for its successor",
-            lambda: (cluster.guests[number].out / "manager.said").read_text() != before,
+            lambda: (cluster.guests[number].out / "manager.output").read_text() != before,
         )
     else:
         cluster.stop(number, daemon, "KILL" if how == "killed" else "USR1")

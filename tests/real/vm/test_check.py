@@ -79,12 +79,12 @@ def test_faults_are_named_and_live_mounts_are_not_disturbed():
         assert wrong(cluster) == {}
 
         missed = []
-        for make, pattern, mend in FAULTS:
+        for make, pattern, repair in FAULTS:
             made, found = cluster.run(1, make), wrong(cluster)
             topics = {line.partition(":")[0] for line in found}
             if len(topics) != 1 or not re.match(pattern, next(iter(found))):
                 missed.append((made, found))
-            cluster.run(1, mend or next(iter(found.values()), "true")).check()
+            cluster.run(1, repair or next(iter(found.values()), "true")).check()
 
         for number in cluster.on:
             cluster.mount(number).check()

@@ -63,7 +63,7 @@ def test_a_posix_lock_is_seen_and_handed_over(cluster):
     file = plock_scenarios.new_file()
     holder, waiter = (plock_scenarios.Locker(cluster, node, file) for node in (2, 1))
     assert (holder("w 0 1"), waiter("w 0 1"), waiter("g 0 1")) == ("ok", "EAGAIN", f"w 0 1 {-holder.pid}")
-    waiter.tell("W 0 1")
+    waiter.send("W 0 1")
     assert (holder("u 0 1"), waiter.answer()) == ("ok", "ok")
     for locker in (holder, waiter):
         locker.kill()
@@ -77,7 +77,7 @@ def test_after_a_withdraw_of_gfs2_the_other_node_replays_its_journal(cluster):
     cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdb").check()
     for node in cluster.on:
         cluster.run(node, "modprobe gfs2 && mount -t gfs2 /dev/vdb /mnt/1").check()
-    cluster.judge()
+    cluster.check_kernel_log()
     # After fsync the file's inode and directory entry are in n2's journal alone.
     write = "echo kept | dd of=/mnt/1/file conv=fsync status=none"
     cluster.run(2, f"{write} && echo 1 >/sys/fs/gfs2/{NAME}:web/withdraw", 60).check()
@@ -96,7 +96,7 @@ def test_a_dead_node_is_fenced_and_its_journal_and_posix_lock_are_recovered(clus
     file = plock_scenarios.new_file()
     dead, heir = (plock_scenarios.Locker(cluster, node, file) for node in (2, 1))
     assert dead("w 0 1") == "ok"
-    heir.tell("W 0 1")
+    heir.send("W 0 1")
     cluster.run(2, "echo kept | dd of=/mnt/0/last conv=fsync status=none").check()
     cluster.power_off(2)
     assert heir.answer() == "ok"

@@ -90,7 +90,7 @@ def recovers(cluster):
 @contextmanager
 def ruined(cluster, node):
     """Within, the node's kernel may log call traces. Afterwards it is powered off."""
-    cluster.judge()
+    cluster.check_kernel_log()
     try:
         yield
     finally:

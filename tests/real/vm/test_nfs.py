@@ -63,7 +63,7 @@ def test_locks_through_nfs_exclude_those_on_another_node(cluster, version):
 
     direct.waits("W 0 1")
     assert [client("u 0 4"), direct.answer()] == ["ok", "ok"]
-    client.tell("W 8 1")
+    client.send("W 8 1")
     if version == 3:
         # lockd denies a request that it had to defer, and the client does not wait after a denial.
         assert client.answer() == "ENOLCK"

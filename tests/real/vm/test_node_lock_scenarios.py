@@ -22,14 +22,14 @@ def _mark(name: str, kill: str) -> tuple[pytest.MarkDecorator, ...]:
     return (pytest.mark.long if (name, kill) in IN_LONG else pytest.mark.apart,)
 
 
-TOLD = [
+CASES = [
     pytest.param(name, kill, marks=_mark(name, kill), id=f"{name}-{kill}")
     for name in node_lock_scenarios.SCENARIOS
     for kill in node_lock_scenarios.KILLS
 ]
 
 
-@pytest.mark.parametrize(("name", "kill"), TOLD)
+@pytest.mark.parametrize(("name", "kill"), CASES)
 def test_scenario_passes_on_a_real_kernel(vms: VmLab, name: str, kill: str) -> None:
     guest = vms.guest()
     with guest.scenario(f"scenario {name}, killed: {kill}"):

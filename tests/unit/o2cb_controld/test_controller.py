@@ -94,14 +94,16 @@ def test_step_never_modifies_its_input_state(driver: str) -> None:
             0.0,
             dict[str, NodeEntry](),
         )
-        told_next: deque[ev.ControllerEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
+        next_notification: deque[ev.ControllerEvent] = deque(
+            [EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))]
+        )
         for _ in range(STEPS):
-            event = told_next.popleft() if told_next and r.random() < 0.8 else surprise(r, driver)
+            event = next_notification.popleft() if next_notification and r.random() < 0.8 else surprise(r, driver)
             now += r.choice((0.0, 0.0, 0.5, 3.0))
             before, text = state, repr(state)
             state, actions = step(before, now, event)
             assert repr(before) == text, f"seed {seed}: {event} modified the previous state"
-            told_next.extend(x for action in actions if (x := answer(r, action, tree)) is not None)
+            next_notification.extend(x for action in actions if (x := answer(r, action, tree)) is not None)
             seen |= {
                 state.shutdown,
                 *(x.phase for x in state.slots.values()),
@@ -109,7 +111,7 @@ def test_step_never_modifies_its_input_state(driver: str) -> None:
             }
             if state.shutdown is ShutdownPhase.ENDED:
                 state, tree = State(driver, 7777, entry_boots=DRIVERS[driver].initial_entry_boots()), {}
-                told_next = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
+                next_notification = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
     rest = {Phase.ABSENT, Phase.CORRECT, LockState.ASKED, LockState.GONE}
     never = {*LockState} if driver == "classic" else set()
     assert seen >= {*Phase, *LockState, *ShutdownPhase} - rest - never, "the walks were too short"

@@ -4,7 +4,7 @@ Both are JSON, one a line. A request has an id and an "op":
 
     run    argv, env, cwd, input, seconds   answered once the command has ended: code, out (stdout and stderr as they
                                             came), kernel (messages since the last answer), seconds, memory
-    nurse  argv, env, cwd                   start a process that has imported what calls need (fork_server.py)
+    preload  argv, env, cwd                 start a process that has imported what calls need (fork_server.py)
     call   module, function, arguments, seconds   have it call a function, in a fork; answered as run
     sweep                                   kill whatever runs in the guest but this agent and the fork server
     off                                     exit, which powers the guest off
@@ -72,7 +72,7 @@ class Agent:
         self._lock = threading.Lock()
         self._kernel = KernelLog()
         self._fork_server: subprocess.Popen[str] | None = None
-        self._nursing = threading.Lock()
+        self._fork_server_lock = threading.Lock()
 
     def serve(self) -> None:
         """Serve requests. Commands run concurrently."""
@@ -85,7 +85,7 @@ class Agent:
 
     def _carry_out(self, request: Request) -> None:
         try:
-            does = {"run": self._run, "nurse": self._nurse, "call": self._call, "sweep": self._sweep}
+            does = {"run": self._run, "preload": self._start_fork_server, "call": self._call, "sweep": self._sweep}
             answer = does[request["op"]](request)
         except (OSError, LookupError, ValueError) as error:
             answer = {"code": 126, "out": f"{type(error).__name__}: {error}"}
@@ -121,8 +121,8 @@ class Agent:
                 code = None
             return {"code": code, "out": _end_of(output), "seconds": time.monotonic() - begin}
 
-    def _nurse(self, request: Request) -> dict[str, Any]:
-        with self._nursing:
+    def _start_fork_server(self, request: Request) -> dict[str, Any]:
+        with self._fork_server_lock:
             if self._fork_server is None:
                 self._fork_server = subprocess.Popen(
                     request["argv"],
@@ -145,7 +145,7 @@ class Agent:
 
     def _call(self, request: Request) -> dict[str, Any]:
         begin = time.monotonic()
-        with self._nursing, tempfile.NamedTemporaryFile(dir=SHARE, prefix="call") as output:
+        with self._fork_server_lock, tempfile.NamedTemporaryFile(dir=SHARE, prefix="call") as output:
             if self._fork_server is None or self._fork_server.stdin is None:
                 raise ValueError("no fork server was started")
             call = {key: request[key] for key in ("module", "function", "arguments")}

@@ -281,13 +281,13 @@ class RealLab(Lab):
             try:
                 yield lab
             except BaseException:
-                lab.tell()
+                lab.print_logs()
                 raise
 
-    def tell(self) -> None:
+    def print_logs(self) -> None:
         """Print the ends of the logs, because the directory is gone by the time that a failure is read."""
         for file in sorted(self.sandbox.root.rglob("*")):
-            if file.suffix in (".jsonl", ".log", ".said", ".out") and (text := file.read_text(errors="replace")):
+            if file.suffix in (".jsonl", ".log", ".output", ".out") and (text := file.read_text(errors="replace")):
                 print(f"--- {file.relative_to(self.sandbox.root)}", *text.splitlines()[-SHOWN_LINES:], sep="\n")
         print("--- strace", *self.traced(), sep="\n")
 
@@ -296,7 +296,7 @@ class RealLab(Lab):
         try:
             self._build_real(count, settings, seed)
         except BaseException:
-            self.tell()
+            self.print_logs()
             raise
 
     def _build_real(self, count: int, settings: NodeSettings, seed: int) -> None:
@@ -374,7 +374,7 @@ class RealLab(Lab):
         output = self.sandbox.root / f"strace.{self._traces}.{process.pid}"
         expressions = [word for each in more for word in ("-e", each)]
         command = ("strace", *trace.OPTIONS, *expressions, "-o", str(output), "-p", str(process.pid))
-        with (self.sandbox.root / "strace.said").open("ab") as printed:
+        with (self.sandbox.root / "strace.output").open("ab") as printed:
             self._tracers[daemon] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=printed, stderr=printed)
         until(f"{daemon} is traced", lambda: _is_traced(process.pid))
 
@@ -403,10 +403,10 @@ class RealLab(Lab):
         """The checkers' report and the audit. The journal of n1's kernel is built from strace's output."""
         self.write_journal()
         found = self.audit()
-        late = [f"the checkers ignore this as a record of a dead boot: {fact}" for fact in self._unheard()]
+        late = [f"the checkers ignore this as a record of a dead boot: {fact}" for fact in self._ignored_as_late()]
         return "\n".join(filter(None, [*found.violations, *late, super().violations(at_rest=at_rest)]))
 
-    def _unheard(self) -> Iterator[Fact]:
+    def _ignored_as_late(self) -> Iterator[Fact]:
         """Log lines of n1 that the checkers would ignore as late. Its boot never ends, so there must be none."""
         cluster = ClusterState()
         for fact in load_history(self.sandbox.root).facts:

@@ -126,7 +126,7 @@ class Cluster:
                 cluster.power_on(*numbers)
                 yield cluster
             except BaseException:
-                cluster.tell()
+                cluster.print_logs()
                 for number in list(cluster.guests):
                     cluster._end(number)
                 raise
@@ -191,7 +191,7 @@ class Cluster:
             ip addr flush dev eth0
             ip addr add {address}/24 dev eth0
             rm -rf /run/ocfs2 /dev/shm/qb-* /var/log/corosync /etc/ocfs2/cluster.conf /out/log
-            rm -f /out/*.jsonl /out/strace.* /out/*.said
+            rm -f /out/*.jsonl /out/strace.* /out/*.output
             mkdir -p /etc/corosync/uidgid.d /etc/ocfs2 /var/lib/corosync /out/log
             ln -s /out/log /var/log/corosync
             printf %s {shlex.quote(controld(self.driver))} >/etc/ocfs2/controld.toml
@@ -202,7 +202,7 @@ class Cluster:
 
     def _start(self, number: int) -> None:
         guest = self.guests[number]
-        guest.run("setsid corosync -f >/out/corosync.said 2>&1 </dev/null &").check()
+        guest.run("setsid corosync -f >/out/corosync.output 2>&1 </dev/null &").check()
         for daemon in self.driver.daemons:
             guest.call(station.__name__, "begin", daemon, seconds=DEADLINE).check()
 
@@ -315,11 +315,11 @@ class Cluster:
         """Run a command on a node."""
         return self.guests[number].run(command, seconds=seconds)
 
-    def tell(self) -> None:
+    def print_logs(self) -> None:
         """Print the ends of the logs."""
         for number, guest in self.guests.items():
             for file in sorted(guest.out.rglob("*")):
-                if file.suffix in (".jsonl", ".log", ".said") or file.name.startswith("strace."):
+                if file.suffix in (".jsonl", ".log", ".output") or file.name.startswith("strace."):
                     lines = file.read_text(errors="replace").splitlines()
                     print(f"--- n{number} {file.relative_to(guest.out)}", *lines[-_SHOWN_LINES:], sep="\n")
 
@@ -338,7 +338,7 @@ class Cluster:
         output = self._off(number, life)
         ask.unlink()
         self.fenced.append((number, output))
-        part = ask.with_suffix(".said")
+        part = ask.with_suffix(".output")
         part.write_text(output + "\n")
         part.rename(ask.with_suffix(".off"))
 

@@ -34,16 +34,16 @@ def main() -> None:
     """Serve calls until the input ends."""
     for name in PRELOADED:
         importlib.import_module(name)
-    _say({"ready": True})
+    _reply({"ready": True})
     for line in sys.stdin:
         request = json.loads(line)
         pid = forked(partial(_call, request), Path(request["out"]))
-        _say({"pid": pid})
+        _reply({"pid": pid})
         _, status = os.waitpid(pid, 0)
-        _say({"code": os.waitstatus_to_exitcode(status)})
+        _reply({"code": os.waitstatus_to_exitcode(status)})
 
 
-def _say(what: Mapping[str, object]) -> None:
+def _reply(what: Mapping[str, object]) -> None:
     sys.stdout.write(json.dumps(what) + "\n")
     sys.stdout.flush()
 

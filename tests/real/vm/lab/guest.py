@@ -143,7 +143,7 @@ class Guest:
         self._lock = threading.Lock()
         self._waiting = _Waiting()
         self._available = 0.0
-        self._judged = 0
+        self._checked_lines = 0
         self._place, self._environ = (str(SOURCE), {"PYTHONPATH": str(SOURCE)}) if boot is None else ("/", {})
         try:
             self.machine = (
@@ -223,7 +223,7 @@ class Guest:
         # What a test waits for is slow in an emulated processor on a busy host.
         environ = {"PYTHONPATH": str(SOURCE), "OCFS2_LAB_DEADLINE": str(int(seconds / 2))}
         fork_server = [sys.executable, "-m", "tests.real.vm.lab.fork_server"]
-        self._ask(BOOT_SECONDS, op="nurse", argv=fork_server, env=environ, cwd=str(SOURCE))
+        self._ask(BOOT_SECONDS, op="preload", argv=fork_server, env=environ, cwd=str(SOURCE))
         answer = self._ask(
             seconds + SPARE, op="call", module=module, function=function, arguments=arguments, seconds=seconds
         )
@@ -248,11 +248,13 @@ class Guest:
             KernelComplained: the kernel has logged a fault.
         """
         begin, (computed, _) = time.monotonic(), self.machine.usage()
-        self._judged = len(self.kernel)
+        self._checked_lines = len(self.kernel)
         try:
             yield
         except Exception as failure:
-            failure.add_note("\n".join([f"{self.name}'s kernel:", *self.kernel[self._judged :][-SHOWN_MESSAGES:]]))
+            failure.add_note(
+                "\n".join([f"{self.name}'s kernel:", *self.kernel[self._checked_lines :][-SHOWN_MESSAGES:]])
+            )
             raise
         finally:
             if self.machine.lives():
@@ -264,22 +266,22 @@ class Guest:
                     self.costs.append(
                         Cost(f"{self.name}: {name}", seconds, now - computed, memory, self._available / 1024)
                     )
-        self.judge()
+        self.check_kernel_log()
 
-    def judge(self) -> None:
+    def check_kernel_log(self) -> None:
         """Check whether the kernel has logged a fault since the scenario began.
 
         Raises:
             KernelComplained: it has.
         """
-        new = self.kernel[self._judged :]
+        new = self.kernel[self._checked_lines :]
         if bad := complaints(new):
             raise KernelComplained("\n".join([f"{self.name}: {bad[0]}", *new[-200:]]))
 
     def messages(self, pattern: str = "") -> list[str]:
         """The kernel's messages in this scenario so far that match the pattern, without their levels."""
         self._ask(SPARE, op="run", argv=["/bin/true"], seconds=SPARE, input="", env={}, cwd="/")
-        lines = [line.partition(",")[2] for line in self.kernel[self._judged :]]
+        lines = [line.partition(",")[2] for line in self.kernel[self._checked_lines :]]
         return [line for line in lines if re.search(pattern, line)]
 
     # Teardown.
@@ -303,7 +305,7 @@ class Guest:
         end = time.monotonic() + BOOT_SECONDS
         while (connection := self.machine.connect()) is None:
             if not self.machine.lives() or time.monotonic() > end:
-                raise GuestDied(f"{self.name} does not start: {self.machine.last_words()}")
+                raise GuestDied(f"{self.name} does not start: {self.machine.console_tail()}")
             time.sleep(0.01)
         self._socket = connection
 
@@ -328,14 +330,14 @@ class Guest:
         try:
             return future.result(seconds)
         except FutureTimeoutError:
-            raise GuestDied(f"{self.name}: no answer in {seconds:.0f} s: {what}\n{self._last_words()}") from None
+            raise GuestDied(f"{self.name}: no answer in {seconds:.0f} s: {what}\n{self._last_output()}") from None
         except BaseException as error:
             if not future.cancelled():
                 raise
-            raise GuestDied(f"{self.name} died: {what}\n{self._last_words()}") from error
+            raise GuestDied(f"{self.name} died: {what}\n{self._last_output()}") from error
 
-    def _last_words(self) -> str:
-        return "\n".join([*self.kernel[-50:], self.machine.last_words()])
+    def _last_output(self) -> str:
+        return "\n".join([*self.kernel[-50:], self.machine.console_tail()])
 
     def _read(self) -> None:
         """Give each answer to whoever waits for it, until the guest is gone."""

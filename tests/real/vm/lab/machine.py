@@ -112,7 +112,7 @@ class Machine(ABC):
         """Whether it runs."""
         return self.process.poll() is None
 
-    def last_words(self) -> str:
+    def console_tail(self) -> str:
         """The end of its console's output."""
         return self.serial.read_text(errors="replace")[-4000:] if self.serial.exists() else ""
 

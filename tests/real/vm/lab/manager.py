@@ -119,7 +119,7 @@ class Unit:
             output = f"{SHARE}/strace.{self.name}.{self.pid}"
             subprocess.Popen(("strace", *trace.OPTIONS, "-b", "execve", *strace, "-o", output, "-p", str(self.pid)))
 
-    def hear(self) -> None:
+    def read_notifications(self) -> None:
         """Process its pending notifications."""
         with suppress(BlockingIOError):
             while True:
@@ -149,7 +149,7 @@ class Unit:
 
     def ended(self, code: int) -> None:
         """Its process is gone."""
-        self.hear()
+        self.read_notifications()
         self.pid = 0
         (SHARE / f"{self.name}.ready").unlink(missing_ok=True)
         print(f"{self.name} has ended with {code}", flush=True)
@@ -164,7 +164,7 @@ class ServiceKeeper:
         self._units = {name: Unit(name) for name in DAEMONS}
         self._listener = socket.create_server(("127.0.0.1", PORT))
         self._readers: dict[int, Callable[[], None]] = {self._listener.fileno(): self._accept}
-        self._readers |= {unit.socket.fileno(): unit.hear for unit in self._units.values()}
+        self._readers |= {unit.socket.fileno(): unit.read_notifications for unit in self._units.values()}
 
     def serve(self) -> None:
         """Serve for as long as the guest runs."""

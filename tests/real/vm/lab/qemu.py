@@ -136,7 +136,7 @@ class QemuMachine(Machine):
             for request in ({"execute": "qmp_capabilities"}, {"execute": command, "arguments": arguments}):
                 monitor.sendall(json.dumps(request).encode())
                 answer = next(each for each in map(json.loads, lines) if each.keys() & {"return", "error"})
-                assert "return" in answer, f"{command}: {answer}\n{self.last_words()}"
+                assert "return" in answer, f"{command}: {answer}\n{self.console_tail()}"
 
     def count_writes(self) -> None:
         """Make QEMU trace every write to a disk from now on."""
@@ -150,7 +150,7 @@ class QemuMachine(Machine):
         times, memory = self._seen.cpu_times(), self._seen.memory_info()
         return times.user + times.system, memory.rss / (1 << 20)
 
-    def last_words(self) -> str:
+    def console_tail(self) -> str:
         """The end of the output of its console and of QEMU itself."""
         messages = [
             path.read_text(errors="replace")[-4000:] for path in (self.home / "qemu", self.serial) if path.exists()

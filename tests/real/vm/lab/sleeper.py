@@ -35,12 +35,12 @@ def main() -> None:
         pool.write(source.read(4096))
         fcntl.ioctl(pool, _RESEED)
     print("woken", flush=True)
-    while not os.access("root/out/manager.said", os.F_OK, dir_fd=first):
+    while not os.access("root/out/manager.output", os.F_OK, dir_fd=first):
         time.sleep(_STEP)
     os.chdir(first)
     os.chroot("root")
     os.chdir("/")
-    with (manager.SHARE / "manager.said").open("ab") as output:
+    with (manager.SHARE / "manager.output").open("ab") as output:
         os.dup2(output.fileno(), 1)
         os.dup2(output.fileno(), 2)
     os.environ["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

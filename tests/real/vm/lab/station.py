@@ -38,7 +38,7 @@ def begin(daemon: str) -> None:
 
     pid = forked(run, Path(SHARE, f"{daemon}.jsonl"), before=lambda: _until_traced("self"))
     number = len(list(Path(SHARE).glob("strace.*")))
-    with Path(SHARE, "tracers.said").open("ab") as output:
+    with Path(SHARE, "tracers.output").open("ab") as output:
         subprocess.Popen(
             ("strace", *trace.OPTIONS, "-o", f"{SHARE}/strace.{number}.{pid}", "-p", str(pid)),
             stdin=subprocess.DEVNULL,

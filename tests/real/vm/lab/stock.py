@@ -270,7 +270,7 @@ class StockCluster(Cluster):
         if not ready.exists():
             if self.guests[number].machine.hardware.saved is None:
                 self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.lab.manager", "manager")
-            ready.with_suffix(".said").touch()  # that of a saved guest waits for this
+            ready.with_suffix(".output").touch()  # that of a saved guest waits for this
             self.until(f"n{number} has a service manager", ready.exists)
             if not self.rig.parks:
                 self.run(number, "ours park no").check()
@@ -280,8 +280,8 @@ class StockCluster(Cluster):
 
     def begin(self, number: int, command: str, name: str) -> Path:
         """Start a program in the background, and return the host's file with its output."""
-        self.run(number, f"setsid {command} >>/out/{name}.said 2>&1 </dev/null &").check()
-        return self.guests[number].out / f"{name}.said"
+        self.run(number, f"setsid {command} >>/out/{name}.output 2>&1 </dev/null &").check()
+        return self.guests[number].out / f"{name}.output"
 
     # Daemons.
 
@@ -327,7 +327,7 @@ class StockCluster(Cluster):
         out = self.guests[number].out
 
         def ends() -> int:
-            return (out / "manager.said").read_text().count(f"{daemon} has ended")
+            return (out / "manager.output").read_text().count(f"{daemon} has ended")
 
         before, traced = ends(), ["traced", *strace] if (self.rig.traced or strace) and not anew else []
         self.guests[number].run(["ours", "replace" if anew else "start", daemon, *traced]).check()
@@ -445,11 +445,11 @@ class StockCluster(Cluster):
 
     # Teardown.
 
-    def judge(self) -> None:
+    def check_kernel_log(self) -> None:
         """Fail if the kernel of any boot has logged a fault. A panic shows only on the console."""
         self.each(lambda number: self.guests[number].messages(), self.on)
         for life in self.lives:
-            if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.last_words()):
+            if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.console_tail()):
                 raise KernelComplained(f"{life.name}: {bad[0]}")
 
     def keep(self, place: Path | None = None) -> Path:
@@ -485,7 +485,7 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -
         try:
             cluster.power_on(*cluster.members)
             yield cluster
-            cluster.judge()
+            cluster.check_kernel_log()
             keeps = bool(os.environ.get("OCFS2_LAB_KEEP"))
         except AssertionError:
             with suppress(GuestDied):

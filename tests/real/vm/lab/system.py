@@ -46,7 +46,7 @@ OWN_FSTAB: Final = "LABEL=programs /opt ext4 defaults 0 0\n"
 PATIENCE: Final = 600.0
 """Seconds after which a wait fails. Starting a daemon takes an idle emulated processor ten."""
 _STEP: Final = 0.2
-_TOLD: Final = 6000
+_CONSOLE_TAIL: Final = 6000
 _NOISE: Final = re.compile(r"(?:\n(?:\x1bM)?(?:\x1b\[K)?(?:\[[ *]+\] .*)?)+(?=\n)|\x1b\[K")
 """The lines that systemd repeats while it waits, and empty lines."""
 _PLACE: Final = "/usr/local/lib/vm-agent.py"
@@ -122,12 +122,12 @@ class System:
 
     def __exit__(self, _kind: object, failure: BaseException | None, _trace: object) -> None:
         if failure is not None:
-            failure.add_note(f"{self.name}'s console:\n{self.console[-_TOLD:]}")
+            failure.add_note(f"{self.name}'s console:\n{self.console[-_CONSOLE_TAIL:]}")
         if self._guest is not None:
             self.crash()
         shutil.rmtree(self._home, ignore_errors=True)
         if failure is None and (bad := COMPLAINTS.search(self.console)):
-            raise KernelComplained(f"{self.name}: {bad[0]}\n{self.console[-_TOLD:]}")
+            raise KernelComplained(f"{self.name}: {bad[0]}\n{self.console[-_CONSOLE_TAIL:]}")
 
     # Power.
 
@@ -248,5 +248,7 @@ class System:
             AssertionError: it never does.
         """
         end = f"end=$((SECONDS + {seconds:.0f}))"
-        script = f'{end}; until said=$({command}); do [ $SECONDS -lt $end ] || exit 1; sleep 0.2; done; echo "$said"'
+        script = (
+            f'{end}; until output=$({command}); do [ $SECONDS -lt $end ] || exit 1; sleep 0.2; done; echo "$output"'
+        )
         return self.run(script, seconds + 10).check().strip()

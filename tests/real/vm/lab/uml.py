@@ -118,7 +118,7 @@ def _try_to_boot(suite: str) -> str:
                     return ""
         finally:
             machine.kill()
-        lines = machine.last_words().splitlines()
+        lines = machine.console_tail().splitlines()
         return " ".join([line for line in lines if "panic" in line] or lines[-3:]) or "it says nothing"
 
 

@@ -41,7 +41,7 @@ def save(hardware: Hardware, modules: Sequence[str], within: Path) -> Path:
     (home / "initrd").write_bytes(boot.initrd.read_bytes() + kernel.archive(home / "tree"))
     machine = QemuMachine(hardware, home, replace(boot, initrd=home / "initrd"))
     try:
-        _until(machine, lambda: "vm: warm" in machine.last_words())
+        _until(machine, lambda: "vm: warm" in machine.console_tail())
         machine.ask("migrate-set-parameters", {"max-bandwidth": 1 << 34})
         machine.ask("migrate", {"uri": f"exec:cd {shlex.quote(str(home))} && cat >part && mv part saved"})
         _until(machine, (home / "saved").exists)
@@ -54,5 +54,5 @@ def _until(machine: Machine, true: Callable[[], bool]) -> None:
     end = time.monotonic() + BOOT_SECONDS
     while not true():
         if not machine.lives() or time.monotonic() > end:
-            raise GuestDied(f"a guest cannot be saved: {machine.last_words()}")
+            raise GuestDied(f"a guest cannot be saved: {machine.console_tail()}")
         time.sleep(0.1)

@@ -67,13 +67,13 @@ class O2cbCluster(StockCluster):
             command = (*self._mkfs.split(), "-F", "-b", str(self.block_bytes), "-U", disk.uuid, disk.image)
             subprocess.run(command, check=True, stdin=subprocess.DEVNULL, capture_output=True)
 
-    def say(self, text: str) -> None:
+    def log(self, text: str) -> None:
         print(f"{time.monotonic() - self._began:6.1f} {text.rstrip()}", flush=True)
 
     def do(self, node: int, command: str, *, check: bool = True) -> str:
         """Run commands, all of which must succeed."""
         done = self.run(node, f"set -e; {command}" if check else command, self.step_seconds)
-        self.say(f"n{node}# {' '.join(command.split())[:110]} ({done.code}, {done.seconds:.1f} s)\n{done.out}")
+        self.log(f"n{node}# {' '.join(command.split())[:110]} ({done.code}, {done.seconds:.1f} s)\n{done.out}")
         return done.check() if check else done.out
 
     def status(self, node: int) -> str:
@@ -86,7 +86,7 @@ class O2cbCluster(StockCluster):
     def show_status(self) -> None:
         for node in self.on:
             with suppress(GuestDied):
-                self.say(f"status of n{node}, at a load of {os.getloadavg()[0]:.0f}:\n{self.status(node)}")
+                self.log(f"status of n{node}, at a load of {os.getloadavg()[0]:.0f}:\n{self.status(node)}")
 
     def until(self, what, found, deadline=None):
         return super().until(what, found, deadline or self.step_seconds)
@@ -96,7 +96,7 @@ class O2cbCluster(StockCluster):
     def enter(self, *numbers: int) -> None:
         self.each(self._start_o2cb, numbers)
         self.each(self._start, numbers)
-        self.say(f"the daemons of {numbers} are ready")
+        self.log(f"the daemons of {numbers} are ready")
 
     def _o2cb_files(self) -> dict[str, str]:
         stanzas = [f"cluster:\nname = {NAME}\nheartbeat_mode = {self.heartbeat}\nnode_count = {len(self.members)}"]
@@ -115,7 +115,7 @@ class O2cbCluster(StockCluster):
         for path, text in self._o2cb_files().items():
             self._put(node, path, text)
         # The service leaves o2hbmonitor running, which must not keep the command's output open.
-        start = "/etc/init.d/o2cb start >/out/o2cb.said 2>&1 </dev/null || cat /out/o2cb.said"
+        start = "/etc/init.d/o2cb start >/out/o2cb.output 2>&1 </dev/null || cat /out/o2cb.output"
         self.do(node, f"mkdir -p /run/lock; {start}; mount -t ocfs2 -o noatime /dev/vda {CONTROL}; modprobe gfs2")
 
     def configure(self, number: int) -> None:

@@ -133,7 +133,7 @@ class Series:
         with ThreadPoolExecutor() as pool:
             mounted = pool.submit(cluster.restore_volumes, target)
             cluster.until("status says why it waits", lambda: "does not prove" in cluster.status(target))
-            cluster.say(cluster.status(target))
+            cluster.log(cluster.status(target))
             for name in (f"n{node}" for node in cluster.members if node != target):
                 assert not mounted.done()
                 cluster.do(target, f"{cluster.tools}ocfs2_ctl fence ack --yes-i-am-sure {name}")
@@ -177,7 +177,7 @@ class Series:
         cluster.do(target, f"until ln -s garbage {log}/$(($(ls {log} | sort -n | tail -1) + 1)); do :; done")
         for node in cluster.on:
             cluster.until("status names the record", lambda node=node: "is damaged" in cluster.status(node), 60)
-        cluster.say(cluster.status(target))
+        cluster.log(cluster.status(target))
         cluster.do(target, f"mv {log} {log}.damaged{self._count}")
         cluster.replace_daemons()
         self._await_status_ok()
@@ -242,17 +242,17 @@ def main() -> None:
     kind = SystemdCluster if options.systemd else O2cbCluster
     with o2cb_cluster(options.nodes, options.heartbeat, kind, options.first) as cluster:
         series = Series(cluster)
-        cluster.say(cluster.status(1))
+        cluster.log(cluster.status(1))
         failed = []
         for event in takewhile(lambda _: time.monotonic() < deadline, options.events):
             try:
-                cluster.say(f"RESULT {series.strike(event)}")
+                cluster.log(f"RESULT {series.strike(event)}")
             except AssertionError as error:
                 failed.append(event)
-                cluster.say(f"RESULT {event} FAILED: {error}")
+                cluster.log(f"RESULT {event} FAILED: {error}")
                 cluster.show_status()
                 series.go_on()
-        cluster.say(f"RESULT {series.finish()}")
+        cluster.log(f"RESULT {series.finish()}")
         assert not failed, failed
 
 

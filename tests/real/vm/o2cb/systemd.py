@@ -66,7 +66,7 @@ class SystemdCluster(O2cbCluster):
         self.disks = [replace(disk, device=f"/dev/vd{letter}") for disk, letter in zip(self.disks, "bcd", strict=True)]
 
     def has_logged(self, node: int, event: str, life: str) -> bool:
-        journal = (self.guests[node].out / "journal.said").read_text(errors="replace")
+        journal = (self.guests[node].out / "journal.output").read_text(errors="replace")
         return bool(re.search(rf"{OCFS2}.* {event} .*\blife={life}", journal))
 
     def show_status(self) -> None:
@@ -96,7 +96,7 @@ class SystemdCluster(O2cbCluster):
             cat /proc/sys/kernel/random/boot_id
         """
         self._lives[number] = self.run(number, script).check().split()[-1]
-        self.say(f"n{number} has booted")
+        self.log(f"n{number} has booted")
 
     def enter(self, *numbers: int) -> None:
         self.each(self._enter, numbers)
@@ -111,7 +111,7 @@ class SystemdCluster(O2cbCluster):
 
     def _wait(self, node: int, condition: str) -> None:
         self.run(node, f"until {condition}; do sleep 2; done").check()
-        self.say(f"n{node}: {condition}")
+        self.log(f"n{node}: {condition}")
 
     def shut_down(self, node: int) -> None:
         """Have systemd reboot it. It stays off until it is booted."""
@@ -123,7 +123,7 @@ class SystemdCluster(O2cbCluster):
         console = machine.serial.read_text(errors="replace")[before:]
         assert "reboot: Restarting system" in console, f"n{node} was reset:\n{console}"
         assert not re.search(r"Failed (unmounting|to stop) (?!run-lab)", console), console
-        self.say(f"n{node} has shut down in {time.monotonic() - began:.0f} s")
+        self.log(f"n{node} has shut down in {time.monotonic() - began:.0f} s")
 
     # The daemons. systemd starts them again by itself.
 

@@ -33,7 +33,7 @@ mkdir -p /etc/multipath
 modprobe -a dm_multipath dm_service_time
 /lib/systemd/systemd-udevd --daemon
 udevadm trigger --action=add --subsystem-match=block --sysname-match='sd*' --settle
-setsid multipathd -d >/out/multipathd.said 2>&1 </dev/null &
+setsid multipathd -d >/out/multipathd.output 2>&1 </dev/null &
 """
 
 

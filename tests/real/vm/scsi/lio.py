@@ -69,7 +69,7 @@ class Lio:
             {self._connect(number)}
             modprobe -a iscsi_tcp sd_mod
             mkdir -p /etc/iscsi; echo InitiatorName={IQN}:n{number} >/etc/iscsi/initiatorname.iscsi
-            setsid iscsid -f >/out/iscsid.said 2>&1 </dev/null &
+            setsid iscsid -f >/out/iscsid.output 2>&1 </dev/null &
             for portal in {" ".join(_address(path, _NUMBER) for path in self._paths)}; do
               iscsiadm -m node -T {TARGET} -p $portal -o new
               until iscsiadm -m node -T {TARGET} -p $portal --login; do sleep 0.5; done
@@ -82,7 +82,7 @@ class Lio:
         for path in paths or self._paths:
             self._lab.network.move(numbers, 1, path)
 
-    def mend(self, numbers: Iterable[int]) -> None:
+    def repair(self, numbers: Iterable[int]) -> None:
         """They get all paths back."""
         for path in self._paths:
             self._lab.network.move(numbers, 0, path)

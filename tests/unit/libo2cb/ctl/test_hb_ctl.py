@@ -33,16 +33,16 @@ def run(node: Node, *arguments: str) -> int:
 def test_status_prints_the_merged_screen_and_returns_its_exit_code(
     node: Node, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     assert run(node, "-I") == 0
     assert capsys.readouterr().out.splitlines() == screens.status(samples.healthy())
-    node.tells(samples.dead())
+    node.will_report(samples.dead())
     assert run(node, "-I") == 2
     assert capsys.readouterr().out.startswith("STOPPED 42 s  vm-images on n1 n2")
 
 
 def test_verbose_mode_prints_the_exchanged_records_to_stderr(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     assert run(node, "-I", "--count", "-v") == 0
     reported = capsys.readouterr()
     assert reported.out == "2\n"
@@ -50,7 +50,7 @@ def test_verbose_mode_prints_the_exchanged_records_to_stderr(node: Node, capsys:
 
 
 def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     assert run(node, "-I", "--json") == 2
     document = json.loads(capsys.readouterr().out)
     released = {"schema", "verdict", "exit", "findings", "silent", "o2cb", "ocfs2", "kernel"}
@@ -61,7 +61,7 @@ def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixt
 
 
 def test_count_prints_only_a_number(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     assert run(node, "-I", "--count") == 0
     assert capsys.readouterr().out == "2\n"
 
@@ -96,7 +96,7 @@ def test_without_daemons_status_shows_the_kernel_and_the_mount_table(
 
 def test_one_filesystem_is_shown_by_device_and_by_uuid(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     group = samples.vm(fs=UUID, label="demo")
-    node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(group,)))).start()
+    node.will_report(Facts(samples.o2cb(), samples.ocfs2(groups=(group,)))).start()
     refs = SandboxRefs(node.home)
     refs.keep(UUID, 2)
     for arguments in (("-d", image(node)), ("-u", UUID), ("-u", "88f01f12-debf-421b-ad72-06a702a50bb2")):
@@ -156,7 +156,7 @@ def test_a_refused_region_prints_the_daemons_message(node: Node, capsys: pytest.
 
 def test_a_uuid_finds_the_device_that_the_daemon_knows(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     group = samples.vm(fs=UUID, label="demo", device=image(node))
-    node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(group,)))).start()
+    node.will_report(Facts(samples.o2cb(), samples.ocfs2(groups=(group,)))).start()
     assert run(node, "-S", "-u", UUID, "svc") == 0
     assert client.Mount("ocfs2", UUID, "demo", image(node), "svc") in node.seen
     assert run(node, "-S", "-u", samples.BK, "svc") == 1
@@ -183,7 +183,7 @@ def test_a_fence_acknowledgement_without_a_terminal_needs_the_confirmation_optio
     node: Node, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys, "stdin", io.StringIO("n3\noff\n"))  # a pipe is not a terminal
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     assert run(node, "--fenced", "n3") == 1
     assert "--yes-i-am-sure" in capsys.readouterr().err
     assert node.words() == []
@@ -192,7 +192,7 @@ def test_a_fence_acknowledgement_without_a_terminal_needs_the_confirmation_optio
 
 
 def test_a_node_that_has_not_failed_cannot_be_acknowledged(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     assert run(node, "--fenced", "n2", "--yes-i-am-sure") == 1
     assert "n2 does not await fencing" in capsys.readouterr().err
     assert node.words() == []
@@ -200,7 +200,7 @@ def test_a_node_that_has_not_failed_cannot_be_acknowledged(node: Node, capsys: p
 
 def test_an_unseen_boot_is_acknowledged_without_a_boot_id(node: Node) -> None:
     lost = Lost(name="n 3", number=3, life="3/unknown")
-    node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,)))).start()
+    node.will_report(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,)))).start()
     assert run(node, "--fenced", "n 3", "--yes-i-am-sure") == 0
     assert node.seen[-1] == client.Fenced("n 3", "")
 
@@ -211,12 +211,12 @@ def test_one_acknowledgement_covers_two_boots_of_a_node(
 ) -> None:
     """Acknowledging the first boot settles the second too, as the next report shows; the second request is refused."""
     lives = Lost(name="n3", number=3, life="3/unknown"), Lost(name="n3", number=3, life=f"3/{samples.BOOT}")
-    node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=lives))).start()
+    node.will_report(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=lives))).start()
 
     def received() -> None:
         if len(node.words()) == 1:
             left = tuple(lost.model_copy(update={"fenced": True}) for lost in lives) if settled else lives
-            node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=left)))
+            node.will_report(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=left)))
         else:
             node.script.others["FENCED"] = (errno.ENOENT, "No group waits for a fence of n3")
 
@@ -229,7 +229,7 @@ def test_one_acknowledgement_covers_two_boots_of_a_node(
 
 @pytest.mark.parametrize(("typed", "sent"), [("n3\noff\n", True), ("n3\ny\n", False), ("yes\noff\n", False)])
 def test_on_a_terminal_a_fence_acknowledgement_is_confirmed_twice(node: Node, typed: str, sent: bool) -> None:
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     ours, theirs = pty.openpty()
     os.write(ours, typed.encode())
     arguments = [sys.executable, "-m", "libo2cb.ctl.hb_ctl", "--fenced", "n3", "--config", str(node.config)]
@@ -247,7 +247,9 @@ def test_without_a_majority_a_fence_acknowledgement_needs_a_further_confirmation
 ):
     report = samples.dead().ocfs2
     engine = report.engine.model_copy(update={"quorate": lowered})
-    node.tells(Facts(samples.o2cb(), report.model_copy(update={"engine": engine, "votes_lowered": lowered}))).start()
+    node.will_report(
+        Facts(samples.o2cb(), report.model_copy(update={"engine": engine, "votes_lowered": lowered}))
+    ).start()
     monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True, raising=False)
     assert (run(node, "--fenced", "n3") == 0) is sent
@@ -274,7 +276,7 @@ def test_a_missing_configuration_names_both_ways_to_continue(capsys: pytest.Capt
 
 
 def test_a_configuration_error_is_reported_and_hides_no_daemon(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     node.config.write_text(f"{node.config.read_text()}[cluster]\nprot = 7777\n[log]\nlevel = 3\n")
     assert run(node, "-I") == 2
     output = capsys.readouterr().out.splitlines()
@@ -337,7 +339,7 @@ def test_with_the_classic_driver_ocfs2_controld_is_not_queried(
 
 
 def test_a_socket_owned_by_another_user_is_not_trusted(node: Node) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     with pytest.raises(Unanswered, match="not trusted"):
         ask_report(Ocfs2Report, str(node.home / "c"), frozenset({os.geteuid() + 1}))
     assert node.seen == []
@@ -377,7 +379,7 @@ def test_the_error_names_the_daemon_that_was_queried(node: Node) -> None:
 
 @pytest.mark.parametrize("name", ["vm-images", "7B61593D", "7b61593d-5e2f", "/srv/vm/", "/dev/vg/vm", samples.VM])
 def test_status_takes_a_volume_by_any_name_that_it_prints(node, capsys, name):
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     for arguments in ([name], ["-u", name]):
         assert main(["status", *arguments, "--config", str(node.config)]) == 2
         assert capsys.readouterr().out.startswith(f"{samples.VM}: 0 refs\nSTOPPED")
@@ -385,7 +387,7 @@ def test_status_takes_a_volume_by_any_name_that_it_prints(node, capsys, name):
 
 def test_a_label_of_two_volumes_is_refused_but_not_the_form_that_status_prints(node, capsys):
     twins = samples.ocfs2(groups=(samples.vm(), samples.backup(label="vm-images")))
-    node.tells(Facts(samples.o2cb(), twins)).start()
+    node.will_report(Facts(samples.o2cb(), twins)).start()
     assert run(node, "-I", "-u", "vm-images") == 1
     assert f"give one of {samples.VM} (vm-images) {samples.BK}" in capsys.readouterr().err
     assert run(node, "-I", "-u", "vm-images/94A94C12") == 0
@@ -396,7 +398,7 @@ def test_a_label_of_two_volumes_is_refused_but_not_the_form_that_status_prints(n
 
 @pytest.mark.parametrize("name", ["3", "N3", "n3!"])
 def test_a_fence_is_acknowledged_by_the_node_id_or_as_status_marks_the_name(node, name):
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     assert run(node, "--fenced", name, "--yes-i-am-sure") == 0
     assert client.Fenced("n3", samples.BOOT) in node.seen
 
@@ -404,7 +406,7 @@ def test_a_fence_is_acknowledged_by_the_node_id_or_as_status_marks_the_name(node
 def test_an_id_that_two_machines_have_had_is_refused(node, capsys):
     facts = samples.dead()
     peers = (samples.peer(1), samples.peer(2), samples.peer(3, name="new"))
-    node.tells(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"nodes": peers}))).start()
+    node.will_report(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"nodes": peers}))).start()
     assert run(node, "--fenced", "3", "--yes-i-am-sure") == 1
     assert "the id 3 has belonged to n3 new" in capsys.readouterr().err
     assert run(node, "--fenced", "n9", "--yes-i-am-sure") == 1
@@ -414,5 +416,5 @@ def test_an_id_that_two_machines_have_had_is_refused(node, capsys):
 
 @pytest.mark.parametrize(("typed", "meant"), [("backup", "/srv/bk"), ("94A94C12", "/srv/bk"), ("vg/lv", "vg/lv")])
 def test_a_command_that_needs_a_mount_point_takes_a_label(node, typed, meant):
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     assert operands.mount_point(common.configuration(str(node.config)), typed) == meant

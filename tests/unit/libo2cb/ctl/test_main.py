@@ -44,7 +44,7 @@ LEAVES = [name for name in SUBCOMMANDS if not any(other.startswith(f"{name} ") f
 )
 def test_a_subcommand_does_what_its_flag_does_under_both_names(node, capsys, monkeypatch, subcommand, flags):
     monkeypatch.setattr(sys, "stdin", io.StringIO())
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     results = []
     for program, words in ((main, subcommand), (main, flags), (hb_ctl.main, flags)):
         node.seen.clear()
@@ -57,7 +57,9 @@ def test_a_subcommand_does_what_its_flag_does_under_both_names(node, capsys, mon
 
 def test_a_degraded_cluster_changes_the_exit_code_only_with_strict(node, capsys):
     facts, two = samples.healthy(), samples.engine(2, 3)
-    node.tells(Facts(facts.o2cb.model_copy(update={"engine": two}), facts.ocfs2.model_copy(update={"engine": two})))
+    node.will_report(
+        Facts(facts.o2cb.model_copy(update={"engine": two}), facts.ocfs2.model_copy(update={"engine": two}))
+    )
     node.start()
     for arguments, code in ((["status"], 0), (["status", "--strict"], 1), (["-I", "--strict"], 1)):
         assert main([*arguments, "--config", str(node.config)]) == code
@@ -69,7 +71,7 @@ def test_a_degraded_cluster_changes_the_exit_code_only_with_strict(node, capsys)
 
 
 def test_common_options_may_come_before_the_subcommand(node, capsys):
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     assert main(["--config", str(node.config), "-v", "status", "--count"]) == 0
     printed = capsys.readouterr()
     assert printed.out == "2\n"

@@ -68,7 +68,7 @@ def promtool(*arguments, stdin=""):
 
 
 def test_metrics_show_a_volume_that_waits_for_fencing(node, capsys):
-    node.tells(everything()).start()
+    node.will_report(everything()).start()
     assert main(["metrics", "--config", str(node.config)]) == 0
     text = capsys.readouterr().out
     for name, labels, expected in [

@@ -37,7 +37,7 @@ def test_the_archive_has_the_state_of_a_stopped_volume_and_no_password(node, tmp
     command = '["/bin/true", "-p", "s3cr3t-one"] # or s3cr3t-two'
     node.config.write_text(node.config.read_text().replace('["/bin/true"]', command))
     (node.home / "log" / "ocfs2_controld.jsonl").write_text(logged("login with s3cr3t-one refused"))
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     archive = tmp_path / "report.tar.gz"
     assert main(["report", "-o", str(archive), "--timeout", "600", "--config", str(node.config)]) == 0
     assert capsys.readouterr().out == f"{archive}\n"

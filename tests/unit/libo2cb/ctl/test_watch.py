@@ -86,13 +86,13 @@ def terminal(node: Node, before: str = "", **environ: str) -> Iterator[Terminal]
 
 
 def test_on_a_terminal_each_screen_replaces_the_previous_one(node: Node) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     with terminal(node) as screen:
         screen.until(lambda text: text.count("3/3 nodes") >= 3)
         assert ALTERNATE in screen.text
         assert screen.text.count(HOME) >= 3
         assert "\x1b[2J" not in screen.text, "erasing the screen would flicker"
-        node.tells(samples.dead())
+        node.will_report(samples.dead())
         screen.until(lambda text: "STOPPED" in text)
         screen.process.send_signal(signal.SIGINT)
         assert screen.ended() == 2, "the exit code is that of the last screen"
@@ -103,7 +103,7 @@ def test_on_a_terminal_each_screen_replaces_the_previous_one(node: Node) -> None
 
 
 def test_the_screen_follows_the_size_of_the_terminal(node: Node) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     with terminal(node) as screen:
         screen.until(lambda text: "MOUNTED HERE" in text)
         screen.resize(10, 40)
@@ -118,7 +118,7 @@ def test_the_screen_follows_the_size_of_the_terminal(node: Node) -> None:
 
 
 def test_without_rich_a_note_is_printed_and_screens_are_appended(node: Node) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     with terminal(node, WITHOUT_RICH, NO_COLOR="1") as screen:
         screen.until(lambda text: text.count("OK  cluster prod") >= 2)
         assert screen.text.count("pip install 'ocfs2-controld[watch]'") == 1
@@ -130,7 +130,7 @@ def test_without_rich_a_note_is_printed_and_screens_are_appended(node: Node) -> 
 
 
 def test_with_v_screens_are_appended_together_with_the_requests_between_them(node: Node) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     with terminal(node, "import sys; sys.argv.append('-v')\n", NO_COLOR="1") as screen:
         screen.until(lambda text: text.count("OK  cluster prod") >= 2)
         assert "256 bytes: REPORT" in screen.text
@@ -140,7 +140,7 @@ def test_with_v_screens_are_appended_together_with_the_requests_between_them(nod
 
 
 def test_a_pipe_gets_plain_text_and_closing_it_ends_the_command(node: Node) -> None:
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     command = [sys.executable, "-m", "libo2cb.ctl.hb_ctl", "-I", "--watch", "0.1", "--config", str(node.config)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None

@@ -122,7 +122,7 @@ class ServerMachine(RuleBasedStateMachine):
         return client
 
     @rule(client=clients, text=st.binary(max_size=MAX_TEXT), tail=st.binary(max_size=8))
-    def say(self, client: Client, text: bytes, tail: bytes) -> None:
+    def send_record(self, client: Client, text: bytes, tail: bytes) -> None:
         """Send a record, aligned or not, with arbitrary bytes after its NUL."""
         record = (text.partition(b"\0")[0] + b"\0" + tail)[:RECORD].ljust(RECORD, b"\0")
         client.send(record)

@@ -71,7 +71,7 @@ def test_invalid_arguments_are_refused_before_any_request(
 
 
 def test_confirmation_flag_cannot_be_abbreviated(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     assert hb_ctl.main(["--fenced", "n3", "--yes-i-am", "--config", str(node.config)]) == 1
     assert "--yes-i-am" in capsys.readouterr().err
     assert node.words() == []
@@ -87,7 +87,7 @@ def test_help_goes_to_stdout_with_exit_code_0(tool: str, capsys: pytest.CaptureF
 
 def test_commands_work_with_closed_standard_streams(node: Node) -> None:
     """The kernel calls helpers this way. A file that they open must not become stderr."""
-    node.tells(samples.dead()).start()
+    node.will_report(samples.dead()).start()
     closed = "<&- >&- 2>&-"
     assert shell(node, closed, "hb_ctl", "-I").returncode == 2
     assert shell(node, closed, "mount", image(node), "/srv/demo").returncode == 0
@@ -102,7 +102,7 @@ def test_commands_work_with_closed_standard_streams(node: Node) -> None:
     [("hb_ctl", "-I"), ("hb_ctl", "-I --json"), ("hb_ctl", "-I --count"), ("hb_ctl", "--replace"), ("mount", "-h")],
 )
 def test_write_error_on_stdout_is_reported(node: Node, tool: str, arguments: str) -> None:
-    node.tells(samples.healthy()).start()
+    node.will_report(samples.healthy()).start()
     ran = shell(node, ">/dev/full", tool, *arguments.split())
     assert ran.returncode == (32 if tool == "mount" else 1)
     assert "cannot write to stdout: ENOSPC (No space left on device)" in ran.stderr
@@ -164,7 +164,7 @@ def test_label_cannot_inject_terminal_escapes(node: Node, capsys: pytest.Capture
     facts = samples.dead()
     assert facts.ocfs2 is not None
     groups = [g.model_copy(update={"label": "\x1b[2Jvm"}) for g in facts.ocfs2.groups]
-    node.tells(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": tuple(groups)}))).start()
+    node.will_report(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": tuple(groups)}))).start()
     config = str(node.config)
     assert hb_ctl.main(["--fenced", "n3", "--yes-i-am-sure", "--config", config]) == 0
     assert hb_ctl.main(["--node-up", "n2", "-u", samples.VM, "--config", config]) == 0
@@ -184,7 +184,7 @@ def test_manager_can_take_a_failed_node_neither_up_nor_down(node: Node) -> None:
             for g in facts.ocfs2.groups
         )
         node.stop()
-        node.tells(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": groups}))).start()
+        node.will_report(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": groups}))).start()
         for call in (
             partial(node_up, config, samples.VM, "n3", str),
             partial(node_down, config, samples.VM, "n3"),
@@ -195,7 +195,7 @@ def test_manager_can_take_a_failed_node_neither_up_nor_down(node: Node) -> None:
     fenced_lost = tuple(x.model_copy(update={"fenced": True}) for x in group.lost)
     gone = group.model_copy(update={"lost": fenced_lost, "links": (1, 2)})
     node.stop()
-    node.tells(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": (gone,)}))).start()
+    node.will_report(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": (gone,)}))).start()
     assert node_down(config, samples.VM, "n3") == f"n3 is not up in {samples.VM}"
 
 
@@ -215,7 +215,7 @@ def test_node_name_takes_precedence_over_a_number(node: Node) -> None:
     assert facts.ocfs2 is not None
     called = {1: "n1", 2: "n2", 3: "2"}
     peers = tuple(peer.model_copy(update={"name": called[peer.number]}) for peer in facts.ocfs2.nodes)
-    node.tells(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"nodes": peers}))).start()
+    node.will_report(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"nodes": peers}))).start()
     config = common.configuration(str(node.config))
     with pytest.raises(RegionInUse, match="node 2 cannot be taken down in vm-images: it has failed"):
         node_down(config, samples.VM, "2")

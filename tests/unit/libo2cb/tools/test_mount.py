@@ -253,7 +253,7 @@ def test_without_a_daemon_a_mount_says_what_to_start(node: Node) -> None:
 
 def test_waiting_mount_shows_its_reason_and_then_the_outcome(node: Node) -> None:
     group = samples.joining().groups[0].model_copy(update={"fs": UUID, "label": "demo"})
-    node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(group,))))
+    node.will_report(Facts(samples.o2cb(), samples.ocfs2(groups=(group,))))
     node.script.mount = None
     node.start()
     process = mounting(node, image(node), "/srv/demo")

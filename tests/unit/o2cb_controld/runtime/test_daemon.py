@@ -32,14 +32,14 @@ def test_lock_pins_the_node_until_its_descriptor_is_closed(tmp_path: Path) -> No
         assert got.descriptor is not None
         assert lab.locks.exclusive(2) is None
         lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
-        message, _ = await peer.hear()
+        message, _ = await peer.receive()
         assert isinstance(message, ordering.Waiting)
         report = await peer.report()
         assert [(n.name, n.tree) for n in report.nodes] == [("n1", "ok"), ("n2", "unwanted")]
         assert str(os.getpid()) in report.nodes[1].holders[0]
         assert report.ready
         got.descriptor.close()
-        await peer.say(ordering.Unlocked(2))
+        await peer.send(ordering.Unlocked(2))
         await eventually(lambda: lab.names() == ["n1"])
 
     assert play(tmp_path, scenario) == 0
@@ -97,11 +97,11 @@ def test_hung_kernel_call_blocks_only_other_kernel_changes(tmp_path: Path, monke
             assert "has not returned" in waits[0].why
             # n2 is wanted again while its rmdir hangs, so its lock is not granted yet.
             lab.engine.sink(Members(Ring(12, 1), True, (1, 2), (2,), ()))
-            await peer.say(ordering.Lock(2, N2))
-            message, _ = await peer.hear()
+            await peer.send(ordering.Lock(2, N2))
+            message, _ = await peer.receive()
             assert isinstance(message, ordering.Queued)
             assert [n.tree for n in (await peer.report()).nodes] == ["ok", "ok"]
-        while not isinstance((received := await peer.hear())[0], ordering.Locked):
+        while not isinstance((received := await peer.receive())[0], ordering.Locked):
             assert isinstance(received[0], ordering.Queued)
         assert received[1].descriptor is not None
         assert [n.identity for n in lab.kernel.nodes("prod")][1] == N2
@@ -129,12 +129,12 @@ def test_lock_is_taken_inline_but_never_ahead_of_queued_kernel_calls(
             monkeypatch.undo()
             assert takers == [threading.main_thread()], "the lock should be taken without the worker thread"
             await eventually(lambda: (lab.daemon._worker.in_progress or ("", 0.0))[0] == "rmdir of node n2")
-            await peer.say(ordering.Lock(1, N1))
+            await peer.send(ordering.Lock(1, N1))
             await peer.report()
             free = lab.locks.exclusive(1)
             assert free is not None, "the grant should wait behind the rmdir"
             free.close()
-        while not isinstance((received := await peer.hear())[0], ordering.Locked):
+        while not isinstance((received := await peer.receive())[0], ordering.Locked):
             pass
         peer.drop(received[1])
 
@@ -155,7 +155,7 @@ def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
         with hung(lab):
             lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
             await eventually(lambda: (lab.daemon._worker.in_progress or ("", 0.0))[0] == "rmdir of node n2")
-            await peer.say(client.Replace())
+            await peer.send(client.Replace())
             assert await asyncio.wait_for(running, PATIENCE) == 0
             assert lab.locks.exclusive(2) is None
         await eventually(lambda: lab.names() == ["n1"])
@@ -171,7 +171,7 @@ def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
 def test_invalid_request_is_answered_with_einval(tmp_path: Path, record: bytes) -> None:
     async def scenario(_: Lab, peer: Peer) -> None:
         await asyncio.get_running_loop().sock_sendall(peer.sock, encode(record))
-        message, _got = await peer.hear()
+        message, _got = await peer.receive()
         assert isinstance(message, client.Status)
         assert message.code == 22
 
@@ -181,14 +181,14 @@ def test_invalid_request_is_answered_with_einval(tmp_path: Path, record: bytes) 
 def test_untrusted_user_can_only_read_the_report(tmp_path: Path) -> None:
     async def scenario(_: Lab, peer: Peer) -> None:
         for word in (ordering.Lock(1, N2), ordering.Unlocked(2), ordering.Cancel(1), client.Replace()):
-            await peer.say(word)
-            message, got = await peer.hear()
+            await peer.send(word)
+            message, got = await peer.receive()
             assert isinstance(message, client.Status)
             assert message.code == 1
             assert got.descriptor is None
         assert (await peer.report()).cluster == "prod"
-        await peer.say(client.Dump())
-        assert (await peer.hear())[0].code == errno.EPERM
+        await peer.send(client.Dump())
+        assert (await peer.receive())[0].code == errno.EPERM
 
     assert play(tmp_path, scenario, trusted=False) == -1
 
@@ -200,12 +200,12 @@ def test_report_flood_is_refused_and_delays_no_other_client(tmp_path: Path) -> N
         os.mkfifo(table)  # the first read blocks until it is written, while the other requests arrive
         greedy, crowd = Peer(lab.path), Peer(lab.path)
         for _ in range(MAX_WAITING + 1):
-            await greedy.say(client.Report())
-        refused, _got = await greedy.hear()
+            await greedy.send(client.Report())
+        refused, _got = await greedy.receive()
         assert isinstance(refused, client.Status)
         assert refused.code == errno.EBUSY
         for _ in range(MAX_WAITING):
-            await crowd.say(client.Report())
+            await crowd.send(client.Report())
         assert (await peer.report()).violations == {"too_many_requests": 1}
         assert lab.daemon._queries._queued, "connections should take turns"
         os.close(os.open(table, os.O_WRONLY))

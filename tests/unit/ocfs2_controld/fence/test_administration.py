@@ -27,7 +27,7 @@ class Cluster(Administration):
 
     def __init__(self, size, method, mounted=None, older=()):
         self.log = []
-        cluster = HealthyNodes(size, method, 0, tell=self.log.append, two_node=True)
+        cluster = HealthyNodes(size, method, 0, narrate=self.log.append, two_node=True)
         cluster.versions = dict.fromkeys(older, Version(1, 3))
         super().__init__(cluster, self.log.append)
         begin(cluster)

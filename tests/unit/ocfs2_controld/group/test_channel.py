@@ -61,7 +61,7 @@ def running() -> State:
     return state
 
 
-def spoken(done: list[do.Action]) -> list[object]:
+def multicast_messages(done: list[do.Action]) -> list[object]:
     return [w for a in done if isinstance(a, do.Multicast) for w in a.envelope.words]
 
 
@@ -71,11 +71,11 @@ def test_no_state_exchange_or_quorum_between_a_failure_and_the_next_ring() -> No
     down = ChannelMembers((member(1), member(2)), (), ((member(3), Reason.NODEDOWN),))
     state, done = feed(running(), down, *(statement(n, view(OLD, 1, 2)) for n in (1, 2)))
     assert state.view is None
-    assert not spoken(done), "a state message was sent for a stale ring"
+    assert not multicast_messages(done), "a state message was sent for a stale ring"
     assert not state.complete
     assert not state.has_quorum
     state, done = feed(state, ChannelRing(NEW, (1, 2)))
-    assert [w.view for w in spoken(done) if isinstance(w, Statement)] == [view(NEW, 1, 2)]
+    assert [w.view for w in multicast_messages(done) if isinstance(w, Statement)] == [view(NEW, 1, 2)]
     state, _ = feed(state, *(statement(n, view(NEW, 1, 2)) for n in (1, 2)))
     assert state.complete
     assert not state.has_quorum, "the last quorum event is for another ring"
@@ -144,7 +144,7 @@ def test_newcomer_that_cannot_decode_its_peers_exits() -> None:
     # would fence both before its first mount.
     state, _ = feed(started(), ChannelRing(OLD, (1, 2, 3)))
     state, done = feed(state, BadMessageDelivered(ViewMember(2, 102), OTHER))
-    assert not any(isinstance(w, Expel) for w in spoken(done))
+    assert not any(isinstance(w, Expel) for w in multicast_messages(done))
     assert do.LeaveChannel() in done
     why = f"this daemon cannot talk to the running cluster: a message from n2 cannot be decoded: {OTHER}"
     assert [a for a in done if isinstance(a, do.Exit)] == [do.Exit(1, why)]
@@ -154,12 +154,12 @@ def test_newcomer_that_cannot_decode_its_peers_exits() -> None:
 
 def test_established_member_expels_a_peer_that_it_cannot_decode() -> None:
     _, done = feed(running(), BadMessageDelivered(ViewMember(2, 102), OTHER))
-    assert [w.member for w in spoken(done) if isinstance(w, Expel)] == [ViewMember(2, 102)]
+    assert [w.member for w in multicast_messages(done) if isinstance(w, Expel)] == [ViewMember(2, 102)]
     assert not any(isinstance(a, do.Exit) for a in done)
     _, done = feed(
         running(), BadMessageDelivered(ViewMember(1, 101), OTHER), BadMessageDelivered(ViewMember(9, 109), OTHER)
     )
-    assert not spoken(done), "it must expel neither itself nor a nonmember"
+    assert not multicast_messages(done), "it must expel neither itself nor a nonmember"
 
 
 def test_newcomer_cannot_expel_an_established_member() -> None:
@@ -189,7 +189,7 @@ def test_engine_configuration_is_stored() -> None:
 def test_invalid_node_number_is_not_announced_as_configured(number: int) -> None:
     odd = ConfiguredNode(number, "odd", "10.0.0.99")
     _, done = feed(started(), Configured((*NODES, odd), two_node=False), ChannelRing(OLD, (1, 2, 3)))
-    (word,) = spoken(done)
+    (word,) = multicast_messages(done)
     assert isinstance(word, Statement)
     assert word.configured == (1, 2, 3)
 

@@ -60,7 +60,7 @@ def test_missing_link_makes_all_members_start_again(cluster: CheckedCluster, mon
     node.kernel = replace(node.kernel, links=node.kernel.links - {(F, "n1")})
     output = record_events(cluster, 2, monkeypatch)
     monkeypatch.setattr(
-        cluster, "judge", lambda: None
+        cluster, "check_invariants", lambda: None
     )  # until then n2 writes without a link to n1, which the test caused
     cluster.start_ocfs2(2)
     cluster.settle()

@@ -36,14 +36,14 @@ class Walk:
     def requested(self, caller: Caller) -> None:
         self.asked[caller.connection] = self.asked.get(caller.connection, 0) + 1
 
-    def told(self, caller: Caller) -> str:
+    def granted_service(self, caller: Caller) -> str:
         """The service for which this client was told to mount; empty if there is none."""
         session = self.cluster.state.sessions.get(caller.connection)
         return session.service if session is not None and session.role is Role.MOUNTING else ""
 
     def mount(self, caller: Caller) -> None:
         """Mount once, as a client does after it was told to."""
-        service = self.told(caller)
+        service = self.granted_service(caller)
         if kind_of(service) is not ServiceKind.MOUNT or caller.connection in self.mounted:
             return
         self.mounted.add(caller.connection)
@@ -61,13 +61,13 @@ class Walk:
                 self.callers.append(cluster.call(service))
             case "mount" | "other device" if caller is not None:
                 self.requested(caller)
-                if not self.told(caller):
+                if not self.granted_service(caller):
                     self.mounted.discard(caller.connection)
                 caller.mount(service, device="G" if what == "other device" else None)
             case "result" | "failed" | "wrong result" if caller is not None:
                 self.requested(caller)
-                output = service if what == "wrong result" else self.told(caller)
-                if what != "failed" and output == self.told(caller):
+                output = service if what == "wrong result" else self.granted_service(caller)
+                if what != "failed" and output == self.granted_service(caller):
                     self.mount(caller)
                 caller.result(5 if what == "failed" else 0, output or service)
             case "unmount" if caller is not None:

@@ -370,10 +370,10 @@ def test_mounts_and_holders_each_keep_the_group() -> None:
 # clients that die, and answers that cannot be delivered
 
 
-@pytest.mark.parametrize("heard", [True, False], ids=["join sent", "join not sent"])
-def test_a_client_that_dies_before_its_status_leaves_nothing(heard: bool) -> None:
-    cluster = ManualCluster() if heard else ManualCluster(1, up=())
-    if not heard:
+@pytest.mark.parametrize("join_sent", [True, False], ids=["join sent", "join not sent"])
+def test_a_client_that_dies_before_its_status_leaves_nothing(join_sent: bool) -> None:
+    cluster = ManualCluster() if join_sent else ManualCluster(1, up=())
+    if not join_sent:
         cluster.start_ocfs2(1)
         cluster.here.power = True
     caller = cluster.call()

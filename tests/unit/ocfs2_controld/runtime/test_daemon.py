@@ -447,21 +447,21 @@ class ClientSocket:
         trusted: frozenset[int] = US,
         refusal: Callable[[], tuple[int, str] | None] = lambda: None,
     ) -> None:
-        self.told: asyncio.Queue[ev.Event] = asyncio.Queue()
+        self.posted: asyncio.Queue[ev.Event] = asyncio.Queue()
         self.notes: list[object] = []
         self.name = str(name)
         self.clients = ClientServer(
             self.name,
             trusted=trusted,
             max_per_uid=1000,
-            post=self.told.put_nowait,
+            post=self.posted.put_nowait,
             answer=lambda asked: lists.items([f"the answer to {asked.word}"]),
             write_log=self.notes.append,
             refusal=refusal,
         )
 
     async def following(self) -> ev.Event:
-        event = await asyncio.wait_for(self.told.get(), DEADLINE)
+        event = await asyncio.wait_for(self.posted.get(), DEADLINE)
         self.clients.resume_after([event])
         return event
 
@@ -575,7 +575,7 @@ def test_unresponsive_device_blocks_only_its_own_client(
         assert isinstance(output, ev.ClientRequest)
         assert (output.connection, output.message.word) == (slow_number, "MOUNT")
         assert client.Item("the answer to LISTCLUSTERS") in await answers(slow_sock, 3)
-        assert sockets.told.empty()  # nothing more is reported for the client that left
+        assert sockets.posted.empty()  # nothing more is reported for the client that left
         for each in (sock, slow_sock):
             each.close()
 
@@ -609,10 +609,10 @@ def test_reports_are_answered_at_once_but_after_earlier_replies(tmp_path: Path) 
         await send(sock, client.Report())
         found = await answers(sock, 3)
         assert found[1] == client.Item("the answer to REPORT")
-        assert sockets.told.empty()
+        assert sockets.posted.empty()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, unmount, client.Report(), client.ListClusters())
-        output = await asyncio.wait_for(sockets.told.get(), DEADLINE)
+        output = await asyncio.wait_for(sockets.posted.get(), DEADLINE)
         assert output == ev.ClientRequest(number, unmount)
         sockets.clients.status(number, 0, "the answer to UNMOUNT")
         sockets.clients.resume_after([output])
@@ -635,7 +635,7 @@ def test_lists_are_answered_while_the_controller_waits_for_the_kernel(tmp_path: 
         texts = [m.text for m in await answers(sock, 9) if isinstance(m, client.Item)]
         assert texts == [f"the answer to {each.word}" for each in asked]
         assert await sockets.following() == ev.ClientRequest(number, unmount)
-        assert sockets.told.empty()
+        assert sockets.posted.empty()
         for each in (busy, sock):
             each.close()
 
@@ -651,7 +651,7 @@ def test_client_flooding_a_busy_controller_is_refused_and_closed(tmp_path: Path)
         (refused,) = await answers(sock, 1)
         assert isinstance(refused, client.Status)
         assert refused.code == errno.EBUSY
-        assert [len(sockets.notes), sockets.told.qsize()] == [1, MAX_WAITING + 1]  # and the end of the connection
+        assert [len(sockets.notes), sockets.posted.qsize()] == [1, MAX_WAITING + 1]  # and the end of the connection
         assert sockets.clients.server.violations == {Violation.TOO_MANY_REQUESTS: 1}
         await send(other, unmount)
         seen = [await sockets.following() for _ in range(MAX_WAITING + 2)]

@@ -585,6 +585,6 @@ def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bo
     members = {e.ring: e.nodes for n in ALL for e in received[n] if isinstance(e, ChannelRing)}
     assert all(e.nodes == members[e.ring] for n in ALL for e in received[n] if isinstance(e, ChannelRing))
     # A process that joined in the middle of a ring has a suffix of the others' messages.
-    for said_by in spans.values():
-        longest = max(said_by, key=len)
-        assert all(longest[len(longest) - len(output) :] == output for output in said_by)
+    for outputs in spans.values():
+        longest = max(outputs, key=len)
+        assert all(longest[len(longest) - len(output) :] == output for output in outputs)

@@ -26,12 +26,12 @@ def test_a_replay_is_not_lost_with_a_sample_during_which_the_lockspaces_changed(
 
     async def play():
         task = asyncio.create_task(watcher.run())
-        reported = [[replay.journal for replay in await judged.get()] for _ in range(3)]
+        reported = [[replay.journal for replay in await checked.get()] for _ in range(3)]
         task.cancel()
         return reported
 
-    judged = asyncio.Queue()
-    watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda _, ended: judged.put_nowait(ended))
+    checked = asyncio.Queue()
+    watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda _, ended: checked.put_nowait(ended))
     watcher._lockspaces = {"vm": Lockspace(start=1)}
     assert asyncio.run(play()) == [[], [1], []]
 
@@ -40,7 +40,7 @@ def test_a_replay_is_not_lost_with_a_sample_during_which_the_lockspaces_changed(
 def test_a_sample_waits_for_a_stopped_lockspace_but_not_forever(monkeypatch, starts):
     monkeypatch.setattr(monitor, "REPLAY_INTERVAL", 0.001)
     monkeypatch.setattr(monitor, "MAX_DELAY", 2 * PATIENCE if starts else 0.001)
-    sampled, judged = [], asyncio.Event()
+    sampled, checked = [], asyncio.Event()
 
     def read(lockspaces, *_):
         sampled.append(lockspaces["vm"].start)
@@ -57,10 +57,10 @@ def test_a_sample_waits_for_a_stopped_lockspace_but_not_forever(monkeypatch, sta
         await asyncio.sleep(0)  # without the wait, a sample is under way now
         if starts:
             change(running=True, started="second")
-        await asyncio.wait_for(judged.wait(), PATIENCE)
+        await asyncio.wait_for(checked.wait(), PATIENCE)
         task.cancel()
 
-    watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda *_: judged.set())
+    watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda *_: checked.set())
     asyncio.run(play())
     assert sampled[0] == ("second" if starts else None)
 

@@ -55,9 +55,9 @@ def test_nodes_get_a_lock_in_the_order_of_their_requests(order):
     for n in order * 3:
         assert holders(cluster) == [n]
         cluster.nodes[n].now += 1
-        run(cluster, n, "u0", but=("hear",))
+        run(cluster, n, "u0", but=("receive",))
         for other in {*order} - {n}:  # as with corosync, a reply is never delivered before its request
-            cluster.do(("hear", other, n))
+            cluster.do(("receive", other, n))
         run(cluster, n, "W0")
 
 
@@ -98,7 +98,7 @@ def test_nodes_that_follow_each_other_through_a_file_hand_over_at_each_unlock():
     run(cluster, 2, "W2")
     for byte in range(6):
         for node, at in ((2, byte + 1), (1, byte)):
-            assert run(cluster, node, f"u{at % 3}", but=("tick", "hear")) == 0
+            assert run(cluster, node, f"u{at % 3}", but=("tick", "receive")) == 0
             ((record,),) = cluster.queues[node, 3 - node]
             assert record[0] == Verb.GIVE
             run(cluster, node, f"W{(at + 2) % 3}", but=("tick",))
