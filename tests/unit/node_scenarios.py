@@ -1,12 +1,11 @@
-"""o2cb_controld's real controller on one node with a scripted kernel, and its scenarios."""
+"""o2cb_controld's real controller on one node, in states in which something waits."""
 
 from collections import deque
 from dataclasses import dataclass, field, replace
-from errno import EACCES, EADDRINUSE, EADDRNOTAVAIL, EBUSY, EEXIST, EIO, ENOENT
+from errno import EACCES, EADDRINUSE, EADDRNOTAVAIL, EBUSY, EIO, ENOENT
 
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Members
 from libo2cb.events import Event, Log
-from libo2cb.kernel.port import NodeEntry
 from libo2cb.status.facts import Facts
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.setup import Setup
@@ -18,7 +17,9 @@ from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts as Seen
 from o2cb_controld.status.report import build
-from protocol.identity import Ring
+from protocol.identity import NodeIdentity, Ring
+from tests.cluster.kernel import KernelModel
+from tests.cluster.kernel_calls import CALLS, execute
 
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
 ALL = Members(Ring(4, 1), True, (1, 2, 3), (1, 2, 3), ())
@@ -35,7 +36,7 @@ def with_node(number: int, **changes: str) -> tuple[ConfiguredNode, ...]:
 
 @dataclass
 class Node:
-    """o2cb_controld's real controller on one node, with a scripted kernel.
+    """o2cb_controld's real controller on one node, with faults injected into the kernel of tests/cluster.
 
     Attributes:
         setup: what the node runs with.
@@ -66,7 +67,7 @@ class Node:
         self.now = 0.0
         self.logged: list[str] = []
         self.causes: list[str] = []  # of each line of the log
-        self.standing: dict[int, NodeEntry] | None = None  # the nodes, once there is a tree
+        self.kernel = KernelModel()
 
     def feed(self, *events: ev.ControllerEvent) -> "Node":
         """Process these events, and all that follow from them."""
@@ -78,48 +79,25 @@ class Node:
                     self.causes.append(str(cause))
                     if action.event is Event.WAITING:
                         self.logged.append(str(cause))
-                if (answer := self._answer(action)) is not None:
+                if isinstance(action, CALLS) and (answer := self._answer(action)) is not None:
                     todo.append(answer)
         return self
 
     def _answer(self, action: do.Action) -> ev.ControllerEvent | None:
+        refusal = 0
         match action:
-            case do.ReadKernel() if self.standing is not None:
-                return ev.KernelRead(("prod",), tuple(self.standing.values()))
-            case do.ReadKernel():
-                return ev.KernelReadFailed(self.tree) if self.tree == ENOENT else ev.KernelRead((), ())
-            case do.MakeCluster() if self.tree:
-                return ev.ClusterRefused(self.tree)
-            case do.MakeCluster():
-                self.standing = {}
-                return ev.ClusterMade()
-            case do.RemoveCluster():
-                assert self.standing == {}
-                self.standing = None
-                return ev.ClusterRemoved()
-            case do.ClaimService():
-                return ev.ServiceLockResult(True)
-            case do.FindUsers():
-                return ev.UsersFound(())
-            case do.TryLock(number):
-                return ev.LockBusy(number) if number in self.pinned else ev.LockTaken(number)
+            case do.ReadKernel() if self.tree == ENOENT:
+                return ev.KernelReadFailed(ENOENT)
+            case do.TryLock(number) if number in self.pinned:
+                return ev.LockBusy(number)
             case do.ListLinks(number, _):
                 return ev.LinksListed(number, self.beats.get(number, ()), blind=self.blind)
-            case do.MakeNode(identity, local):
-                assert self.standing is not None
-                number, address, port = identity.key
-                taken = any(s.name == identity.name or s.address == address for s in self.standing.values())
-                if errno := self.refused.get(number, EEXIST if taken else 0):
-                    return ev.CallFailed(number, errno)
-                self.standing[number] = NodeEntry(identity.name, number, address, port, local)
-                return ev.NodeMade(number, identity, local)
-            case do.RemoveNode(number, name):
-                if errno := self.refused.get(number):
-                    return ev.CallFailed(number, errno)
-                assert self.standing is not None
-                del self.standing[number]
-                return ev.NodeRemoved(number, name)
-        return None
+            case do.MakeCluster():
+                refusal = self.tree
+            case do.MakeNode(NodeIdentity(number=number), _) | do.RemoveNode(number, _):
+                refusal = self.refused.get(number, 0)
+        self.kernel, answer = execute(self.kernel, action, refusal=refusal)
+        return answer
 
     def after(self, seconds: float) -> tuple[Finding, ...]:
         """Advance the clock second by second, and return the status findings."""

@@ -79,8 +79,8 @@ def test_transient_state_needs_an_operator_after_a_minute() -> None:
 
 
 def test_restart_clears_the_entries_of_another_cluster_but_replace_does_not() -> None:
-    assert of_another_cluster().feed(ev.Signal("SIGTERM")).standing is None
-    assert of_another_cluster().feed(ev.Replace()).standing
+    assert of_another_cluster().feed(ev.Signal("SIGTERM")).kernel.cluster == ""
+    assert of_another_cluster().feed(ev.Replace()).kernel.nodes
     assert not of_another_cluster().state.totals.surprises, "the engine's membership event is not unexpected"
 
 
