@@ -19,7 +19,8 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import lost_lives
 from ocfs2_controld.fence import handover
 from protocol.frozen import FrozenMap
-from protocol.group import codec
+from protocol.group.from_json import inheritance_from_json, machines_from_json
+from protocol.group.to_json import inheritance_to_json, machines_to_json
 from protocol.identity import Ring
 
 FILE: Final = "handover.json"
@@ -36,9 +37,9 @@ def encode(notes: Handover, boot: str, epoch: float) -> str:
         "version": VERSION,
         "boot": boot,
         "cluster": notes.cluster,
-        "machines": codec.machines_to_json(notes.machines),
+        "machines": machines_to_json(notes.machines),
         "holds": [[node, epoch + hold.until, hold.cause.name] for node, hold in notes.holds.items()],
-        "inheritance": codec.inheritance_to_json(notes.inheritance),
+        "inheritance": inheritance_to_json(notes.inheritance),
         "ring": ring and [ring.sequence, ring.representative],
         "natural_quorum": notes.natural_quorum,
         "without_quorum_since": None if since is None else epoch + since,
@@ -56,9 +57,9 @@ def decode(content: bytes, boot: str, epoch: float) -> Handover:
         ring, since = data["ring"], data["without_quorum_since"]
         return Handover(
             str(data["cluster"]),
-            codec.machines_from_json(data["machines"]),
+            machines_from_json(data["machines"]),
             FrozenMap({int(node): Hold(until - epoch, HoldCause[cause]) for node, until, cause in data["holds"]}),
-            codec.inheritance_from_json(data["inheritance"]),
+            inheritance_from_json(data["inheritance"]),
             None if ring is None else Ring(*map(int, ring)),
             natural_quorum=data["natural_quorum"] is True,
             without_quorum_since=None if since is None else since - epoch,

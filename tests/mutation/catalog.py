@@ -12,7 +12,7 @@ VIEWS = "ocfs2_controld/group/views.py"
 MEMBERSHIP = "ocfs2_controld/group/membership.py"
 EVICTION = "ocfs2_controld/group/eviction.py"
 DELIVERY = "ocfs2_controld/group/delivery.py"
-CODEC = "protocol/group/codec.py"
+TO_JSON = "protocol/group/to_json.py"
 STOP = "ocfs2_controld/group/stop.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 HANDSHAKE = "protocol/handshake.py"
@@ -467,7 +467,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "old-daemons-are-sent-absent-members-of-a-running-group",
         "rule away",
-        CODEC,
+        TO_JSON,
         '        "away": _lives(g.away) if stopped else [],\n',
         '        "away": _lives(g.away),\n',
     ),

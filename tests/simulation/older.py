@@ -18,7 +18,7 @@ from libo2cb.moved import Moved
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.group.reconcile import Alone
 from protocol import group
-from protocol.group import codec
+from protocol.group import to_json
 
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
@@ -105,7 +105,7 @@ class Compared:
         return found.words[0]
 
     def _same(self, new: Any, old: Any) -> None:
-        assert codec._packed(new) == self.old["codec"]._packed(old)
+        assert to_json._packed(new) == self.old["codec"]._packed(old)
         self.tables[id(new)] = new, old
 
     def reconcile(self, view: group.View, statements: Any, rules: Rules, alone: Alone) -> Any:

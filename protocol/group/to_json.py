@@ -1,0 +1,174 @@
+"""Converts the messages of the group protocol to JSON values. from_json.py is the inverse."""
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any, TypeAlias
+
+from protocol.group.messages import (
+    NO_INHERITANCE,
+    CanFence,
+    Expel,
+    FenceBegun,
+    Fenced,
+    FenceFailed,
+    Goodbye,
+    HaveLock,
+    Identify,
+    Inheritance,
+    Join,
+    Leave,
+    Lost,
+    Machine,
+    Message,
+    Refuse,
+    Slow,
+    Started,
+    Statement,
+    Stopped,
+    View,
+    Watching,
+    Withdraw,
+)
+from protocol.group.table import Group, GroupTable, Phase, StartName
+from protocol.identity import Life, NodeIdentity
+
+Json: TypeAlias = Any
+
+
+def _life(life: Life) -> Json:
+    return [life.node, life.boot]
+
+
+def _lives(lives: Iterable[Life]) -> Json:
+    return [_life(x) for x in lives]
+
+
+def _start(name: StartName) -> Json:
+    return [name.ring.sequence, name.ring.representative, name.count]
+
+
+def _view(view: View) -> Json:
+    return [view.ring.sequence, view.ring.representative, [[m.node, m.pid] for m in view.members]]
+
+
+def _group(g: Group) -> Json:
+    # Version 1.0 allows `away` only in RECOVER. In a running group the daemon must appear to have just left, so that
+    # 1.0 stops the group.
+    stopped = g.phase is Phase.RECOVER
+    newer = {"absent": () if stopped else g.away, "unstopped": g.unstopped}
+    return {
+        **{key: _lives(lives) for key, lives in newer.items() if lives},
+        "members": _lives(g.members),
+        "lost": _lives(g.lost),
+        "away": _lives(g.away) if stopped else [],
+        "phase": g.phase.value,
+        "joiner": None if g.joiner is None else _life(g.joiner),
+        "answers": _lives(g.answers),
+        "queue": _lives(g.queue),
+        "gone": g.gone,
+        "start": _start(g.start),
+        "made": _start(g.made),
+    }
+
+
+def _identity(x: NodeIdentity) -> Json:
+    return [x.number, x.address, x.port, x.name]
+
+
+def _table(t: GroupTable) -> Json:
+    return {
+        "groups": {fs: _group(g) for fs, g in sorted(t.groups.items())},
+        "fenced": _lives(t.fenced),
+        "unseen": _lives(t.unseen),
+        "newest": _start(t.newest),
+        "named": _start(t.named),
+        "begun": [[_life(x), [by.node, by.pid]] for x, by in sorted(t.begun.items())],
+    }
+
+
+def _packed(t: GroupTable) -> str:
+    """Serialize a table for a Statement. Equal tables give equal strings.
+
+    When one of 254 nodes fails, all the others send the same table, of perhaps a thousand groups. The receiver caches
+    by string, so it parses the table once and all Statements share it.
+    """
+    return json.dumps(_table(t), separators=(",", ":"), sort_keys=True)
+
+
+def machines_to_json(machines: Mapping[Life, Machine]) -> Json:
+    """Encode the machines of some boots."""
+    return [[_life(x), m.name, m.address, m.id, m.watches, m.displaced] for x, m in sorted(machines.items())]
+
+
+def inheritance_to_json(inheritance: Inheritance) -> Json:
+    """Encode an inheritance."""
+    return [_lives(inheritance.owed), _lives(inheritance.fenced), inheritance.settled]
+
+
+def _optional(w: Statement) -> dict[str, Json]:
+    """The fields that later versions have added. Each is left out when it is empty."""
+    fields = {
+        "minority": w.minority,
+        "keyless": w.keyless,
+        "links": {fs: c.links for fs, c in sorted(w.claims.items()) if c.links},
+        "machines": machines_to_json(w.machines),
+        "silent": w.silent,
+        "holds": [[x.node, x.seconds, x.cause] for x in w.holds],
+        "inheritance": w.inheritance != NO_INHERITANCE and inheritance_to_json(w.inheritance),
+        "patient": w.patient,
+    }
+    return {name: value for name, value in fields.items() if value}
+
+
+def _fields(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one short case per message type)
+    match w:
+        case Statement():
+            return {
+                "view": _view(w.view),
+                "life": _life(w.life),
+                "incarnation": w.incarnation,
+                "nonce": w.nonce,
+                "identity": _identity(w.identity),
+                "blocks": w.blocks.hex(),
+                "configured": list(w.configured),
+                "table": None if w.table is None else _packed(w.table),
+                "claims": {fs: [c.inside.value, c.running, _start(c.started)] for fs, c in sorted(w.claims.items())},
+                "away": list(w.away),
+                "doubt": w.doubt,
+                **_optional(w),
+            }
+        case Expel():
+            return {"view": _view(w.view), "member": [w.member.node, w.member.pid], "cause": w.cause}
+        case Leave(clean=True):
+            return {"fs": w.fs, "clean": True}
+        case Join() | Withdraw() | Leave():
+            return {"fs": w.fs}
+        case HaveLock():
+            return {"fs": w.fs, "joiner": _life(w.joiner)}
+        case Refuse():
+            return {"fs": w.fs, "joiner": _life(w.joiner), "errno": w.errno, "reason": w.reason}
+        case Stopped() | Started():
+            return {"fs": w.fs, "start": _start(w.start)}
+        case Fenced():
+            return {"life": _life(w.life), "how": w.how, **({"replaced": True} if w.replaced else {})}
+        case Watching():
+            return {"disks": w.disks}
+        case Slow():
+            return {"fs": w.fs, "start": _start(w.start), "call": w.call}
+        case FenceBegun():
+            return {"life": _life(w.life), "by": [w.by.node, w.by.pid]}
+        case FenceFailed():
+            return {"life": _life(w.life)}
+        case CanFence():
+            return {"able": w.able}
+        case Lost():
+            return {"life": _life(w.life), "cause": w.cause}
+        case Identify():
+            return {"identity": _identity(w.identity)}
+        case Goodbye():
+            return {}
+
+
+def message_to_json(message: Message) -> dict[str, Json]:
+    """Encode a message, with its type under the key "word"."""
+    return {"word": type(message).__name__.lower(), **_fields(message)}
