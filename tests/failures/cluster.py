@@ -14,6 +14,7 @@ from tests.failures import fencing, volumes
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
 from tests.real.corosync.cluster import Settings
+from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.guest import Done, Guest, GuestDied
 from tests.real.vm.lab.machine import Hardware
@@ -238,6 +239,11 @@ class Cluster(StockCluster):
             return True
 
         self.until(f"n{number} mounts", mounted)
+
+    def _corosync(self, number: int) -> None:
+        clock = cache.program(Path(__file__).with_name("coarse_clock.c"), "-shared", "-fPIC")
+        self._configure(number)
+        self.begin(number, f"env LD_PRELOAD={clock} corosync -f", "corosync")
 
     def _hardware(self, number: int) -> Hardware:
         hardware = super()._hardware(number)

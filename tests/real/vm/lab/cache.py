@@ -191,13 +191,13 @@ def layer(*names: str) -> Path:
     return entry(f"layer-{digest(candidate(name).entry for name in names)}", make)
 
 
-def program(source: Path) -> Path:
-    """A C file, compiled. Guests see it under the same path."""
+def program(source: Path, *options: str) -> Path:
+    """A C file, compiled with these further options. Guests see it under the same path."""
 
     def make(new: Path) -> None:
-        run("gcc", "-O2", "-Wall", "-o", str(new / source.stem), str(source))
+        run("gcc", "-O2", "-Wall", *options, "-o", str(new / source.stem), str(source))
 
-    return entry(f"{source.stem}-{digest([source.read_bytes()])}", make) / source.stem
+    return entry(f"{source.stem}-{digest([source.read_bytes(), *options])}", make) / source.stem
 
 
 @functools.cache
