@@ -17,6 +17,7 @@ STATUS_SECONDS: Final = 15
 """How long after corosync's detection status may still say OK while I/O hangs."""
 TIMING: Final = frozenset({"healthy node lost", "no recovery", "status OK"})
 """The findings that a starved host can cause. It excuses no other."""
+_DAMAGE: Final = frozenset({"files lost", "increments lost", "fsck"})
 _STATUS_PAUSE: Final = 15
 _STARVED: Final = 0.75
 _WINDOW: Final = 10
@@ -30,6 +31,13 @@ class Finding:
 
     kind: str
     text: str
+
+
+def known_causes(findings: Iterable[Finding], kernel_log: Iterable[str]) -> list[str]:
+    """Hints for whoever reads the record of a round that has damaged data. They excuse nothing."""
+    damaged = any(finding.kind in _DAMAGE for finding in findings)
+    skipped = damaged and any("recover_slot jid -2" in line for line in kernel_log)
+    return ["GFS2 logged 'recover_slot jid -2' in this series, and may have skipped a journal"] if skipped else []
 
 
 class Checker:

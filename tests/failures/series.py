@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.failures import rounds
-from tests.failures.checker import TIMING, Checker, Finding
+from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
@@ -77,6 +77,7 @@ class Series:
         if findings or spoiled:
             outcome = "spoiled" if excuse and all(finding.kind in TIMING for finding in findings) else "failed"
         texts = [f"{finding.kind}: {finding.text}" for finding in findings] + [excuse] * (outcome == "spoiled")
+        texts += known_causes(findings, (line for boot in self.cluster.boots for line in boot.guest.kernel))
         self.records.append(RoundRecord(name, deaths, outcome, [text.partition("\n")[0][:160] for text in texts]))
         if outcome != "passed":
             self.cluster.keep(self._logs)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from tests.failures import ledger, rounds
+from tests.failures.checker import Finding, known_causes
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.plan import METHODS, NODES, draw
 from tests.failures.workload import lost_increments
@@ -46,6 +47,14 @@ def test_every_kind_of_round_is_drawn():
 )
 def test_lost_increments_are_counted_from_duplicates_and_the_disk_value(fsynced, on_disk, lost):
     assert lost_increments(fsynced, on_disk) == lost
+
+
+def test_a_skipped_gfs2_journal_is_named_only_beside_damaged_data():
+    log = ["3,gfs2: fsid=demo:v0.2: recover_slot jid -2 gen 15 short size 16"]
+    damage = [Finding("fsck", "/mnt/0 (gfs2) is damaged")]
+    assert "skipped a journal" in known_causes(damage, log)[0]
+    assert known_causes(damage, ["6,gfs2: fsid=demo:v0.2: recover generation 16 jid 0"]) == []
+    assert known_causes([Finding("healthy node lost", "n2")], log) == []
 
 
 def test_totals_accumulate_without_spoiled_rounds_and_doubled_lines(tmp_path):
