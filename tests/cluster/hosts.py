@@ -14,6 +14,8 @@ from libo2cb.fence.method import FenceContext
 from libo2cb.fence.sbd import message_counts
 from o2cb_controld import actions as o2do
 from o2cb_controld import events as o2ev
+from o2cb_controld.changes import RETRY_SECONDS
+from o2cb_controld.state import Phase
 from ocfs2_controld import timers
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ev
@@ -109,6 +111,7 @@ class Hosts(Reservations, DlmCheckedCluster):
         self._asked = {}
         self._stepped_at = {}
         self._news = {}
+        self._pinned = {}
         self.report_after = 1e6
 
     @property
@@ -125,7 +128,27 @@ class Hosts(Reservations, DlmCheckedCluster):
         """The real plugin for reservations reads the disks every few seconds, and so notices the end of a hold."""
         polling = (node.ocfs2 for n, node in self.nodes.items() if node.ocfs2 and self.uses_reservations(n))
         holds = (hold.until for state in polling for hold in state.fencing.holds.values())
-        return [*(at for _, _, at in self._alarms()), *(timer.at for timer in self._timers), *holds]
+        alarms = (at for n, daemon, at in self._alarms() if daemon == OCFS2 or not self._retries_in_vain(n))
+        return [*alarms, *(timer.at for timer in self._timers), *holds]
+
+    def _retries_in_vain(self, number):
+        """Whether o2cb_controld has found its entries pinned, and neither it nor its kernel has changed since.
+
+        It retries every second, for minutes, which would take a third of a run. Time skips to the next other event.
+        """
+        node, (state, kernel) = self.nodes[number], self._pinned.get(number, (None, None))
+        return node.o2cb is state and node.kernel is kernel
+
+    def _tick_o2cb(self, number):
+        node = self.nodes[number]
+        before = node.kernel
+        self.o2cb(number, o2ev.Tick())
+        if (state := node.o2cb) is not None and node.kernel == before and not state.requests:
+            slots = state.slots.values()
+            if slots and all(
+                slot.phase is Phase.PINNED and slot.retry_at >= self.now + RETRY_SECONDS for slot in slots
+            ):
+                self._pinned[number] = state, node.kernel
 
     def _alarms(self):
         """The timer of each daemon. Unlike in the other clusters, a daemon gets no tick that it has not asked for."""
@@ -148,7 +171,7 @@ class Hosts(Reservations, DlmCheckedCluster):
     def tick(self):
         for number, daemon, at in list(self._alarms()):
             if at <= self.now and daemon == O2CB:
-                self.o2cb(number, o2ev.Tick())
+                self._tick_o2cb(number)
             elif at <= self.now:
                 self.ocfs2(number, ev.Tick())
 
