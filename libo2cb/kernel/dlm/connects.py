@@ -13,7 +13,8 @@ node, it tries again after a second. No route or filter is changed, so nothing c
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final
+from queue import SimpleQueue
+from typing import Final, TypeAlias
 
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel import tcp
@@ -22,6 +23,9 @@ from libo2cb.kernel.dlm.port import DlmNode
 
 PATIENCE: Final = 0.5
 """Seconds after which a call is taken to wait for a connect."""
+
+_Call: TypeAlias = "tuple[threading.Lock, Callable[[], None]]"
+"""A lock that is held during a call, and what to do while the call is slow."""
 
 
 @contextmanager
@@ -50,17 +54,31 @@ def _abort(calls: Calls, nodes: Callable[[], Iterable[DlmNode]]) -> None:
                 tcp.abort_connects(node.addresses[0], port)
 
 
-@contextmanager
-def _while_slow(action: Callable[[], None]) -> Iterator[None]:
-    done = threading.Event()
+class _Watcher(threading.local):
+    """A second thread for each calling thread. It stays, because starting one costs more than most STOPs do."""
 
-    def repeat() -> None:
-        while not done.wait(PATIENCE):
+    def __init__(self) -> None:
+        self._calls: SimpleQueue[_Call] = SimpleQueue()
+        self._thread: threading.Thread | None = None
+
+    @contextmanager
+    def while_slow(self, action: Callable[[], None]) -> Iterator[None]:
+        """Repeat an action after each PATIENCE, until the block ends."""
+        running = threading.Lock()
+        with running:
+            with suppress(RuntimeError):  # a lack of threads must not prevent the call
+                if self._thread is None or not self._thread.is_alive():
+                    self._thread = threading.Thread(target=_watch, args=[self._calls], name="dlm-connects", daemon=True)
+                    self._thread.start()
+                self._calls.put((running, action))
+            yield
+
+
+def _watch(calls: SimpleQueue[_Call]) -> None:
+    while True:
+        running, action = calls.get()
+        while not running.acquire(timeout=PATIENCE):
             action()
 
-    with suppress(RuntimeError):  # a lack of threads must not prevent the call
-        threading.Thread(target=repeat, name="dlm-connects", daemon=True).start()
-    try:
-        yield
-    finally:
-        done.set()
+
+_while_slow: Final = _Watcher().while_slow
