@@ -9,6 +9,7 @@ from libo2cb.kernel.tree import DirectoryEntry, EntryType
 CLUSTER_ROOT = "/sys/kernel/config/cluster"
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 SYSRQ_TRIGGER = "/proc/sysrq-trigger"
+_PAGE = 4096
 
 
 class RealFs:
@@ -29,7 +30,7 @@ class RealFs:
     def _full(self, path: str) -> str:
         # Plain strings: removing a node may list a thousand regions, and Path would cost more than the system calls. An
         # absolute path stays absolute: as a link target, it is for the kernel to refuse.
-        return os.path.join(self._root, path)  # noqa: PTH118
+        return path if path.startswith("/") else f"{self._root}/{path}"
 
     def mkdir(self, path: str) -> None:
         """Create a directory; the kernel creates its default files."""
@@ -49,8 +50,14 @@ class RealFs:
 
     def read(self, path: str) -> bytes:
         """Read an attribute."""
-        with open(self._full(path), "rb", buffering=0) as file:  # noqa: PTH123
-            return file.read()
+        fd = os.open(self._full(path), os.O_RDONLY | os.O_CLOEXEC)  # a file object would add three system calls
+        try:
+            value = b""
+            while more := os.read(fd, _PAGE):
+                value += more
+            return value
+        finally:
+            os.close(fd)
 
     def write(self, path: str, value: bytes) -> None:
         """Write an attribute. configfs needs the whole value in one write, even an empty value."""

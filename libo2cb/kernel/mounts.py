@@ -91,6 +91,8 @@ def parse_mountinfo(data: bytes, fstypes: Iterable[str] = (OCFS2,)) -> list[Moun
 
 def _parse_line(line: bytes, wanted: set[bytes]) -> Mount | None:
     fields = line.split(b" ")
+    if wanted.isdisjoint(fields):  # true of most lines, and each mount and unmount waits for them
+        return None
     try:
         dash = fields.index(b"-", _FIELDS_BEFORE_OPTIONAL)
         fstype, source = fields[dash + 1 : dash + 1 + _FIELDS_AFTER_DASH]
