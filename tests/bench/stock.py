@@ -7,6 +7,7 @@ The last node joins and leaves; the others keep their volumes mounted. No figure
     freeze-N        the last node is killed with a lock on each of N volumes: from corosync's new membership on n1 until
                     a write has returned there on all of them. The fence command returns at once.
     ping_pong...    locks per second, as CTDB's ping_pong reports them, with these options: on two nodes, or alone
+    idle            the share of n1's processor that is not idle, in 4 s with 20 volumes mounted and no I/O
 
 Each sample goes to stderr as it is taken. The result has means, since a mount is either quick or takes twice as long.
 """
@@ -38,7 +39,9 @@ PING_PONGS = {
     "ping_pong": ("", 2),
 }
 """By row: options and nodes."""
-ROWS = ("mount", *PING_PONGS, *FREEZES)
+ROWS = ("idle", "mount", *PING_PONGS, *FREEZES)
+VOLUMES = FREEZES | {"idle": 20}
+"""The rows that may need several. All rows of a run have as many as the largest needs."""
 MOUNTS_PER_RUN = 3
 """A mean needs more samples where a few slow ones decide it."""
 REPORTS_PER_COUNTED_SECOND = 20
@@ -68,7 +71,7 @@ class Plan:
 
     @property
     def volumes(self) -> int:
-        return max(FREEZES.get(row, 1) for row in self.rows)
+        return max(VOLUMES.get(row, 1) for row in self.rows)
 
     @property
     def turns(self) -> list[tuple[str, int]]:
@@ -114,15 +117,20 @@ def visits(cluster: StockCluster, runs: int) -> Samples:
     return {f"{what}, ms": [1000 * it for it in each] for what, each in found.items()}
 
 
+def _power_on_all(cluster: StockCluster) -> None:
+    if off := cluster.members.keys() - cluster.on:
+        cluster.power_on(*off)
+
+
 def freeze(cluster: StockCluster, volumes: int) -> float:
-    """The last node mounts, dies, and is switched on again. Returns milliseconds."""
+    """The last node mounts and dies. It stays off until it is needed again. Returns milliseconds."""
+    _power_on_all(cluster)
     victim = cluster.on[-1]
     _timed(cluster, victim, "mount", volumes)
     cluster.run(victim, f"set -e; for it in {{0..{volumes - 1}}}; do echo >/mnt/$it/baton; done; sync").check()
     cluster.power_off(victim)
     seconds = max(_timed(cluster, 1, "write", volumes)) - float(cluster.run(1, _FORMED).check())
     assert seconds > 0, "the writer has not waited for the recovery"
-    cluster.power_on(victim)
     return 1000 * seconds
 
 
@@ -149,10 +157,14 @@ def ping_pong(cluster: StockCluster, options: str, nodes: int, runs: int) -> lis
 
 
 def _samples(cluster: StockCluster, plan: Plan, runs: int) -> Iterator[Samples]:
+    if "idle" in plan.rows:
+        yield {"idle, % busy": _timed(cluster, 1, "idle", runs)}
     if "mount" in plan.rows:
         yield visits(cluster, MOUNTS_PER_RUN * runs)
     if rows := [row for row in plan.rows if row in PING_PONGS]:
         _timed(cluster, plan.nodes, "mount", 1)
+        # A node's first mount starts the helper for test reads, once. That would spoil one of a few short reports.
+        cluster.run(plan.nodes, "sleep 1").check()
         for row in rows:
             yield {f"{row}, locks/s": ping_pong(cluster, *PING_PONGS[row], runs)}
         _timed(cluster, plan.nodes, "umount", 1)
@@ -161,6 +173,7 @@ def _samples(cluster: StockCluster, plan: Plan, runs: int) -> Iterator[Samples]:
 
 
 def _turn(cluster: StockCluster, plan: Plan, control: str, runs: int) -> Iterator[Samples]:
+    _power_on_all(cluster)
     if control != cluster.rig.control:
         cluster.umount_all()
         cluster.hand_over(control)
@@ -176,7 +189,8 @@ def summary(samples: Samples) -> dict[str, Any]:
     """Statistics of one row for each daemon, and our mean divided by dlm_controld's."""
     statistics = {"runs": len, "mean": mean, "median": median, "min": min, "max": max}
     each = {who: {name: round(of(values), 1) for name, of in statistics.items()} for who, values in samples.items()}
-    return each | {"ratio": round(mean(samples[OURS]) / mean(samples[THEIRS]), 2)}
+    theirs = mean(samples[THEIRS])
+    return each | {"ratio": round(mean(samples[OURS]) / theirs, 2) if theirs else None}
 
 
 def measure(plan: Plan) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 mount COUNT, umount COUNT     the first COUNT volumes, one after the other; seconds that each took
 write COUNT                   to the file "baton" on each of them, all at once; the time of day at which each returned
 visit COUNT                   mounts and unmounts the first volume COUNT times; seconds that each call took
+idle COUNT                    sleeps COUNT times; the percentage of each sleep in which the only processor was busy
 """
 
 import ctypes
@@ -14,6 +15,8 @@ import time
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _REST = 0.5
 """Seconds after each call of a visit, in which the other nodes finish their recovery."""
+_IDLE = 4.0
+"""Seconds of each sleep: the health monitor reads each disk once in that time."""
 
 
 def _timed(call, *arguments) -> float:
@@ -30,8 +33,24 @@ def _write(volume: int, ends: list[float]) -> None:
     os.close(baton)
 
 
+def _idle_seconds() -> float:
+    """A tickless kernel measures idle time exactly, but only samples the busy time."""
+    with open("/proc/stat", "rb") as stat:  # noqa: PTH123 (importing pathlib is slow in a guest)
+        idle, iowait = stat.readline().split()[4:6]
+    return (int(idle) + int(iowait)) / os.sysconf("SC_CLK_TCK")
+
+
+def _busy_percent() -> float:
+    idle, begun = _idle_seconds(), time.monotonic()
+    time.sleep(_IDLE)
+    return max(0.0, 100 * (1 - (_idle_seconds() - idle) / (time.monotonic() - begun)))
+
+
 def main(what: str, count: int) -> list[float]:
     volumes = range(count)
+    if what == "idle":
+        time.sleep(_IDLE)  # for the work that follows the mounts
+        return [_busy_percent() for _ in range(count)]
     if what == "visit":
         seconds = []
         for call in ("mount", "umount") * count:
