@@ -13,7 +13,7 @@ from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.plugin import _unanswered
 from ocfs2_controld.plugins.plocks.records import RECORD, RESULT
 from ocfs2_controld.plugins.plocks.service import LockService
-from protocol.plocks import LockRecord, Verb, encode
+from protocol.plocks import LockRecord, Verb, encode, unpack_record
 from tests.engine.adapters import running_corosync
 from tests.engine.recorder import PATIENCE
 from tests.plocks.cluster import LockCluster
@@ -158,6 +158,110 @@ def test_a_file_is_not_idle_while_a_thread_waits_in_its_lane(monkeypatch):
     drain(manager.drop_idle_files())
     assert 0 in manager.volumes[FSID].files
     assert listing.counts(manager, FSID, "vm").files == 1
+
+
+def lane_of_n1(before=CHASING):
+    """After CHASING, n1 holds byte 2, which n2 waits for, and has lent byte 0."""
+    manager = LockCluster([], [], before=before).nodes[1].manager
+    manager.out.take()
+    return manager.lanes[FSID, 0]
+
+
+def sent(own):
+    return [LockRecord(*unpack_record(each)) for each in own._out.take()]
+
+
+def wait_for(own, start, end):
+    assert own.wait(record("W", 1, start, end), 1, start, end, [2])
+    own.file.record_request(start, end, 0.0)
+
+
+def test_a_give_of_only_the_first_bytes_grants_nothing():
+    own = lane_of_n1()
+    wait_for(own, 5, 6)
+    (ask,) = sent(own)
+    assert not own.handle_give(2, ask.serial, 5, 5)
+    assert own.handle_give(2, ask.serial, 5, 6)
+
+
+def test_the_answer_to_a_withdrawn_ask_gives_no_right():
+    own = lane_of_n1()
+    assert own.handle_give(2, 1, 0, 0)
+    assert own.file.missing_rights(0, 0, True) == [2]
+
+
+def test_a_waiter_takes_the_last_place_in_line_and_nothing_passes_it():
+    own = lane_of_n1()
+    before = own._out.clock
+    wait_for(own, 5, 5)
+    assert sent(own)[0].value > before
+    assert not own.lock(2, 2)
+    assert not own.wait(record("W", 2, 7, 7), 2, 7, 7, [2])
+    assert not own.handle_give(2, own._loans[0, 0][1], 0, 0)
+
+
+def test_a_lock_or_an_ask_that_concerns_no_waiter_stays_in_the_lane():
+    own = lane_of_n1()
+    assert own.lock(2, 2)
+    wait_for(own, 5, 5)
+    assert own.handle_ask(2, 1, 9, 9, 0)
+    assert [each.verb for each in sent(own)] == [Verb.ASK, Verb.GIVE], "it has lent a range that it never used"
+
+
+@pytest.mark.parametrize("has_a_lock", [False, True])
+def test_only_the_unlock_of_its_holder_gives_a_range_away(has_a_lock):
+    own = lane_of_n1(f"{CHASING} 1:W0")
+    (holder,) = own.file.locks.owners
+    if has_a_lock:
+        own.file.locks.lock(holder + 1, 9, 9, True, 2)
+    assert (2, 2) in own.owed
+    assert not own.unlock(holder + 1, 2, 2)
+    assert own.unlock(holder, 2, 2)
+
+
+def test_an_unlock_does_not_give_a_reserved_range_away():
+    assert not reserved_for_n1().nodes[1].manager.lanes[FSID, 0].unlock(1, 0, 0)
+
+
+def test_the_queue_decides_on_a_turn_after_a_lock_that_needed_no_message():
+    own = lane_of_n1()
+    own.file.record_request(5, 5, 0.0)
+    assert not own.unlock(1, 2, 2)
+
+
+def test_an_unlocked_range_is_given_once(monkeypatch):
+    own = lane_of_n1()
+    monkeypatch.setattr(lane, "MAX_RANGES", len(own._loans))
+    own.handle_drop(*own.owed[2, 2][:2])
+    assert own.unlock(1, 9, 9)
+    assert own.handle_ask(2, 1, 9, 9, 0)
+    assert [each.verb for each in sent(own)] == [Verb.GIVE], "it has too many loans"
+    assert not own.handle_ask(2, 2, 9, 9, 0)
+
+
+def test_a_lane_has_a_limited_number_of_remote_waiters(monkeypatch):
+    own = lane_of_n1()
+    file = LockCluster([], [], before="1:W0 2:W0").nodes[1].manager.volumes[FSID].files[0]
+    assert lane.Lane.fits(file, 1)
+    monkeypatch.setattr(lane, "MAX_RANGES", 0)
+    assert not lane.Lane.fits(file, 1)
+    assert not own.handle_ask(2, 1, 2, 3, 0)
+
+
+def test_the_busy_for_a_loan_is_kept_until_its_give():
+    own = lane_of_n1()
+    _, serial, _ = own._loans[0, 0]
+    own.handle_busy(2, serial)
+    assert serial in own._busy
+    own.handle_give(2, serial, 0, 0)
+    assert serial not in own._busy
+
+
+def test_closing_withdraws_the_loans():
+    own = lane_of_n1()
+    _, serial, _ = own._loans[0, 0]
+    own.close(1, 0.0)
+    assert LockRecord(Verb.DROP, 2, FSID, serial) in sent(own)
 
 
 async def serving(stack, engine, node, folder):
