@@ -1,10 +1,10 @@
 """Selects the kernel, mount table and membership layer that the configuration names. Nothing is autodetected.
 
 The code for the membership layer, for fs/dlm and for the sandbox is imported here, and only if it is configured.
+Every command imports this module, so the same goes for what only a few of them use.
 """
 
 import os
-import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -15,19 +15,19 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
-from libo2cb.engine.port import ChannelPort, MembershipPort
 from libo2cb.errors import ConfigurationError, NotThere
 from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.node_tree import NodeTree, O2cbTree
-from libo2cb.kernel.semaphores import RegionRefs, RegionSemaphores
 from libo2cb.kernel.timeouts import write_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.status.setup import Setup
 
 if TYPE_CHECKING:
+    from libo2cb.engine.port import ChannelPort, MembershipPort
     from libo2cb.kernel.dlm.calls import DlmFs
+    from libo2cb.kernel.semaphores import RegionRefs
     from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
 Mounts: TypeAlias = "KernelMounts | SandboxMounts"
@@ -87,12 +87,14 @@ def choose_mounts(config: Config) -> Mounts:
     return KernelMounts()
 
 
-def choose_refs(config: Config) -> RegionRefs:
+def choose_refs(config: Config) -> "RegionRefs":
     """Return the reference counts of the kernel's regions: semaphores, or their sandbox equivalent."""
     if in_sandbox(config):
         from libo2cb.sandbox.kernel.refs import SandboxRefs
 
         return SandboxRefs(sandbox_home(config))
+    from libo2cb.kernel.semaphores import RegionSemaphores
+
     return RegionSemaphores()
 
 
@@ -147,6 +149,8 @@ def choose_setup(config: Config, environ: Mapping[str, str] = os.environ) -> Set
 
 def _power_switch(home: Path) -> Callable[[str], None]:
     """Return a function that powers off this sandbox node. Its command gets a new session, as it kills this process."""
+    import subprocess
+
     command = (sys.executable, "-m", "libo2cb.sandbox.cli", "--home", str(home.parent), "kill", home.name)
 
     def switch(_why: str) -> None:
@@ -157,7 +161,7 @@ def _power_switch(home: Path) -> Callable[[str], None]:
     return switch
 
 
-def membership(config: Config, listener: str) -> MembershipPort:
+def membership(config: Config, listener: str) -> "MembershipPort":
     """Return this node's membership interface, not yet started.
 
     Args:
@@ -171,7 +175,7 @@ def membership(config: Config, listener: str) -> MembershipPort:
     return cast("MembershipPort", _engine_port(config, kind.membership, listener, **options))
 
 
-def channel(config: Config, listener: str) -> ChannelPort:
+def channel(config: Config, listener: str) -> "ChannelPort":
     """Return the CPG group of the daemons with this name, not yet started. Arguments and errors: see membership()."""
     return cast("ChannelPort", _engine_port(config, engine_kind(config.engine.kind).channel, listener))
 

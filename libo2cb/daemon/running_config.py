@@ -53,7 +53,10 @@ def differences(config: Config, daemon: str, pid: int) -> list[str] | None:
 
 
 def load(path: Path) -> Config:
-    """Like `libo2cb.config.load`, but take the values from the running daemon if it has accepted the very same text."""
+    """Like `libo2cb.config.load`, but take the values from the running daemon if it has accepted the very same text.
+
+    Building pydantic's first validator would add 7 % to the instructions of a mount helper, which needs no other.
+    """
     text = read_text(path)
     with suppress(ConfigError, OSError, ValueError, LookupError, TypeError, AttributeError):
         run = Path(parse_toml(text, path).get("sockets", {}).get("run", Config.model_fields["sockets"].default.run))

@@ -147,7 +147,7 @@ def test_status_and_the_mount_helpers_import_no_sandbox_no_fencing_and_no_check(
     code = "import sys, libo2cb.ctl.status, libo2cb.tools.mount, libo2cb.tools.umount; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
     assert {"libo2cb.sandbox", "libo2cb.fence", "libo2cb.check", "structlog"}.isdisjoint(done.stdout.split())
-    assert {"asyncio", "psutil", "ssl"}.isdisjoint(done.stdout.split())
+    assert {"asyncio", "psutil", "ssl", "subprocess", "libo2cb.engine.port"}.isdisjoint(done.stdout.split())
 
 
 def test_no_message_advises_ocfs2_hb_ctl():
