@@ -264,8 +264,11 @@ def loss_of_a_path(context: RoundContext) -> None:
 
 @_round(lambda plan: plan.sbd_disks, weight=2)
 def hang_of_sbd(context: RoundContext) -> None:
-    """It reads no message, so only its watchdog ends the node."""
-    boot = context.nodes[0]
+    """It reads no message, so only its watchdog ends the node.
+
+    Of two nodes it is not the survivor, which would win the race and then be reset, so that both are rightly lost.
+    """
+    boot = context.cluster.node(2) if context.plan.nodes == 2 else context.nodes[0]
     context.isolate([boot])
     context.cluster.run(boot.number, "pkill -STOP -x sbd").check()
     context.until_down()
