@@ -76,6 +76,7 @@ class Node:
         disks: the world-wide identifiers of its shared disks, where they are known.
         uncovered: a volume that it uses on another disk; empty if there is none.
         undeclared: it is in our partition or about to return, but has not said whether it has a lockspace.
+        restarting: its fence is held, because its corosync may only be restarting.
     """
 
     number: int
@@ -88,6 +89,7 @@ class Node:
     disks: frozenset[str] = frozenset()
     uncovered: str = ""
     undeclared: bool = False
+    restarting: bool = False
 
 
 @frozen
@@ -102,6 +104,7 @@ class Cluster:
         shifted: keys come from positions in the nodelist, and some node has registered by an earlier position.
         has_quorum: our partition has quorum, whether or not its daemons have finished their exchange.
         replaced: the name of an unfenced machine whose node id now belongs to another; empty if there is none.
+        positional: keys come from positions in the nodelist.
     """
 
     local: int
@@ -112,6 +115,7 @@ class Cluster:
     shifted: bool = False
     has_quorum: bool = True
     replaced: str = ""
+    positional: bool = False
 
     @property
     def mounted(self) -> bool:
@@ -375,18 +379,26 @@ def _surviving_keys(
     for node in cluster.nodes:
         if node.number == victim and node.key in kept and (node.announced or not cluster.shifted):
             return Blocked(f"{node.name} shares its key {node.key:#x} with a surviving node")
-    return kept | _keys_of_absent(victim, cluster, unclear=unclear)
+    absent = _keys_of_absent(victim, _all_keys(readings) - kept, cluster, unclear=unclear)
+    return absent if isinstance(absent, Blocked) else kept | absent
 
 
-def _keys_of_absent(victim: int, cluster: Cluster, *, unclear: bool) -> frozenset[int]:
-    """B's corosync restarts during the fence of C. If B does not come back, it gets a fence of its own."""
-    target = next((node for node in cluster.nodes if node.number == victim), None)
-    if target is None:
-        return frozenset()
-    absent = [node for node in cluster.nodes if not node.member]
-    if unclear:  # the victim may have the key that we expect of another node, or that one had before its fence
-        absent = [node for node in absent if node.announced and (target.announced or node.mounted)]
-    return frozenset(node.key for node in absent) - {target.key}
+def _keys_of_absent(victim: int, keys: frozenset[int], cluster: Cluster, *, unclear: bool) -> frozenset[int] | Blocked:
+    """Which of these keys belong to other absent nodes.
+
+    B's corosync restarts during the fence of C. If B does not come back, it gets a fence of its own.
+    """
+    target = next((node for node in cluster.nodes if node.number == victim), Node(victim, "", 0, announced=False))
+    absent = [node for node in cluster.nodes if not node.member and node.key in keys - {target.key}]
+    # The victim may have the key that we expect of another node, or that one had before its fence. With positions the
+    # disks need not show that: C has left the nodelist, and D, which is off and has no key, has moved up to its place.
+    if unclear or (cluster.positional and not target.announced):
+        certain = [node for node in absent if node.announced and (target.announced or node.mounted)]
+        for node in absent:
+            if node.restarting and node not in certain:
+                return Blocked(f"corosync may be restarting on {node.name}, and key {node.key:#x} may be its own")
+        absent = certain
+    return frozenset(node.key for node in absent)
 
 
 def presence(readings: Sequence[Reading], cluster: Cluster) -> tuple[frozenset[int], frozenset[int]]:

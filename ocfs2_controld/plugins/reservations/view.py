@@ -36,6 +36,7 @@ def cluster(
 
     def node(number: int) -> Node:
         announcement = announced.get(number) or Announcement(derived.get(number, 0))
+        restarting = (hold := state.hold_on(number)) is not None and now < hold.until
         return Node(
             number,
             name_of(state, Life(number, UNKNOWN_BOOT)),
@@ -46,7 +47,8 @@ def cluster(
             mounted=number in mounted,
             disks=frozenset(announcement.disks),
             uncovered=announcement.uncovered,
-            undeclared=Life(number, UNKNOWN_BOOT) in unseen and _may_be_healthy(state, number, now),
+            undeclared=Life(number, UNKNOWN_BOOT) in unseen and (number in engine.members or restarting),
+            restarting=restarting,
         )
 
     nodes = tuple(map(node, sorted({each.number for each in engine.nodes} | engine.members | mounted)))
@@ -59,13 +61,8 @@ def cluster(
         shifted=positional and any(each.key != derived.get(each.number, 0) for each in nodes),
         has_quorum=engine.quorate,
         replaced=next((name_of(state, life) for life in owed if is_replaced(state, life)), ""),
+        positional=positional,
     )
-
-
-def _may_be_healthy(state: State, number: int, now: float) -> bool:
-    """Whether a node is in the ring, or its fence is held because its corosync may only be restarting."""
-    hold = state.hold_on(number)
-    return number in state.engine.members or (hold is not None and now < hold.until)
 
 
 def lockspaces(state: State) -> frozenset[str]:

@@ -60,6 +60,20 @@ def test_absent_nodes_key_is_preempted_if_the_victim_may_have_it():
     assert fence(disks({1, 3}), cluster(n2=unannounced, n3=LOST, shifted=True)) == Done()
 
 
+def test_a_key_derived_from_a_position_is_not_spared_unless_the_victim_has_announced_its_own():
+    """n2 has left the nodelist, and n3, which is off, has moved up to its position."""
+    absent = {"member": False, "announced": False}
+    view = cluster(n2={**LOST, **absent, "key": 0}, n3={**absent, "key": 2}, positional=True)
+    assert fence(disks({1, 2}), view) == Preempt("a", 2)
+    assert fence(disks({1, 3}), cluster(n2=LOST, n3=absent, positional=True)) == Done()
+
+
+def test_a_fence_waits_for_a_restarting_node_whose_key_may_be_the_victims():
+    view = cluster(n2={**LOST, "announced": False}, n3={"member": False, "restarting": True})
+    assert "corosync may be restarting on n3" in fence(disks({1, 3, 7}), view).why
+    assert fence(disks({1, 7}), view) == Preempt("a", 7)
+
+
 def test_no_key_is_removed_without_quorum():
     view = cluster(n2=LOST, has_quorum=False)
     assert fence(disks({1, 2, 3}), view) == Blocked("this node has lost quorum during the fence")
