@@ -43,6 +43,7 @@ class Handover:
         natural_quorum: it had quorum without lowered votes.
         without_quorum_since: as in FencingState.
         clean: the nodes outside it that had sent Goodbye.
+        fenced_boots: as in FencingState. They hold in any ring.
     """
 
     cluster: str = ""
@@ -53,6 +54,7 @@ class Handover:
     natural_quorum: bool = True
     without_quorum_since: float | None = None
     clean: frozenset[int] = frozenset()
+    fenced_boots: frozenset[Life] = frozenset()
 
 
 NO_HANDOVER: Final = Handover()
@@ -73,6 +75,7 @@ class FencingState:
         older_peers: nodes whose last Statement came from a version that fences a node while its corosync restarts.
         forced_quorum: this minority gained quorum without a membership change, so an operator must have forced it.
         machines: of the boots that the table refers to, and of each configured node's last boot (fence/machines.py).
+        fenced_boots: those of them that were fenced with a mount. The table forgets that after their recovery.
         watches: the sbd disks that this node watches.
         key_lost: a disk has lost the reservation key that this boot had registered.
         without_quorum_since: None with quorum, or if only the votes of cleanly stopped nodes are missing.
@@ -89,6 +92,7 @@ class FencingState:
     older_peers: frozenset[int] = frozenset()
     forced_quorum: bool = False
     machines: FrozenMap[Life, Machine] = EMPTY
+    fenced_boots: frozenset[Life] = frozenset()
     watches: tuple[str, ...] = ()
     key_lost: bool = False
     without_quorum_since: float | None = None

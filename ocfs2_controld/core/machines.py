@@ -1,8 +1,11 @@
 """Which machine a fence is owed to. Pure queries; fence/machines.py keeps the records."""
 
+from collections.abc import Sequence
+
+from ocfs2_controld.core.fencing import MACHINES_MINOR
 from ocfs2_controld.core.state import State
 from protocol.frozen import replace
-from protocol.group import Machine
+from protocol.group import Inside, Machine, Statement
 from protocol.identity import Life
 
 
@@ -47,3 +50,15 @@ def is_replaced(state: State, life: Life) -> bool:
     """Whether this boot's node id belongs to another machine now."""
     machine, node = state.fencing.machines.get(life), state.engine.node(life.node)
     return machine is not None and node is not None and (machine.displaced or machine.name != node.name)
+
+
+def returned_after_fence(statements: Sequence[Statement], minor: int) -> set[Life]:
+    """The members that still have a mount although another member knows that they were fenced.
+
+    A is fenced at its switch port and recovered. The daemons of B and C are replaced while they have no quorum, so A's
+    is the newest table when the network heals. If two nodes have declared each other fenced, the tables decide.
+    """
+    if minor < MACHINES_MINOR:
+        return set()
+    fenced = (x for x in statements if any(x.life in by.fenced and by.life not in x.fenced for by in statements))
+    return {x.life for x in fenced if any(claim.inside is Inside.MEMBER for claim in x.claims.values())}

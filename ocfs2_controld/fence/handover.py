@@ -40,6 +40,7 @@ def leave(state: State) -> Handover:
         natural_quorum=engine.quorate and not fencing.forced_quorum,
         without_quorum_since=fencing.without_quorum_since,
         clean=state.clean & absent,
+        fenced_boots=fencing.fenced_boots,
     )
 
 
@@ -47,7 +48,8 @@ def engine_connected(s: Step) -> None:
     """Take over the machines and the holds, unless corosync serves another cluster now."""
     state, fencing, inherited = s.state, s.state.fencing, s.state.fencing.inherited
     if inherited.cluster == state.engine.cluster and state.table is None:
-        state.fencing = replace(fencing, machines=inherited.machines, holds=inherited.holds.merge(fencing.holds))
+        holds = inherited.holds.merge(fencing.holds)
+        state.fencing = replace(fencing, machines=inherited.machines, fenced_boots=inherited.fenced_boots, holds=holds)
     elif inherited.cluster != state.engine.cluster:
         state.fencing = replace(fencing, inherited=NO_HANDOVER)
 

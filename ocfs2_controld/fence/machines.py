@@ -10,7 +10,7 @@ Each daemon records the members of its changes, under the names in its own nodel
 from collections.abc import Sequence
 
 from ocfs2_controld.core.fencing import MACHINES_MINOR
-from ocfs2_controld.core.machines import common_disks, is_replaced
+from ocfs2_controld.core.machines import common_disks, is_replaced, returned_after_fence
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import lost_lives
@@ -49,7 +49,8 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
     for life, machine in others.items():
         if machine.name in taken or machine.address in taken:
             others[life] = replace(machine, displaced=True)
-    _store(state, others | members)
+    absent = {life for x in statements for life in x.fenced} - members.keys()
+    _store(state, others | members, absent | returned_after_fence(statements, state.minor))
 
 
 def _merged(ours: Machine | None, theirs: Machine) -> Machine:
@@ -59,7 +60,7 @@ def _merged(ours: Machine | None, theirs: Machine) -> Machine:
     return replace(ours, id=ours.id or theirs.id, watches=watches, displaced=ours.displaced or theirs.displaced)
 
 
-def _store(state: State, machines: dict[Life, Machine]) -> None:
+def _store(state: State, machines: dict[Life, Machine], fenced: set[Life]) -> None:
     """Keep the boots that are members or await a fence, and the last boot of each absent node."""
     table = state.table
     assert table is not None  # noqa: S101 (a change has been completed)
@@ -69,8 +70,9 @@ def _store(state: State, machines: dict[Life, Machine]) -> None:
         {n.number for n in state.engine.nodes} | {x.node for x in lost} | state.away.keys()
     ) - state.present.keys()
     kept = FrozenMap({x: m for x, m in sorted(machines.items()) if x in needed or x.node in absent})
-    if kept != state.fencing.machines:
-        state.fencing = replace(state.fencing, machines=kept)
+    fenced_boots = frozenset(fenced & kept.keys())
+    if (kept, fenced_boots) != (state.fencing.machines, state.fencing.fenced_boots):
+        state.fencing = replace(state.fencing, machines=kept, fenced_boots=fenced_boots)
 
 
 def nodelist_changed(s: Step) -> None:
@@ -97,13 +99,18 @@ def disks_announced(s: Step, life: Life, disks: tuple[str, ...]) -> None:
 
 
 def fence_delivered(s: Step, message: Fenced) -> None:
-    """What a fenced machine has announced says nothing of its next boot."""
+    """Remember which boot was fenced. What its machine has announced says nothing of its next boot."""
     state, fenced = s.state, message.life
+    boots = {*state.fencing.fenced_boots, fenced}
+    # An unseen node that no kernel links may have been acknowledged only as having no mount.
+    linked = any(fenced.node in local.links for local in state.locals.values())
     for life in state.fencing.machines:
         covered = life.node == fenced.node and fenced.unknown and not is_replaced(state, life)
         if (life == fenced or covered) and life not in {p.life for p in state.present.values()}:
             disks_announced(s, life, ())
-    _store(state, dict(state.fencing.machines))
+            if linked:
+                boots.add(life)
+    _store(state, dict(state.fencing.machines), boots)
 
 
 def fenced_message(state: State, life: Life, how: str) -> Fenced:

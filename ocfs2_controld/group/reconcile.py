@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.core.fencing import FENCING_MINOR, MACHINES_MINOR
+from ocfs2_controld.core.machines import returned_after_fence
 from ocfs2_controld.core.table import advance, pruned
 from ocfs2_controld.group.reconcile_group import (
     RUNS_ON,
@@ -212,19 +213,20 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         The same on every node, whatever the order of the statements.
     """
     statements = sorted(statements, key=lambda s: s.life)
-    by_boot = {s.life: s for s in statements}
     at = {s.life.node: s.life for s in statements}
     configured = {n for s in statements for n in s.configured}
     absent = configured - set(at)
     claims = _claims(statements)
     minor = lowest_minor(statements)
-    tables = [(s, s.table) for s in statements if s.table is not None]
+    returned = returned_after_fence(statements, minor)
+    current = [s for s in statements if s.life not in returned] or statements
+    tables = [(s, s.table) for s in current if s.table is not None]
     if minor < RUNS_ON:
         read = {id(t): _as_version_1_0(t) for _, t in tables}
         tables = [(s, read[id(t)]) for s, t in tables]
     with_table = {s.life: (s, t) for s, t in tables}
     distinct = _distinct_tables(tables)
-    inherited = [s.inheritance for s in statements if minor >= MACHINES_MINOR]
+    inherited = [s.inheritance for s in current if minor >= MACHINES_MINOR]
     settled = frozenset(n for each in inherited for n in each.settled or ()) - at.keys()
     if tables:
         knows = {s.life: _newest(s) for s, _ in tables}
@@ -242,11 +244,11 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
         begun = EMPTY
     known = Facts(
-        by_boot,
+        {s.life: s for s in statements},
         claims,
         at,
         (fenced | {x for each in inherited for x in each.fenced}) - doubted - before_first_mount,
-        frozenset(begun),
+        frozenset({*begun, *returned}),
         doubted,
         before_first_mount,
         away,
@@ -254,7 +256,7 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         rules,
         settled,
     )
-    unseen = unseen | _owed(statements, known)
+    unseen = unseen | _owed(current, known)
     names = sorted({*claims, *(fs for _, t in distinct for fs in t.groups)})
     groups: dict[str, Group] = {}
     stale: set[Life] = set()

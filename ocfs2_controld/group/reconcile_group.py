@@ -87,7 +87,7 @@ class Facts:
         return self.doomed(life) or (self.minor >= MACHINES_MINOR and life in self.fenced)
 
     def doomed(self, life: Life) -> bool:
-        """Whether a fence of this boot is in progress. It cannot be cancelled.
+        """Whether a fence of this boot is in progress, and cannot be cancelled, or it has returned after one.
 
         A is partitioned, B begins to fence it, and the network heals at once. If A continued, it would answer its
         clients and then be powered off mid-work. So a fence that has begun is completed: A resets, and nobody waits for

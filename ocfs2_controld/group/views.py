@@ -191,6 +191,7 @@ def send_statement(s: Step) -> None:
         holds=timing.holds_for_statement(state, s.now),
         inheritance=handover.for_statement(state, view),
         patient=crossing.is_patient(state),
+        fenced=tuple(sorted(state.fencing.fenced_boots)),
     )
     state.channel = replace(channel, statement_sent=True, count=channel.count + 1)
     s.messages.append(statement)

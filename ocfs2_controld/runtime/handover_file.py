@@ -19,8 +19,8 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import lost_lives
 from ocfs2_controld.fence import handover
 from protocol.frozen import FrozenMap
-from protocol.group.from_json import inheritance_from_json, machines_from_json
-from protocol.group.to_json import inheritance_to_json, machines_to_json
+from protocol.group.from_json import inheritance_from_json, lives_from_json, machines_from_json
+from protocol.group.to_json import inheritance_to_json, lives_to_json, machines_to_json
 from protocol.identity import Ring
 
 FILE: Final = "handover.json"
@@ -44,6 +44,7 @@ def encode(notes: Handover, boot: str, epoch: float) -> str:
         "natural_quorum": notes.natural_quorum,
         "without_quorum_since": None if since is None else epoch + since,
         "clean": sorted(notes.clean),
+        "fenced_boots": lives_to_json(sorted(notes.fenced_boots)),
     }
     return json.dumps(content)
 
@@ -64,6 +65,7 @@ def decode(content: bytes, boot: str, epoch: float) -> Handover:
             natural_quorum=data["natural_quorum"] is True,
             without_quorum_since=None if since is None else since - epoch,
             clean=frozenset(map(int, data["clean"])),
+            fenced_boots=frozenset(lives_from_json(data.get("fenced_boots", []))),
         )
     except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return NO_HANDOVER

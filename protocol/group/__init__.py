@@ -39,7 +39,7 @@ table, are used only in a change in which all members support it. In 1.4:
 - A Statement's `machines` say which machine each boot belongs to. A newer boot ends an older one only if it is the same
   machine, and a Fenced with `replaced` says nothing of the machine that has the node id now.
 - A restarted daemon states the `links` of its kernel, and an `inheritance` from its predecessor.
-- A fenced boot never becomes a member again.
+- A fenced boot never becomes a member again. Statements list the `fenced` boots that may still be running.
 - `holds` reach the daemons that did not see their cause.
 - Of two nodes, a `patient` one waits for the other's fence call to end (ocfs2_controld/core/crossing.py).
 - Watching updates the sbd disks in the sender's machine. Slow gives the sender more time for a START.

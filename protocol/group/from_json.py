@@ -94,7 +94,8 @@ def _few(value: Json, what: str, most: int) -> Json:
     return value
 
 
-def _to_lives(value: Json) -> tuple[Life, ...]:
+def lives_from_json(value: Json) -> tuple[Life, ...]:
+    """Read a list of boots."""
     return tuple(_to_life(x) for x in _few(_is_list(value), "lives", MAX_LIVES))
 
 
@@ -117,17 +118,17 @@ def _to_view(value: Json) -> View:
 def _to_group(value: Json) -> Group:
     v = _is_map(value)
     return Group(
-        members=_to_lives(v["members"]),
-        lost=_to_lives(v["lost"]),
-        away=_to_lives(v["away"]) or _to_lives(v.get("absent", [])),
+        members=lives_from_json(v["members"]),
+        lost=lives_from_json(v["lost"]),
+        away=lives_from_json(v["away"]) or lives_from_json(v.get("absent", [])),
         phase=Phase(_is_text(v["phase"])),
         joiner=None if v["joiner"] is None else _to_life(v["joiner"]),
-        answers=_to_lives(v["answers"]),
-        queue=_to_lives(v["queue"]),
+        answers=lives_from_json(v["answers"]),
+        queue=lives_from_json(v["queue"]),
         gone=_is_bool(v["gone"]),
         start=_to_start(v["start"]),
         made=_to_start(v["made"]),
-        unstopped=_to_lives(v.get("unstopped", [])),
+        unstopped=lives_from_json(v.get("unstopped", [])),
     )
 
 
@@ -136,8 +137,8 @@ def _to_table(value: Json) -> GroupTable:
     groups = {fs: _to_group(g) for fs, g in _few(_is_map(v["groups"]), "groups", MAX_GROUPS).items()}
     return GroupTable(
         groups=FrozenMap(groups),
-        fenced=_to_lives(v["fenced"]),
-        unseen=_to_lives(v["unseen"]),
+        fenced=lives_from_json(v["fenced"]),
+        unseen=lives_from_json(v["unseen"]),
         newest=_to_start(v["newest"]),
         named=_to_start(v["named"]),
         begun=FrozenMap(dict(_to_begun(x) for x in _few(_is_list(v["begun"]), "fences", MAX_LIVES))),
@@ -185,7 +186,7 @@ def machines_from_json(value: Json) -> FrozenMap[Life, Machine]:
 def inheritance_from_json(value: Json) -> Inheritance:
     """Decode an inheritance. Raises BadEnvelope."""
     owed, fenced, settled = _is_list(value, 3)
-    return Inheritance(_to_lives(owed), _to_lives(fenced), None if settled is None else _to_nodes(settled))
+    return Inheritance(lives_from_json(owed), lives_from_json(fenced), None if settled is None else _to_nodes(settled))
 
 
 def _to_held(value: Json) -> Held:
@@ -213,6 +214,7 @@ def _to_statement(v: Mapping[str, Json]) -> Statement:
         holds=tuple(map(_to_held, _few(_is_list(v.get("holds", [])), "holds", MAX_LIVES))),
         inheritance=inheritance_from_json(v["inheritance"]) if "inheritance" in v else NO_INHERITANCE,
         patient=_is_bool(v.get("patient", False)),
+        fenced=lives_from_json(v.get("fenced", [])),
     )
 
 

@@ -110,6 +110,7 @@ class Statement:
         holds: the fences that it holds back.
         inheritance: only without a table.
         patient: it waits for this view's other Statement until a fence call of that node can have ended.
+        fenced: those boots of `machines` that were fenced while they had a mount.
     """
 
     view: View
@@ -130,6 +131,7 @@ class Statement:
     holds: tuple[Held, ...] = ()
     inheritance: Inheritance = NO_INHERITANCE
     patient: bool = False
+    fenced: tuple[Life, ...] = ()
 
 
 @frozen

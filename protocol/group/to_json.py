@@ -39,7 +39,8 @@ def _life(life: Life) -> Json:
     return [life.node, life.boot]
 
 
-def _lives(lives: Iterable[Life]) -> Json:
+def lives_to_json(lives: Iterable[Life]) -> Json:
+    """Write a list of boots."""
     return [_life(x) for x in lives]
 
 
@@ -57,14 +58,14 @@ def _group(g: Group) -> Json:
     stopped = g.phase is Phase.RECOVER
     newer = {"absent": () if stopped else g.away, "unstopped": g.unstopped}
     return {
-        **{key: _lives(lives) for key, lives in newer.items() if lives},
-        "members": _lives(g.members),
-        "lost": _lives(g.lost),
-        "away": _lives(g.away) if stopped else [],
+        **{key: lives_to_json(lives) for key, lives in newer.items() if lives},
+        "members": lives_to_json(g.members),
+        "lost": lives_to_json(g.lost),
+        "away": lives_to_json(g.away) if stopped else [],
         "phase": g.phase.value,
         "joiner": None if g.joiner is None else _life(g.joiner),
-        "answers": _lives(g.answers),
-        "queue": _lives(g.queue),
+        "answers": lives_to_json(g.answers),
+        "queue": lives_to_json(g.queue),
         "gone": g.gone,
         "start": _start(g.start),
         "made": _start(g.made),
@@ -78,8 +79,8 @@ def _identity(x: NodeIdentity) -> Json:
 def _table(t: GroupTable) -> Json:
     return {
         "groups": {fs: _group(g) for fs, g in sorted(t.groups.items())},
-        "fenced": _lives(t.fenced),
-        "unseen": _lives(t.unseen),
+        "fenced": lives_to_json(t.fenced),
+        "unseen": lives_to_json(t.unseen),
         "newest": _start(t.newest),
         "named": _start(t.named),
         "begun": [[_life(x), [by.node, by.pid]] for x, by in sorted(t.begun.items())],
@@ -102,7 +103,7 @@ def machines_to_json(machines: Mapping[Life, Machine]) -> Json:
 
 def inheritance_to_json(inheritance: Inheritance) -> Json:
     """Encode an inheritance."""
-    return [_lives(inheritance.owed), _lives(inheritance.fenced), inheritance.settled]
+    return [lives_to_json(inheritance.owed), lives_to_json(inheritance.fenced), inheritance.settled]
 
 
 def _optional(w: Statement) -> dict[str, Json]:
@@ -116,6 +117,7 @@ def _optional(w: Statement) -> dict[str, Json]:
         "holds": [[x.node, x.seconds, x.cause] for x in w.holds],
         "inheritance": w.inheritance != NO_INHERITANCE and inheritance_to_json(w.inheritance),
         "patient": w.patient,
+        "fenced": lives_to_json(w.fenced),
     }
     return {name: value for name, value in fields.items() if value}
 

@@ -39,7 +39,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "owed-fences-are-forgotten-with-the-table",
         "invariant 11",
         RECONCILE,
-        "unseen | _owed(statements, known)",
+        "unseen | _owed(current, known)",
         "set(unseen)",
     ),
     Mutation(
@@ -113,7 +113,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-scsi-fence-removes-the-keys-of-absent-nodes",
         "invariant 23",
         RULES,
-        "kept | _keys_of_absent(victim, cluster, unclear=unclear)",
+        "kept | absent",
         "kept",
     ),
     Mutation(
@@ -225,5 +225,30 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         ANSWERS,
         "return node in users and is_majority",
         "return False and is_majority",
+    ),
+    Mutation("a-recovered-boot-is-a-member-again", "invariant 9", RECONCILE, "{*begun, *returned}", "begun"),
+    Mutation(
+        "the-table-of-a-recovered-boot-counts",
+        "invariant 24",
+        RECONCILE,
+        "for s in current if s.table",
+        "for s in statements if s.table",
+    ),
+    Mutation(
+        "a-new-daemon-takes-a-recovered-boot-back", "invariant 9", HANDOVER, "fenced_boots=inherited.fenced_boots, ", ""
+    ),
+    Mutation(
+        "a-position-proves-the-owner-of-a-key",
+        "invariant 23",
+        RULES,
+        "(cluster.positional and not target.announced)",
+        "False",
+    ),
+    Mutation(
+        "a-restarting-node-loses-a-doubtful-key",
+        "invariant 24",
+        RULES,
+        "node.restarting and node not in certain",
+        "False",
     ),
 )

@@ -468,8 +468,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "old-daemons-are-sent-absent-members-of-a-running-group",
         "rule away",
         TO_JSON,
-        '        "away": _lives(g.away) if stopped else [],\n',
-        '        "away": _lives(g.away),\n',
+        '        "away": lives_to_json(g.away) if stopped else [],\n',
+        '        "away": lives_to_json(g.away),\n',
     ),
     _m(
         "a-join-ignores-absent-daemons",

@@ -229,4 +229,9 @@ NOTICED: dict[str, str] = {
     "a-slow-kernel-is-expelled": "unit ocfs2_controld/fence/test_administration",
     "a-slow-kernel-is-waited-for-without-limit": "unit ocfs2_controld/fence/test_administration",
     "an-expulsion-costs-the-quorum": "unit ocfs2_controld/fence/test_administration",
+    "a-recovered-boot-is-a-member-again": "unit ocfs2_controld/fence/test_administration",
+    "the-table-of-a-recovered-boot-counts": "unit ocfs2_controld/fence/test_administration",
+    "a-new-daemon-takes-a-recovered-boot-back": "unit ocfs2_controld/fence/test_administration",
+    "a-position-proves-the-owner-of-a-key": "unit libo2cb/fence/scsi/test_rules",
+    "a-restarting-node-loses-a-doubtful-key": "unit libo2cb/fence/scsi/test_rules",
 }

@@ -187,6 +187,7 @@ statements = st.builds(
     holds=st.lists(st.builds(Held, numbers, numbers, texts), max_size=3).map(tuple),
     inheritance=st.builds(Inheritance, many_lives, many_lives, st.none() | nodes),
     patient=st.booleans(),
+    fenced=many_lives,
 )
 words = st.one_of(
     statements,

@@ -252,6 +252,19 @@ def test_a_scsi_fence_keeps_the_key_of_a_node_whose_corosync_restarts():
     assert cluster.runs(2)
 
 
+def test_a_late_scsi_fence_of_a_removed_node_keeps_the_key_of_a_node_whose_corosync_restarts():
+    """n2 has finished the fence of n4, so n1 knows nothing of n4 any more when its own call reads the disk."""
+    cluster = Cluster(4, Method.SCSI, mounted=(1, 4))
+    cluster.on_slow_disk(1, 3)
+    cluster.on_remove_node(4)
+    cluster.on_seconds(0.1)
+    cluster.on_restart_corosync(1, 1)
+    cluster.on_seconds(0.1)
+    cluster.on_restart_corosync(2, 10)
+    cluster.on_seconds(20)
+    assert cluster.cluster.san.disks[0].keys == {1, 2, 3}
+
+
 def test_a_scsi_fence_stops_when_its_caller_loses_quorum():
     cluster = Cluster(3, Method.SCSI)
     cluster.on_slow_disk(1, 2)
@@ -328,6 +341,34 @@ def test_a_fenced_node_that_returns_before_the_recovery_has_ended_resets(restart
     cluster.on_resume(2, singleton=True)
     cluster.on_seconds(1)
     assert not cluster.is_on(2)
+
+
+def heal_after_replacing_the_isolated_daemons(cluster, *nodes):
+    """Without quorum the new daemons make no START, so no table of theirs is newer than that of a fenced node."""
+    cluster.on_switch_reboots(10)
+    cluster.replace_daemons(*nodes)
+    cluster.on_seconds(100)
+
+
+@pytest.mark.parametrize("restarted", [(2, 3), (1, 2, 3)])
+def test_a_recovered_node_resets_although_all_daemons_that_recovered_it_were_replaced(restarted):
+    cluster = Cluster(3, Method.PORT)
+    cluster.on_partition((1,))
+    cluster.on_seconds(20)
+    heal_after_replacing_the_isolated_daemons(cluster, *restarted)
+    assert not cluster.is_on(1)
+    assert cluster.runs(2)
+
+
+def test_the_table_of_a_recovered_node_does_not_reset_a_node_that_has_mounted_since():
+    cluster = Cluster(3, Method.PORT, mounted=(1, 2))
+    cluster.on_partition((1,))
+    cluster.on_seconds(20)
+    cluster.on_mount(3, "F", hold=False)
+    cluster.on_seconds(1)
+    heal_after_replacing_the_isolated_daemons(cluster, 2, 3)
+    assert not cluster.is_on(1)
+    assert cluster.runs(3)
 
 
 def test_a_fenced_node_resets_once_the_storage_has_lost_its_keys():

@@ -18,7 +18,7 @@ from tests.unit.group_scenarios import mounted
 VERSION_1 = b"""{"version": 1, "boot": "b", "cluster": "demo",
 "machines": [[[3, "c"], "n3", "10.0.0.3", "9f", ["disk"], false]], "holds": [[3, 130.0, "PEER_RESTART"]],
 "inheritance": [[[3, "c"]], [[4, "d"]], [5]], "ring": [8, 1], "natural_quorum": false,
-"without_quorum_since": 90.0, "clean": [5]}"""
+"without_quorum_since": 90.0, "clean": [5], "fenced_boots": [[4, "d"]]}"""
 NOTES = Handover(
     "demo",
     FrozenMap({Life(3, "c"): Machine("n3", "10.0.0.3", "9f", ("disk",))}),
@@ -28,12 +28,18 @@ NOTES = Handover(
     natural_quorum=False,
     without_quorum_since=-10.0,
     clean=frozenset({5}),
+    fenced_boots=frozenset({Life(4, "d")}),
 )
 
 
 def test_version_1_round_trips_unchanged():
     assert decode(VERSION_1, "b", 100.0) == NOTES
     assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1)
+
+
+def test_the_list_of_fenced_boots_is_optional():
+    notes = decode(VERSION_1.replace(b', "fenced_boots": [[4, "d"]]', b""), "b", 100.0)
+    assert (notes.machines, notes.fenced_boots) == (NOTES.machines, frozenset())
 
 
 def test_deadlines_stay_the_same_on_the_clock_of_a_later_daemon():
