@@ -169,6 +169,10 @@ class CheckedCluster(InvariantCluster):
                 self._check_link(node, str(fields["fs"]), int(str(fields["number"])), str(fields.get("life")))
             case Event.LIFE_LOST:
                 self._check_loss(node, str(dict(entry.fields)["life"]))
+            case Event.EXPELLED:
+                # Its grace time has expired, even if its daemon is killed before it reads that.
+                peer = dict(entry.fields)["peer"]
+                self.fallen = {x: when for x, when in self.fallen.items() if self.nodes[x.node].name != peer}
             case Event.CHANGE_COMPLETE:
                 self._merged(node)
             case _:

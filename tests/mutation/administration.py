@@ -171,8 +171,8 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "holds-are-not-inherited",
         "invariant 3",
         HANDOVER,
-        "holds=inherited.holds.merge(fencing.holds)",
-        "holds=fencing.holds",
+        "inherited.holds.merge(fencing.holds)",
+        "fencing.holds",
     ),
     Mutation(
         "a-node-that-left-unobserved-is-fenced-at-once",
