@@ -11,6 +11,7 @@ from ocfs2_controld.core.cluster import Eviction, Present
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import in_doubt
 from ocfs2_controld.fence import coordinator, handover, machines, timing
 from ocfs2_controld.group import absence, node_locks, quorum
@@ -20,7 +21,7 @@ from ocfs2_controld.group.reconcile import NOT_ALONE, Alone, lowest_minor, recon
 from ocfs2_controld.group.reconcile_group import RUNS_ON
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.group import MINOR, Claim, GroupTable, Inside, Statement, View, ViewMember
+from protocol.group import MINOR, Claim, Expel, GroupTable, Inside, Statement, View, ViewMember
 from protocol.handshake import program_of, started_of
 
 DEVICE_SECONDS = 2.0
@@ -203,7 +204,7 @@ def handle_statement(s: Step, sender: ViewMember, statement: Statement) -> None:
     channel, view = s.state.channel, s.state.view
     absence.statement_received(s, sender.node)
     if sender in channel.ignoring and statement.table is not None:
-        _restart_to_rejoin(s, s.state.engine.name(sender.node))
+        _end_split_view(s, sender, statement.view)
         return
     if channel.ring is None and sender in channel.members:
         s.state.channel = replace(channel, early=channel.early.put(sender, statement))
@@ -217,19 +218,24 @@ def handle_statement(s: Step, sender: ViewMember, statement: Statement) -> None:
         _complete_change(s, view)
 
 
-def _restart_to_rejoin(s: Step, peer: str) -> None:
-    """Exit, so that a successor can rejoin the others.
+def _end_split_view(s: Step, sender: ViewMember, their_view: View) -> None:
+    """Have one of two daemons leave that disagree about an expulsion.
 
     A's daemon hangs, and B's restarted daemon continues without it after the grace time. A wakes and ignores that
     expulsion, because it came from a daemon without a table. Now A waits for B as a member that never answers, while B
-    does not count A at all. B's successor causes a new view, in which both send Statements. If B has a region, one of
-    the two is fenced instead.
+    does not count A at all. So B exits, and its successor causes a new view, in which both send Statements.
+
+    B must stay if it has a region. If that waits for A, one of the two is fenced. Otherwise B repeats the expulsion,
+    which A now accepts, because it has completed a change with B.
     """
-    if not any(local.region for local in s.state.locals.values()):
+    state, peer = s.state, s.state.engine.name(sender.node)
+    if not any(local.region for local in state.locals.values()):
         exit_daemon(
             s,
             f"ocfs2_controld on {peer} responds again, but this daemon has continued without it, and must be restarted",
         )
+    elif state.table is not None and all(life.node != sender.node for life in needs_fence(state.table)):
+        s.send(Expel(their_view, sender, "its ocfs2_controld did not answer in time"))
 
 
 def _refuse(s: Step, refused: FrozenMap[int, str]) -> None:

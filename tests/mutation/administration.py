@@ -11,6 +11,7 @@ MACHINES = "ocfs2_controld/fence/machines.py"
 PHASES = "ocfs2_controld/group/phases.py"
 SBD = "libo2cb/fence/sbd.py"
 VIEW = "ocfs2_controld/plugins/reservations/view.py"
+VIEWS = "ocfs2_controld/group/views.py"
 
 OF_ADMINISTRATION: tuple[Mutation, ...] = (
     Mutation(
@@ -250,5 +251,12 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         RULES,
         "node.restarting and node not in certain",
         "False",
+    ),
+    Mutation(
+        "an-ignored-expulsion-is-not-repeated",
+        "invariant 3",
+        VIEWS,
+        "s.send(Expel(their_view,",
+        "str(Expel(their_view,",
     ),
 )

@@ -234,4 +234,5 @@ NOTICED: dict[str, str] = {
     "a-new-daemon-takes-a-recovered-boot-back": "unit ocfs2_controld/fence/test_administration",
     "a-position-proves-the-owner-of-a-key": "unit libo2cb/fence/scsi/test_rules",
     "a-restarting-node-loses-a-doubtful-key": "unit libo2cb/fence/scsi/test_rules",
+    "an-ignored-expulsion-is-not-repeated": "unit ocfs2_controld/fence/test_administration",
 }

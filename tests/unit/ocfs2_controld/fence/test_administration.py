@@ -25,9 +25,9 @@ from tests.support.reports import report
 class Cluster(Administration):
     """A running cluster with the default time-outs, in which these nodes have mounted F."""
 
-    def __init__(self, size, method, mounted=None, older=()):
+    def __init__(self, size, method, mounted=None, older=(), *, two_node=True):
         self.log = []
-        cluster = HealthyNodes(size, method, 0, narrate=self.log.append, two_node=True)
+        cluster = HealthyNodes(size, method, 0, narrate=self.log.append, two_node=two_node)
         cluster.versions = dict.fromkeys(older, Version(1, 3))
         super().__init__(cluster, self.log.append)
         begin(cluster)
@@ -557,3 +557,19 @@ def test_an_unresponsive_daemon_is_not_expelled_if_the_others_need_its_vote():
     cluster.on_go_on(2, OCFS2)
     cluster.on_seconds(10)
     assert cluster.runs(2)
+
+
+def test_a_daemon_that_hung_while_the_only_mounted_node_replaced_its_own_can_mount_afterwards():
+    cluster = Cluster(2, Method.POWER, mounted=(2,), two_node=False)
+    cluster.cluster.harm(1, "hung")
+    cluster.on_pause(1, OCFS2)
+    cluster.replace_daemons(2)
+    cluster.on_seconds(cluster.cluster.grace)
+    cluster.on_go_on(1, OCFS2)
+    cluster.on_seconds(0.1)
+    cluster.on_start(1, OCFS2)
+    cluster.on_seconds(0.1)
+    cluster.on_mount(1, "F", hold=False)
+    cluster.on_seconds(10)
+    assert cluster.runs(1)
+    assert not cluster.fences()
