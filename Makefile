@@ -4,7 +4,7 @@
 # make test    every part once, in about 15 minutes; as root on Debian it installs what it needs, and asks first
 # make long    what takes longer: 15 to 40 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
-# make failures  breaks real clusters for MINUTES (60), and judges them by their data; ARGS=--help has more: needs root
+# make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
 # make bench   timings beside their floor, as JSON: more than an hour
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
@@ -34,7 +34,7 @@ DEBIAN += qemu-system-x86 busybox-static kmod gcc-12 xz-utils iproute2
 DEBIAN += mmdebstrap e2fsprogs qemu-utils
 # What a real cluster needs: corosync, which brings the libraries that we load, and namespaces to run it in.
 DEBIAN += corosync iproute2 util-linux hostname
-# What judges our monitoring: promtool, and the program that writes a journal for `ocfs2_ctl history` to read.
+# For the tests of monitoring: promtool, and the program that writes a journal for `ocfs2_ctl history` to read.
 DEBIAN += prometheus systemd-journal-remote
 # What runs the storage plugin for Proxmox VE.
 DEBIAN += perl

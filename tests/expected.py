@@ -21,4 +21,4 @@ def check(file: Path, text: str) -> None:
     if text != expected:
         names = (f"{file.parent.name}/{file.name}", "what has passed")
         difference = unified_diff(expected.split("\n"), text.split("\n"), *names, lineterm="")
-        raise AssertionError("\n".join(["to write it anew: UPDATE_EXPECTED=1 pytest FILE", *difference]))
+        raise AssertionError("\n".join(["to regenerate it: UPDATE_EXPECTED=1 pytest FILE", *difference]))

@@ -25,7 +25,7 @@ from tests.transcripts.cluster_output import TranscriptCluster, tree
 EXPECTED: Final = Path(__file__).parent / "transcripts" / "ordering_race.txt"
 RETURNED: Final = "10.0.0.99"
 SCENARIO: Final = f"""\
-# n1 and n2 have F mounted; n3 is up. n2 dies. ocfs2_controld hears of it first: STOP.
+# n1 and n2 have F mounted; n3 is up. n2 dies. ocfs2_controld is notified first: STOP.
 hold n1 o2cb.membership
 hold n3 o2cb.membership
 fail n2

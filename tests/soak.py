@@ -65,7 +65,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """Of one run of a daemon, or of all of one daemon on nodes that were never off.
+    """The memory use of one run of a daemon, or of that daemon on all nodes that were never off.
 
     Attributes:
         second: median of the second fifth, bytes.
@@ -82,7 +82,7 @@ class Memory:
 
     @property
     def kept(self) -> bool:
-        """Whether that is little enough."""
+        """Whether the growth is within the limit."""
         return self.growth <= GROWTH
 
 
@@ -155,7 +155,7 @@ class Soak:
 
     Args:
         lab: its settled cluster.
-        seed: of all that is done.
+        seed: determines all actions.
     """
 
     def __init__(self, lab: Lab, seed: int) -> None:
@@ -258,7 +258,7 @@ def _own_memory(pid: int) -> int:
 
 
 def _settled_descriptors(pid: int) -> int | None:
-    """How many are open, once the clients that asked for reports are gone: two looks that agree, twice."""
+    """The number of open descriptors, once it is stable after the clients that asked for reports have gone."""
     looks = []
     for _ in range(4):
         with suppress(FileNotFoundError):
@@ -283,13 +283,13 @@ def soak(minutes: float, seed: int, nodes: int) -> Result:
 def main() -> int:
     """The command."""
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--minutes", type=float, default=5.0, help="how long (5)")
-    parser.add_argument("--seed", type=int, default=1, help="of all that is done (1)")
-    parser.add_argument("--nodes", type=int, default=3, help="two of which are never off (3)")
-    parser.add_argument("--samples", type=Path, help="a file for all that was measured, a JSON object a line")
+    parser.add_argument("--minutes", type=float, default=5.0, help="duration (default: 5)")
+    parser.add_argument("--seed", type=int, default=1, help="random seed (default: 1)")
+    parser.add_argument("--nodes", type=int, default=3, help="number of nodes; two always stay on (default: 3)")
+    parser.add_argument("--samples", type=Path, help="write all samples to this file, as JSON lines")
     options = parser.parse_args()
     if options.nodes < 2:
-        parser.error("it takes two nodes at least")
+        parser.error("at least two nodes are required")
     result = soak(options.minutes, options.seed, options.nodes)
     print(result.text())
     if options.samples is not None:

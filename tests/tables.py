@@ -44,7 +44,7 @@ class Arrow:
 
 @dataclass(frozen=True, slots=True)
 class Chapter:
-    """One table and what a reader should know with it.
+    """A transition table, with its documentation.
 
     Attributes:
         daemon: whose it is.

@@ -238,7 +238,7 @@ class CheckedCluster(InvariantCluster):
         life = next((x for x in self.addresses if str(x) == name), None)
         if life in self.moved and fs not in self.nodes[number].kernel.regions:
             # A leaves and takes its new address at once. B does not know that yet, and links A at the old address. If A
-            # is joining instead, `judge` checks the address as soon as both can write.
+            # is joining instead, `check_invariants` checks the address as soon as both can write.
             return
         if life is not None and standing.address != self.address_of(life):
             raise InvariantViolation(
@@ -277,7 +277,7 @@ class CheckedCluster(InvariantCluster):
         self._check_table(number, [e for e in taken if isinstance(e, ev.MessageDelivered)])
         for fs, local in node.ocfs2.locals.items():
             if local.running and not self.quorate.get(number) and not self.may_run_without_quorum(node):
-                raise InvariantViolation(f"invariant 6: {fs} runs on n{number}, which was told that it has no quorum")
+                raise InvariantViolation(f"invariant 6: {fs} runs on n{number}, which knows that it has no quorum")
 
     def _running(self, number: int) -> set[str]:
         state = self.nodes[number].ocfs2
@@ -297,7 +297,7 @@ class CheckedCluster(InvariantCluster):
             lost = gone & {x.node for x in node.ocfs2.group(fs).members}
             if local.running and lost and node.ocfs2.channel.change is None:
                 raise InvariantViolation(
-                    f"invariant 6: {fs} runs on n{node.number}, which was told that n{min(lost)} is gone"
+                    f"invariant 6: {fs} runs on n{node.number}, which knows that n{min(lost)} is gone"
                 )
 
     def _check_table(self, number: int, words: list[ev.MessageDelivered]) -> None:

@@ -31,7 +31,7 @@ def main(arguments: list[str] | None = None) -> int:
     Returns:
         0 if all invariants hold; 1 if one was violated, or a scenario went wrong; 130 if interrupted.
     """
-    parser = argparse.ArgumentParser(prog="python -m tests.demo", description="A cluster of three nodes, to watch.")
+    parser = argparse.ArgumentParser(prog="python -m tests.demo", description="Demonstrates a cluster of three nodes.")
     parser.add_argument("--plain", action="store_true", help="no colours, also on a terminal")
     parser.add_argument("--keep", action="store_true", help="keep the logs")
     parser.add_argument("--all", action="store_true", help="also play the remaining scenarios with the links driver")

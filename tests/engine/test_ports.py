@@ -303,19 +303,19 @@ def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
             await cluster.engine.do(3, "hang")
             assert left(Reason.NODEDOWN, 3)(await recorder.until(ring_of(1, 2)))
             assert (paused.events, lonely.events) == ([], [])
-            port.send(b"nobody else hears it")
+            port.send(b"only local")
             await cluster.engine.do(3, "resume")
             received = await lonely.until(members(*ALL))
             assert changes(received) == ({1, 2}, {1, 2})
-            port.send(b"all hear it")
-            reported = await paused.last(Delivered(me(3), b"all hear it"))
-            assert reported[0] == Delivered(me(3), b"nobody else hears it"), (
+            port.send(b"for all")
+            reported = await paused.last(Delivered(me(3), b"for all"))
+            assert reported[0] == Delivered(me(3), b"only local"), (
                 "it should be delivered in the ring that the others have left"
             )
             assert left(Reason.NODEDOWN, 1)(reported)
-            back = await recorder.last(Delivered(me(3), b"all hear it"))
+            back = await recorder.last(Delivered(me(3), b"for all"))
             assert any(isinstance(e, ChannelMembers) and e.joined == ((me(3), Reason.NODEUP),) for e in back)
-            assert [e.payload for e in back if isinstance(e, Delivered)] == [b"all hear it"]
+            assert [e.payload for e in back if isinstance(e, Delivered)] == [b"for all"]
 
     asyncio.run(run())
 

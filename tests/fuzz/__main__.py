@@ -47,7 +47,7 @@ def main() -> int:
                 if options.keep:
                     print(f"  kept as {_kept(script, sorted(new))}")
             known |= seen
-    print(f"{runs} scripts, {len(known)} kinds of answers, nothing broken")
+    print(f"{runs} scripts, {len(known)} kinds of answers, no failure")
     return 0
 
 

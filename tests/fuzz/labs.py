@@ -39,7 +39,7 @@ class Target:
         if not self._node.lives(OCFS2):
             raise Misbehaviour("the daemon has ended")
         if reported := self._tracebacks():
-            raise Misbehaviour(f"the daemon wrote, beside its log: {reported}")
+            raise Misbehaviour(f"the daemon wrote output that is not a log line: {reported}")
         return seen
 
     def fails(self, script: Script) -> bool:

@@ -148,7 +148,7 @@ class Runner:
 
     def _served(self, bystander: socket.socket) -> None:
         if _listed(bystander, client.ListClusters()) != ("demo",):
-            raise Misbehaviour("another client was told of another cluster")
+            raise Misbehaviour("a well-behaved client got the wrong cluster name")
 
 
 def _listed(sock: socket.socket, asked: client.ClientMessage) -> tuple[str, ...]:
@@ -176,15 +176,13 @@ def _asked(sock: socket.socket, message: client.ClientMessage) -> list[client.Cl
             while len(data) < RECORD:
                 part = sock.recv(RECORD - len(data))
                 if not part:
-                    raise Misbehaviour(f"a client that keeps to the rules was closed: {message}")
+                    raise Misbehaviour(f"a well-behaved client was closed: {message}")
                 data += part
             answers.append(client.parse(data.partition(b"\0")[0]))
     except TimeoutError:
-        raise Misbehaviour(
-            f"a client that keeps to the rules was not answered in {PATIENCE:.0f} s: {message}"
-        ) from None
+        raise Misbehaviour(f"a well-behaved client was not answered in {PATIENCE:.0f} s: {message}") from None
     except OSError as error:
-        raise Misbehaviour(f"a client that keeps to the rules was hurt: {message}: {error}") from error
+        raise Misbehaviour(f"a well-behaved client got an error: {message}: {error}") from error
     return answers
 
 
@@ -197,18 +195,18 @@ def kind(text: bytes) -> str:
     try:
         message = client.parse(text)
     except BadMessage as error:
-        raise Misbehaviour(f"{text!r} was answered, which is no message: {error}") from error
+        raise Misbehaviour(f"{text!r} is not a valid reply: {error}") from error
     match message:
         case client.Status(code, output):
             if code < 0 or not output:
-                raise Misbehaviour(f"{text!r} was answered: upstream's clients cannot take it")
+                raise Misbehaviour(f"{text!r} is a reply that upstream's clients cannot parse")
             return f"STATUS {code} {ascii(_VARYING.sub('#', output)[:60])[1:-1]}"
         case client.ItemCount(count):
             return f"ITEMCOUNT {min(count, 3)}"
         case client.Item():
             return "ITEM"
         case _:
-            raise Misbehaviour(f"{text!r} was answered, which only a client says")
+            raise Misbehaviour(f"{text!r} is a request, but was sent as a reply")
 
 
 def shortest(script: Script, fails: Callable[[Script], bool]) -> Script:

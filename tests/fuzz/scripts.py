@@ -89,7 +89,7 @@ def parsed(text: str) -> Script:
             continue
         what, client, *data = line.split(" ")
         if what not in STEPS or not 0 <= int(client) < CLIENTS or len(data) > 1:
-            raise ValueError(f"{line!r} is no step")
+            raise ValueError(f"{line!r} is not a valid step")
         steps.append(Step(what, int(client), bytes.fromhex(data[0]) if data else b""))
     return tuple(steps)
 

@@ -28,11 +28,11 @@ def classify(mutation: Mutation, finding: Finding, excused: set[str], *, whole: 
         case Verdict.UNDECIDED:
             return "undecided", f"UNDECIDED: {finding.by}"
         case Verdict.MISSED if not whole:
-            return "not noticed", "not noticed by these seeds"
+            return "not caught", "not caught by these seeds"
         case Verdict.MISSED if mutation.name in excused:
-            return "argued", "nobody (argued in the catalog)"
+            return "justified", "survived (justified in the catalog)"
         case Verdict.MISSED:
-            return "survived", "NOBODY"
+            return "survived", "SURVIVED"
 
 
 def write(found: dict[str, str]) -> None:
@@ -46,20 +46,20 @@ def write(found: dict[str, str]) -> None:
 def main() -> int:
     """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutation", description=__doc__)
-    parser.add_argument("--only", nargs="+", metavar="NAME", help="these edits")
-    parser.add_argument("--list", action="store_true", help="name the edits, and try none")
-    parser.add_argument("--short", action="store_true", help="the form for every day")
+    parser.add_argument("--only", nargs="+", metavar="NAME", help="run only these mutations")
+    parser.add_argument("--list", action="store_true", help="list the mutations, and exit")
+    parser.add_argument("--short", action="store_true", help="run fewer seeds, for daily use")
     parser.add_argument("--seeds", type=int, nargs=2, metavar=("A", "B"))
     parser.add_argument("--steps", type=int, default=STEPS)
-    parser.add_argument("--by", choices=("all", "simulation"), default="all", help="who may notice")
-    parser.add_argument("--jobs", type=int, default=2, help="edits at a time")
-    parser.add_argument("--limit", type=int, default=LIMIT, metavar="SECONDS", help="of work, for one trial")
-    parser.add_argument("--unchecked", action="store_true", help="do not try the unedited tree first")
-    parser.add_argument("--write", action="store_true", help="remember in noticed.py who noticed")
+    parser.add_argument("--by", choices=("all", "simulation"), default="all", help="which tests to run")
+    parser.add_argument("--jobs", type=int, default=2, help="mutations to try in parallel")
+    parser.add_argument("--limit", type=int, default=LIMIT, metavar="SECONDS", help="CPU time limit of a trial")
+    parser.add_argument("--unchecked", action="store_true", help="do not test the unmodified tree first")
+    parser.add_argument("--write", action="store_true", help="record in noticed.py which test caught each mutation")
     options = parser.parse_args()
     known = {m.name for m in MUTATIONS}
     if unknown := set(options.only or ()) - known:
-        parser.error(f"no such edit: {', '.join(sorted(unknown))}")
+        parser.error(f"no such mutation: {', '.join(sorted(unknown))}")
     chosen = [m for m in MUTATIONS if not options.only or m.name in options.only]
     if options.list:
         print("\n".join(f"{m.name:42} {m.against:26} {m.file}" for m in chosen))
@@ -71,7 +71,7 @@ def main() -> int:
         with tree() as copy:
             clean = tried(copy, None, trial)
         if clean.verdict is not Verdict.MISSED:
-            print(f"the unedited tree is not clean: {clean.by}")
+            print(f"the unmodified tree fails: {clean.by}")
             return 1
     excused, counts, found = set(ARGUED), Counter[str](), dict[str, str]()
     for m, finding in tried_all(chosen, trial, options.jobs):
@@ -80,7 +80,7 @@ def main() -> int:
         if kind == "caught":
             found[m.name] = finding.by
         print(f"{m.name:42} {m.against:26} {text}", flush=True)
-    print(f"{len(chosen)} edits: {', '.join(f'{n} {kind}' for kind, n in sorted(counts.items()))}")
+    print(f"{len(chosen)} mutations: {', '.join(f'{n} {kind}' for kind, n in sorted(counts.items()))}")
     if options.write:
         write(found)
     return 1 if counts["survived"] or counts["undecided"] else 0

@@ -86,7 +86,7 @@ def applied(mutation: Mutation, text: str) -> str:
     """
     count = text.count(mutation.old)
     if count != 1:
-        raise CatalogError(f"{mutation.name}: its text stands {count} times in {mutation.file}; adapt the catalog")
+        raise CatalogError(f"{mutation.name}: its text occurs {count} times in {mutation.file}; adapt the catalog")
     return text.replace(mutation.old, mutation.new)
 
 
@@ -175,6 +175,6 @@ def _run(copy: Path, trial: Trial, controller: str, hints: Sequence[str], *, eve
         return Finding(Verdict.UNDECIDED, f"no end within {limit} s of work")
     output = done.stdout.strip()
     if done.returncode:
-        why = (done.stderr.strip().splitlines() or ["no reason said"])[-1]
+        why = (done.stderr.strip().splitlines() or ["no error message"])[-1]
         return Finding(Verdict.UNDECIDED, f"it does not run: {why}")
     return Finding(Verdict.MISSED) if output == FINE else Finding(Verdict.CAUGHT, output)

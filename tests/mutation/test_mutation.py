@@ -46,7 +46,7 @@ def test_each_rule_of_the_dlm_driver_has_a_mutation() -> None:
 
 
 def test_a_mutation_that_does_not_apply_is_reported() -> None:
-    with pytest.raises(CatalogError, match="stands 0 times"):
+    with pytest.raises(CatalogError, match="occurs 0 times"):
         applied(replace(MUTATIONS[0], old="no such text"), "some text")
 
 
@@ -59,8 +59,8 @@ def test_outcomes_are_classified_correctly() -> None:
         "seed 3: InvariantViolation",
     )
     assert classify(m, missed, set(), whole=True)[0] == "survived"
-    assert classify(m, missed, excused, whole=True)[0] == "argued"
-    assert classify(m, missed, excused, whole=False)[0] == "not noticed", (
+    assert classify(m, missed, excused, whole=True)[0] == "justified"
+    assert classify(m, missed, excused, whole=False)[0] == "not caught", (
         "a run of seeds alone cannot confirm a justification"
     )
     assert classify(m, late, excused, whole=True)[0] == "undecided", "a trial that times out does not count as caught"
@@ -95,7 +95,7 @@ def test_each_mutation_is_caught(every: int) -> None:
     assert clean.verdict is Verdict.MISSED, f"the unmodified tree fails: {clean.by}"
     excused = set(ARGUED)
     kinds = {m.name: classify(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS[::every], trial, jobs=2)}
-    assert {name: text for name, (kind, text) in kinds.items() if kind not in {"caught", "argued"}} == {}
+    assert {name: text for name, (kind, text) in kinds.items() if kind not in {"caught", "justified"}} == {}
 
 
 def test_each_justification_belongs_to_a_mutation() -> None:

@@ -55,7 +55,7 @@ def _transcript(name: str) -> str:
     )
     text = path.read_text()
     try:
-        return "" if regenerate(text) == text else "it goes otherwise"
+        return "" if regenerate(text) == text else "the output differs from the transcript"
     except Exception as e:  # noqa: BLE001 (any exception catches the mutation)
         return f"{type(e).__name__}: {e}"
 
@@ -100,13 +100,13 @@ def ask(witness: str, steps: int) -> str:
 def main() -> int:
     """Run the command."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutation.trial")
-    parser.add_argument("--first", nargs="+", default=(), metavar="WITNESS", help="asked before all others")
+    parser.add_argument("--first", nargs="+", default=(), metavar="WITNESS", help="tests to run first")
     parser.add_argument("--seeds", type=int, nargs=2, default=(0, 100), metavar=("A", "B"))
     parser.add_argument("--steps", type=int, default=STEPS)
     parser.add_argument(
         "--without-transcripts", "--without-stories", action="store_true", help="skip transcripts and unit tests"
     )
-    parser.add_argument("--controller", "--mind", default=O2CB, help="the one that was edited")
+    parser.add_argument("--controller", "--mind", default=O2CB, help="the mutated controller")
     options = parser.parse_args()
     witnesses = list(options.first)
     if not options.without_transcripts:

@@ -317,4 +317,4 @@ class HeartbeatCluster:
         everything = b" ".join((b"", *self.delivered.get(observer.channel, ()), b""))
         for messages in self.delivered.values():
             if messages and b" ".join((b"", *messages, b"")) not in everything:
-                raise InvariantViolation(f"a process has heard {messages}, and another {everything}")
+                raise InvariantViolation(f"one process received {messages}, and another {everything}")

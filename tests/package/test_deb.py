@@ -10,7 +10,7 @@ from tests.package.chroot import BUILDER, PYTHONS, built, fresh, next_version
 
 pytestmark = [
     pytest.mark.apart,
-    pytest.mark.skipif(os.geteuid() != 0, reason="a chroot takes root"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="a chroot needs root"),
     pytest.mark.parametrize("suite", PYTHONS),
 ]
 APT = "apt-get -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io"

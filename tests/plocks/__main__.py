@@ -18,7 +18,7 @@ if options.seeds:
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
-    print(f"{steps} steps, and nothing broke")
+    print(f"{steps} steps, no violation")
 else:
     for name in options.search or SCENARIOS:
         began = time.process_time()

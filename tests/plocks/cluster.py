@@ -382,7 +382,7 @@ class LockCluster:
             assert all(raw[14] for raw in node.kernel.read), "a call that must not wait is never answered"
             for owner, call in node.kernel.calls.items():
                 assert _conflicts(n, owner, call, held), "a lost waiter"
-            assert node.manager.table.count_undecided() == len(node.kernel.calls), "a waiter that no process is"
+            assert node.manager.table.count_undecided() == len(node.kernel.calls), "a waiter belongs to no process"
             for number, locks in node.manager.table.locks.get(FSID, {}).items():
                 recorded |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}
         assert recorded == set(held), "daemons and processes differ on what is held"

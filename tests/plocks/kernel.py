@@ -95,7 +95,7 @@ class PlockKernel:
             return
         self.read.remove(raw)
         assert (raw[12], REQUEST.unpack(raw)[6], _owner(raw)) == (answer[12], number, owner), (
-            "the wrong process's answer"
+            "the reply reached the wrong process"
         )
         if raw[12] == CANCEL:
             assert (result == 0) == (owner in self.calls), "a waiter is both granted and cancelled, or neither"
@@ -106,7 +106,7 @@ class PlockKernel:
         call = self.calls[owner]
         if result:
             assert result == {"g": 1, "r": -errno.EAGAIN, "w": -errno.EAGAIN}.get(call.kind), f"answered {result}"
-            assert call.may_conflict, "refused, and nothing was in its way"
+            assert call.may_conflict, "refused without a conflicting lock"
         elif call.kind == "g":
             assert not call.certain_conflicts, "F_GETLK has missed a lock"
         elif call.kind != "u":

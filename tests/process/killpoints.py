@@ -302,10 +302,10 @@ def main() -> int:
         prog="python -m tests.process.killpoints", description=(__doc__ or "").split("\n")[0]
     )
     parser.add_argument(
-        "--scenario", "--scene", action="append", choices=[s.name for s in SCENARIOS], help="only this one"
+        "--scenario", "--scene", action="append", choices=[s.name for s in SCENARIOS], help="run only this scenario"
     )
-    parser.add_argument("--all", action="store_true", help="each path and count behind a site, not only the first")
-    parser.add_argument("--list", action="store_true", help="list the sites, kill nobody")
+    parser.add_argument("--all", action="store_true", help="kill at every path and call count of each site")
+    parser.add_argument("--list", action="store_true", help="list the sites, and exit")
     parser.add_argument("--share", type=int, metavar="N", help="only N sites of each scenario, by a hash of the site")
     parser.add_argument("--site", default="", metavar="TEXT", help="only sites whose line in --list has this text")
     options = parser.parse_args()

@@ -243,7 +243,7 @@ class Lab:
         try:
             until("the cluster is stable", is_at_rest)
         except NotWithinError as late:
-            raise NotWithinError(f"{late}; what moves: {'; '.join(moving)}") from late
+            raise NotWithinError(f"{late}; still changing: {'; '.join(moving)}") from late
 
     def _undelivered(self) -> list[str]:
         """The events that the engine has not delivered yet, if it can report them."""

@@ -118,7 +118,7 @@ def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     until("the engine may stop", allowed)
     for daemon in DAEMONS:
         n1.event(daemon, "shutdown_answered", allow=True)
-    n1.until_o2cb("the engine is missed", lambda r: not r.engine.up)
+    n1.until_o2cb("the engine is reported as down", lambda r: not r.engine.up)
     lab.command("engine", "n1", "start").check()
     n1.ready()
 

@@ -26,7 +26,7 @@ for name in sys.argv[1:]:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="it asks as another user")
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to query as another user")
 def test_other_users_see_a_failed_fence_but_not_its_output():
     with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
         n1, volume = lab["n1"], lab.volume("vm")

@@ -59,7 +59,7 @@ class CheckedModel(InvariantCluster):
         local = state.local(uuid(FS))
         if local.running and not (state.engine.up and (state.engine.quorate or self.may_run_without_quorum(node))):
             raise InvariantViolation(
-                f"invariant 6: the group runs on n{node.number}, which was told that it has no quorum"
+                f"invariant 6: the group runs on n{node.number}, which knows that it has no quorum"
             )
 
     def _check_link(self, node: SimNode, region: str, name: str) -> None:

@@ -239,7 +239,7 @@ def _name(model: SearchModel, choice: Choice) -> str:
             if isinstance(event, Delivered) and isinstance(payload, SentMessage):
                 words = ", ".join(type(w).__name__ for w in payload.envelope.words)
                 return f"n{n} {listener} reads n{event.sender.node}'s {words}"
-            return f"n{n} {listener} hears {event}"
+            return f"n{n} {listener} receives {event}"
         case (what, n, *rest):
             return f"n{n} {what} {' '.join(rest)}".rstrip()
     return " ".join(choice)

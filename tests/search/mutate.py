@@ -23,7 +23,7 @@ def apply_mutations(monkeypatch: pytest.MonkeyPatch, names: Sequence[str]) -> No
     for name in names:
         edit = next((m for m in MUTATIONS if m.name == name), None)
         if edit is None:
-            raise LookupError(f"no edit is called {name}")
+            raise LookupError(f"no mutation is named {name}")
         edits.setdefault(edit.file.removesuffix(".py").replace("/", "."), []).append((edit.old, edit.new))
     for module, texts in edits.items():
         _edit(monkeypatch, module, texts)
@@ -35,12 +35,12 @@ def _edit(monkeypatch: pytest.MonkeyPatch, name: str, texts: Sequence[tuple[str,
     after = before
     for old, new in texts:
         if after.count(old) != 1:
-            raise LookupError(f"{name} does not have this once: {old}")
+            raise LookupError(f"{name} does not contain this exactly once: {old}")
         after = after.replace(old, new)
     was, now = _functions(before), _functions(after)
     changed = {f: node for f, node in now.items() if ast.dump(node) != ast.dump(was[f])}
     if not changed:
-        raise LookupError(f"the edits of {name} are in no function")
+        raise LookupError(f"the mutations of {name} are not inside a function")
     for function, node in changed.items():
         made: dict[str, object] = {}
         code = compile(ast.Module([node], []), str(module.__file__), "exec")

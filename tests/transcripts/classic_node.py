@@ -60,14 +60,14 @@ class ClassicNode(OrderingNode):
         super().__init__(side)
 
     def number(self, name: str) -> int:
-        """Also of a node that has left the configuration: on the disk it is still a number."""
+        """A node's number, even after it has left the configuration: its disk heartbeat still uses it."""
         self._numbers |= {n.name: n.number for n in self.configured}
         if name not in self._numbers:
             raise TranscriptError(f"no node {name}")
         return self._numbers[name]
 
     def name(self, number: int) -> str:
-        """Likewise."""
+        """A node's name, even after it has left the configuration."""
         return next((name for name, known in self._numbers.items() if known == number), super().name(number))
 
     def at_rest(self) -> None:
@@ -113,9 +113,9 @@ class ClassicNode(OrderingNode):
         fs, name = words[0].split("/")
         node = self.kernel.node(name)
         if fs not in self.kernel.regions or node is None:
-            raise TranscriptError("a kernel reads the beats of the nodes in its tree, from what it has mounted")
+            raise TranscriptError("a kernel sees only heartbeats of nodes in its tree, on mounted volumes")
         if any(isinstance(action, do.RemoveNode) and action.name == name for action in self._line):
-            raise TranscriptError("between the look and the rmdir; see the classic driver in docs/design.md")
+            raise TranscriptError("between the check and the rmdir; see the classic driver in docs/design.md")
         self._beat(fs, self.number(name))
 
     def _do_silent(self, words: list[str]) -> None:

@@ -152,7 +152,7 @@ class Interpreter:
 
     def _do_fail(self, words: list[str]) -> None:
         number = _number(words[0])
-        lost = (number,) if words[1:] == ["last", "words", "of", words[0], "lost"] else ()
+        lost = (number,) if words[1:] == ["last", "messages", "of", words[0], "lost"] else ()
         if words[1:] and not lost:
             raise TranscriptError(f"fail {words}")
         self.cluster.power_off(number, unreceived=lost)

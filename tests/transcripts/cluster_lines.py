@@ -39,7 +39,7 @@ _OWN = {
     Event.JOIN_ASKED: "asks to join {fs}",
     Event.JOIN_UNDONE: "join of {fs} undone: {cause}",
     Event.LEFT: "left {fs}",
-    Event.LOCK_QUEUED: "lock of {number} is not to be had yet: {cause}",
+    Event.LOCK_QUEUED: "lock of {number} is queued: {cause}",
     Event.LOCK_REFUSED: "lock of {number} is refused: {cause}",
     Event.MOUNT_GONE: "sees that {fs} is mounted no more",
     Event.NODE_UNFIT: "{cause}",

@@ -16,7 +16,7 @@ beginning with "#" are comments. The invariants are checked at each step, and on
 
     boot n1 n2 | back n2 [ADDRESS]     power on; the latter perhaps with another address
     alone n2                           power on, with an engine that is alone before it meets the others
-    fail n2 [last words of n2 lost]    power off; optionally the others never get its last messages
+    fail n2 [last messages of n2 lost] power off; optionally the others never get its last messages
     mount n1 F | mount slowly n1 F     a client; a slow one does not yet mount after its reply
     keep n1 F                          a client that holds F without mounting it: a region started by hand
     mount(2) n1 F | client n1 F dies | client n1 F mounts and dies
@@ -25,7 +25,7 @@ beginning with "#" are comments. The invariants are checked at each step, and on
     kill n1 ocfs2 | start n1 o2cb      kill -9 of a daemon, and its start
     pause n1 ocfs2 | unpause n1 ocfs2  SIGSTOP and SIGCONT
     garble n1                          ocfs2_controld of n1 multicasts an undecodable message
-    signal n1 ocfs2 SIGTERM | shutdown n1      what daemon or engine are asked
+    signal n1 ocfs2 SIGTERM | shutdown n1      ask a daemon or the engine to exit
     engine n1 crash | stop | begin stop | finish stop | start | start apart | merge | fast restart | hang | resume
     engine n1 start without waiting    as with two_node and wait_for_all: 0
     cut n1 n2 | n3 losing n2           the sides of the network; optionally the last messages of n2 are lost
@@ -43,7 +43,7 @@ beginning with "#" are comments. The invariants are checked at each step, and on
 With `set driver dlm` all nodes have stock kernels. Then there are also:
 
     set unparked n1 n2                 nobody keeps their monitor while ocfs2_controld is away
-    join n1 F | kill n1 mount F        mount(2) without admission; kill -9 of who is in mount(2)
+    join n1 F | kill n1 mount F        mount(2) without admission; kill -9 of the process in mount(2)
     read n1 all                        its ocfs2_controld takes all that waits for it, held or not, in one step
     hold n1 kernel | hold n1 uevent    its programs get no further; its daemon does not read of their events
 

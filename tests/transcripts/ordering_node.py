@@ -13,7 +13,7 @@ A transcript is a text file of blocks: commands, a line "----", and the exact re
     signal SIGTERM | shutdown asked     the daemon, or the engine through it, is asked to end
     o2cb starts | o2cb killed | o2cb replaced
     o2cb killed in mkdir                the next mkdir of a node is the last thing it does
-    thread slow | thread fast           what touches the kernel waits in line until "thread works"; no longer
+    thread slow | thread fast           queue kernel calls until "thread works"; make them at once again
     thread works                        the next queued call is made, and its result delivered
     wait SECONDS                        time passes; wake-ups come when they were asked for
     pin n2 | unpin n2                   something besides links holds n2 in the kernel
@@ -55,7 +55,7 @@ from tests.transcripts.regeneration import TranscriptError
 TRANSCRIPTS = Path(__file__).parent / "ordering"
 PORT = 7777
 MOST_STEPS = 1000
-"""Steps of the daemon that may follow from one event, or come at one moment."""
+"""The maximum number of the daemon's steps for one event, or at one instant."""
 SHOWN = {
     Event.CHANGE_QUEUED: "cause",
     Event.CHANGE_CANCELLED: "number",
@@ -429,7 +429,7 @@ class OrderingNode:
             raise AssertionError(f"a grant of {self.name(number)} while its lock is held exclusively")
         if not self._is_there(connection):
             # It was queued for the thread while its connection closed, so the daemon closes the lock without a reply.
-            self.emit(f"o2cb: grants the lock of {self.name(number)} to nobody: who asked is gone")
+            self.emit(f"o2cb: grants the lock of {self.name(number)} to nobody: the requester is gone")
             return
         self.kernel = granted
         self._inbox.append(ev.GrantSent(connection, request))

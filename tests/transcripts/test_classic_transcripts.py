@@ -13,7 +13,7 @@ from tests.transcripts.regeneration import TranscriptError
 
 FILES = sorted(TRANSCRIPTS.glob("*.txt"))
 BACK_TOO_LATE = "thread slow; drop n2; thread works; thread works; add n2"
-"""n2 is back in the configuration when its rmdir, or a call before it, is in line."""
+"""n2 is back in the configuration when its rmdir, or a call before it, is queued."""
 LINES = [
     *("fail n2", "back n2", "drop n2", "add n2", "add n2 10.0.0.22", "drop n3", "add n3", "add n3 10.0.0.2"),
     *("mounts F", "unmounts F", "mounts G", "unmounts G", "beats F/n2", "beats G/n2", "silent F/n2", "silent G/n2"),

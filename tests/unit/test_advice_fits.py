@@ -139,7 +139,7 @@ def of_nodes(case: Case) -> Iterator[node_scenarios.Node]:
 
 
 def counting(case: Case) -> Iterator[node_scenarios.Node]:
-    """Clusters of two and three nodes that count votes so, and what comes and goes."""
+    """Clusters of two and three nodes with these vote settings, as their membership changes."""
     setup, votes = case.setup, case.votes
     for size in (2, 3):
         up = EngineUp("prod", 1, NODES[:size], two_node=case.two_node and size == 2, votes=votes)
@@ -157,7 +157,7 @@ def counting(case: Case) -> Iterator[node_scenarios.Node]:
 
 
 def engine_up_from_corosync() -> EngineUp:
-    """A large cluster whose nodes have addresses alone, and two of them one nodeid."""
+    """A large cluster of unnamed nodes, two of which share a nodeid."""
     keys: dict[str, Value] = {"totem.cluster_name": "my-shop, too"}
     for place in range(130):
         keys[f"nodelist.node.{place}.nodeid"] = max(place, 1)
@@ -201,7 +201,7 @@ def logged(case: Case) -> Iterator[str]:
 
 
 def of_tools(setup: Setup) -> Iterator[str]:
-    """What the tools say while no daemon runs, of each kind of volume."""
+    """The tools' output for each kind of volume while no daemon runs."""
     with TemporaryDirectory() as name, patch("libo2cb.choose.choose_dlm", lambda _: RealDlm(name)):
         home = Path(name)
         lines = [f'[engine]\nkind = "{setup.engine}"']

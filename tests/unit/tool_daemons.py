@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 DEADLINE = 60.0
 IMAGE = Path(sandbox.__file__).with_name("volume.img")
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
-"""Of the volume in that image."""
+"""The UUID of the volume in that image."""
 Answer = tuple[int, str]
 
 

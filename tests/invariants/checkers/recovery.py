@@ -129,11 +129,15 @@ class StopAndStart(Rule):
         # A START may be performed in a later ring than the one in its name. The current ring counts.
         ring = fact.text("ring") or fact.text("start").rpartition("#")[0]
         if reported is None:
-            yield self.violation(f"{start} without having been told of any quorum since the engine came up", fact.order)
+            yield self.violation(f"{start} without any quorum event since the engine came up", fact.order)
         elif not reported.quorate and (self.cluster.lives(fact, "lost") or not self._excused.get(node.name)):
-            yield self.violation(f"{start} in ring {reported.ring}, told to have no quorum", reported.order, fact.order)
+            yield self.violation(
+                f"{start} in ring {reported.ring}, which was reported as inquorate", reported.order, fact.order
+            )
         elif ring and ring != reported.ring:
-            yield self.violation(f"{start}, but quorum was told of ring {reported.ring}", reported.order, fact.order)
+            yield self.violation(
+                f"{start}, but quorum was reported for ring {reported.ring}", reported.order, fact.order
+            )
 
     def _all_stopped(self, node: Node, fact: Fact, start: str) -> Iterator[Doubt]:
         for life in sorted(self.cluster.lives(fact, "members")):

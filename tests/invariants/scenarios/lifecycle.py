@@ -155,20 +155,20 @@ def never_leaves() -> Scenario:
 
 def resets_another() -> Scenario:
     s = mounted_pair()
-    s.kernel("n1", Kernel.POWER_OFF, target="n2", why="put out")
+    s.kernel("n1", Kernel.POWER_OFF, target="n2", why="expelled")
     return s
 
 
 def reset_that_does_nothing() -> Scenario:
     s = mounted_pair()
-    s.kernel("n1", Kernel.POWER_OFF, why="put out", errno=0)
+    s.kernel("n1", Kernel.POWER_OFF, why="expelled", errno=0)
     return s
 
 
 def resets_itself() -> Scenario:
     s = mounted_pair()
     s.daemon_logs("n1", OCFS2, Event.PUT_OUT, cause="recovered by n2")
-    s.kernel("n1", Kernel.POWER_OFF, why="put out", errno=0)
+    s.kernel("n1", Kernel.POWER_OFF, why="expelled", errno=0)
     s.off(1)
     return s
 

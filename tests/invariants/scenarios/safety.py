@@ -66,7 +66,7 @@ def expelled_counts_as_fenced() -> Scenario:
     s = mounted_pair()
     s.leave_out(2, Event.STATED)
     s.daemon_logs("n1", OCFS2, Event.EXPELLED, peer="n2", cause="owes an answer")
-    s.daemon_logs("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="put out of the engine")
+    s.daemon_logs("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="evicted from corosync")
     return s
 
 

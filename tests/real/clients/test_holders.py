@@ -41,7 +41,7 @@ def test_restarted_daemon_finds_a_running_tool_again(lab: ClientLab, node: Clien
         node.kill(OCFS2)
         node.start(OCFS2)
         node.ready()
-        transcript.note("ocfs2_controld was killed and has a successor, and fsck.ocfs2 works on")
+        transcript.note("ocfs2_controld was killed and has a successor, and fsck.ocfs2 continues")
         transcript.in_use(vm, [], ["fsck.ocfs2"])
         transcript.record(client.command, client.kill())
     transcript.unused()

@@ -82,7 +82,7 @@ def test_foreign_and_local_volumes_join_no_group(lab: ClientLab, node: ClientNod
     transcript.note("the cluster is another one")
     transcript.run("mount.ocfs2", node.device(other), node.point("a"))
     transcript.unused()
-    transcript.note("the stack is another one: mount.ocfs2 writes its name into cluster_stack, and asks nobody")
+    transcript.note("the stack is another one: mount.ocfs2 writes its name into cluster_stack, and sends no request")
     transcript.run("mount.ocfs2", node.device(classic), node.point("a"))
     node.stack("cman")
     transcript.note("no cluster at all")
@@ -101,7 +101,7 @@ def test_concurrent_mount_is_refused_with_ebusy(lab: ClientLab, node: ClientNode
     with node.shim.stop("mount") as stop:
         first = node.begin("mount.ocfs2", device, a)
         stop.wait()
-        transcript.note("a first mount.ocfs2 stands before its mount(2)")
+        transcript.note("a first mount.ocfs2 is paused before its mount(2)")
         transcript.run("mount.ocfs2", device, b)
         transcript.run("ocfs2_hb_ctl", "-K", "-u", vm.uuid)
         transcript.note("it goes on")

@@ -57,7 +57,7 @@ def test_mresult_and_unmount_are_omitted(lab: ClientLab, node: ClientNode) -> No
     transcript.in_use(vm, [b], ["ocfs2"])
     transcript.unmount(b)
     transcript.unused()
-    transcript.note("regions by hand: started with a MOUNT alone, they are nothing that could be kept")
+    transcript.note("manual regions: a MOUNT without an MRESULT does not keep the group")
     transcript.run("ocfs2_hb_ctl", "-S", "-d", device, "backup")
     transcript.unused()
     transcript.check()
@@ -160,7 +160,7 @@ def test_pcmk_messages_depend_on_the_dlm_version(
         if any(action.word == "connect" for action in ran.actions):
             transcript.in_use(vm, [a], ["ocfs2"])
         else:
-            transcript.note("our daemon has heard nothing")
+            transcript.note("our daemon has received no request")
             transcript.unused()
             if mounted:
                 transcript.unrequested_mount(a)

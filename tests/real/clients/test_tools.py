@@ -18,11 +18,11 @@ def test_fsck_holds_the_filesystem_while_it_works(lab: ClientLab, node: ClientNo
     with node.shim.stop("write", "UNMOUNT") as stop:
         client = node.begin("fsck.ocfs2", "-y", device)
         stop.wait()
-        transcript.note("fsck.ocfs2 -y is about to say UNMOUNT")
+        transcript.note("fsck.ocfs2 -y is about to send UNMOUNT")
         transcript.in_use(vm, [], ["fsck.ocfs2"])
     transcript.ended(client)
     transcript.unused()
-    transcript.note("read only it asks nobody")
+    transcript.note("a read-only check sends no request")
     transcript.run("fsck.ocfs2", "-n", device)
     transcript.check()
 
@@ -32,7 +32,7 @@ def test_tunefs_holds_the_filesystem_while_it_works(lab: ClientLab, node: Client
     transcript, device = Transcript(node, "tunefs", vm), node.device(vm)
     transcript.run("tunefs.ocfs2", "-L", "renamed", device)
     transcript.unused()
-    transcript.note("a question asks nobody")
+    transcript.note("a query sends no request")
     transcript.run("tunefs.ocfs2", "-Q", "%V\\n", device)
     transcript.check()
 
@@ -64,7 +64,7 @@ def test_a_second_fsck_is_refused_and_a_mount_is_not(lab: ClientLab, node: Clien
     with node.shim.stop("write", "UNMOUNT") as stop:
         first = node.begin("fsck.ocfs2", "-y", device)
         stop.wait()
-        transcript.note("fsck.ocfs2 is at work")
+        transcript.note("fsck.ocfs2 is running")
         transcript.run("fsck.ocfs2", "-y", device)
         transcript.run("mount.ocfs2", device, a)
         transcript.in_use(vm, [a], ["fsck.ocfs2", "ocfs2"])
@@ -140,7 +140,7 @@ def test_the_dump_is_the_daemons_log_in_whole_lines(lab: ClientLab, node: Client
         assert "".join(record.removeprefix("ITEM ") for record in records[1:-1]) == ran.output
         assert records[-1] == "STATUS 0 OK"
     transcript = Transcript(node, "debugfs")
-    transcript.note("words that it does not know; nothing is sent")
+    transcript.note("unknown arguments; nothing is sent")
     transcript.run("debugfs.ocfs2", "-R", "controld")
     transcript.run("debugfs.ocfs2", "-R", "controld foo")
     transcript.check()

@@ -25,7 +25,7 @@ def test_a_second_node_mounts_dies_and_mounts_again(lab: ClientLab, node: Client
     lab.hold("n1", f"{OCFS2}.membership")
     lab.hold("n1", f"{OCFS2}.channel")
     lab.power_off("n2")
-    transcript.note("n2 has lost its power, and nobody here has heard of it: a further mount asks nobody")
+    transcript.note("n2 has lost its power, which n1 has not noticed: a further mount needs no other node")
     transcript.run("mount.ocfs2", device, node.point("b"))
     transcript.unmount(node.point("b"))
     lab.release("n1", f"{OCFS2}.membership")

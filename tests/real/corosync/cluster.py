@@ -249,7 +249,7 @@ class Cluster:
         """Give a machine other addresses, and reload all running corosyncs.
 
         Its own corosync must not run. corosync refuses to change the address of a node that it knows ("it must be
-        deleted and recreated"), so two reloads it takes.
+        deleted and recreated"), so two reloads are needed.
 
         Raises:
             AssertionError: corosync refused to reload.

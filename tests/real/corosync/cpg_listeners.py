@@ -70,9 +70,9 @@ class CpgListener:
         ready, _, _ = select.select([self._process.stdout], [], [], max(0.0, end - time.monotonic()))
         if not ready:
             last = {key: value for line in self.records[-1:] for key, value in line.items() if key != "own"}
-            raise NotWithinError(f"not within {DEADLINE:.0f} s: {what}; it said last {last}")
+            raise NotWithinError(f"not within {DEADLINE:.0f} s: {what}; its last record: {last}")
         data = os.read(self._process.stdout.fileno(), 1 << 20)
         if not data:
-            raise NotWithinError(f"the ear has ended before {what}: exit code {self._process.wait()}")
+            raise NotWithinError(f"the CPG listener exited before {what}: exit code {self._process.wait()}")
         *lines, self._rest = (self._rest + data).split(b"\n")
         self.records += [json.loads(line) for line in lines]

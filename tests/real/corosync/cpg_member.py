@@ -8,7 +8,7 @@ Run on a machine of a cluster; writes one JSON object a line, times are CLOCK_MO
     {"mono": ..., "members": [1, 2, 3], "left": [[3, 3]], "came": [], "delivered": {"1": 17}, "own": [[17, ...], ...]}
 
     left, came   node and corosync's reason: 1 JOIN, 2 LEAVE, 3 NODEDOWN, 4 NODEUP, 5 PROCDOWN
-    heard        for each sender the number of its last message that was delivered here before this change
+    delivered    for each sender the number of its last message that was delivered here before this change
     own          the last of our own messages that were delivered to us before it, each with its time
 
 With --talk it sends messages without a pause, numbered from 1. With --rounds it sends that many messages, each after
@@ -117,8 +117,8 @@ def main() -> int:
     """The command."""
     parser = argparse.ArgumentParser(prog="python -m tests.real.corosync.cpg_member")
     parser.add_argument("group")
-    parser.add_argument("--talk", action="store_true", help="say messages without a pause")
-    parser.add_argument("--rounds", type=int, nargs=2, metavar=("N", "SIZE"), help="measure so many, and end")
+    parser.add_argument("--talk", action="store_true", help="send messages continuously")
+    parser.add_argument("--rounds", type=int, nargs=2, metavar=("N", "SIZE"), help="time N round trips, and exit")
     options = parser.parse_args()
     recorder = CpgMember(options.group)
     while not recorder.members:

@@ -47,7 +47,7 @@ class Namespace:
         name = str(Path(f"/proc/self/fd/{file}").readlink())
         if name == str(Path("/proc/self/ns/net").readlink()):
             os.close(file)
-            raise OSError(errno.EPERM, "that is our own network, whose inhabitants are not ours to end")
+            raise OSError(errno.EPERM, "refusing to kill the processes of our own network namespace")
         return cls(file, name)
 
     def close(self) -> None:

@@ -36,7 +36,7 @@ class Cut:
 
     Attributes:
         alone: how many of its messages machine 3 had read, and nobody else ever got.
-        waited: seconds from the reading of the last of them to the moment at which machine 3 was told of the cut;
+        waited: seconds from the reading of the last of them to the moment at which machine 3 detected the cut;
             0 without one.
         agreed: whether the other two, if they lost machine 3 together, had received exactly the same messages.
     """
@@ -90,7 +90,7 @@ def report(cuts: Sequence[Cut]) -> str:
     if some:
         counts, waits = [cut.alone for cut in some], [cut.waited * 1000 for cut in some]
         lines.append(f"messages read alone, a cut: median {median(counts):.0f}, most {max(counts)}")
-        lines.append(f"read before the sender was told of the cut: {min(waits):.0f} to {max(waits):.0f} ms")
+        lines.append(f"read before the sender detected the cut: {min(waits):.0f} to {max(waits):.0f} ms")
     lines.append(f"cuts after which the other two had not the same messages: {sum(not cut.agreed for cut in cuts)}")
     return "\n".join(lines)
 
@@ -101,7 +101,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=30)
     parser.add_argument("--transport", choices=("udpu", "knet"), default="udpu")
     parser.add_argument("--token", type=int, default=300, help="milliseconds")
-    parser.add_argument("--one-way", action="store_true", help="what is sent is lost first")
+    parser.add_argument("--one-way", action="store_true", help="cut outgoing traffic before incoming")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     settings = Settings(transport=options.transport, token=options.token)

@@ -310,14 +310,14 @@ def run(seed: int, rounds: int | None, minutes: float | None, nodes: int, settin
 def main() -> int:
     """The command."""
     parser = argparse.ArgumentParser(prog="python -m tests.real.corosync.nemesis")
-    parser.add_argument("--seed", type=int, default=1, help="of all that is done (1)")
-    parser.add_argument("--minutes", type=float, default=5.0, help="how long (5)")
-    parser.add_argument("--rounds", type=int, help="no more than so many")
+    parser.add_argument("--seed", type=int, default=1, help="random seed (default: 1)")
+    parser.add_argument("--minutes", type=float, default=5.0, help="duration (default: 5)")
+    parser.add_argument("--rounds", type=int, help="maximum number of rounds")
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--transport", choices=("udpu", "knet"), default="udpu")
     options = parser.parse_args()
     if options.nodes < 3:
-        parser.error("it takes three nodes at least")
+        parser.error("at least three nodes are required")
     settings = settings_of(options.transport)
     try:
         done = run(options.seed, options.rounds, options.minutes, options.nodes, settings)

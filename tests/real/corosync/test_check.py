@@ -108,7 +108,7 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
         names(n2, "quorum: no quorum with 1 of 3", "names: .*far/away.*slash", alone=False)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="that corosync.conf has corosync ask for what only root gets")
+@pytest.mark.skipif(os.geteuid() != 0, reason="corosync needs root with that corosync.conf")
 def test_cluster_forms_with_the_converted_cluster_conf(tmp_path, capsys):
     (tmp_path / "cluster.conf").write_text(CONF)
     assert hb_ctl.main(["--convert", str(tmp_path / "cluster.conf")]) == 0

@@ -32,7 +32,9 @@ def test_node_with_a_hung_daemon_is_evicted_once_its_vote_is_not_needed() -> Non
         # It is expelled, and the others continue. It stays in the ring, because they need its vote for quorum.
         assert n1.event(OCFS2, "expelled")["peer"] == "n3"
         n2.mount(vm, "/vm")
-        n1.until_ocfs2("it is said why n3 stays", lambda r: any("n3 is not evicted" in w.what for w in r.waits))
+        n1.until_ocfs2(
+            "the report explains why n3 stays", lambda r: any("n3 is not evicted" in w.what for w in r.waits)
+        )
         corosync = lab.cluster.seats[3].corosync
         assert corosync is not None
         assert corosync.poll() is None

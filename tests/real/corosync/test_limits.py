@@ -102,7 +102,7 @@ def test_second_link_is_used_when_the_first_has_no_ipv4(monkeypatch: pytest.Monk
     with RealLab.of(2, Settings(fencing="manual", corosync=engine.Settings(transport="knet", token=1000))) as lab:
         until("both node entries exist", lambda: lab["n1"].addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"})
         output = "node n2: ring0_addr is fd00::2, so OCFS2 uses its other link, 10.99.0.2"
-        lab["n1"].until_o2cb("it is said", lambda r: output in r.notes)
+        lab["n1"].until_o2cb("the note is reported", lambda r: output in r.notes)
         vm = lab.volume("vm")
         lab["n1"].mount(vm, "/vm")
         lab["n2"].mount(vm, "/vm")

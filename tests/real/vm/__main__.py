@@ -34,7 +34,7 @@ def main() -> int:
         with VmLab.up("uml" if options.uml else "qemu", options.uml or "") as lab:
             return _do(lab, options.do, options.words)
     except Unavailable as why:
-        print(f"The lab cannot be had here: {why}", file=sys.stderr)
+        print(f"This machine cannot run the guests: {why}", file=sys.stderr)
         return 2
 
 

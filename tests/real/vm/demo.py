@@ -63,7 +63,7 @@ def _outcomes(cluster: StockCluster) -> list[str]:
 def _without_order(paper: Paper, cluster: StockCluster) -> None:
     paper.scenario(
         "Without an order",
-        "n2 dies. Who keeps the nodes hears of it first, and removes n2; who keeps the lockspace stops it too late. "
+        "n2 dies. The node manager is notified first, and removes n2; the lockspace manager stops locking too late. "
         "Our daemons are frozen, and a shell plays both, with a gap of seconds in place of milliseconds.",
     )
 
@@ -102,7 +102,7 @@ def _without_order(paper: Paper, cluster: StockCluster) -> None:
 def _with_order(paper: Paper, stage: Stage) -> None:
     paper.scenario(
         "With our daemons",
-        "New guests, a new volume, writers on both, the same death. Again o2cb_controld hears first: ocfs2_controld "
+        "New guests, a new volume, writers on both, the same failure. o2cb_controld is again first: ocfs2_controld "
         "is frozen until the same appends have begun. Calls to the kernel are as strace saw them.",
     )
     cluster = stage.cluster

@@ -37,7 +37,7 @@ def _rate(c: StockCluster, mode: str, nodes: tuple[int, ...]) -> float:
     pairs = [int(done) for done, _ in output]
     if mode == "count":
         assert int(c.run(1, f"od -An -td8 {file}").check()) == sum(pairs), "an update was lost"
-    # By the slower node: what one does while the other has not begun, or starves, is not done in turns.
+    # Count by the slower node: locks taken while the other is idle or starved are not handed over.
     return len(nodes) * min(pairs) / max(float(seconds) for _, seconds in output)
 
 

@@ -119,7 +119,7 @@ def main():
         prog="python -m tests.real.vm.race", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--rounds", type=int, default=10, help="node failures for each of the two (default: 10)")
-    parser.add_argument("--only", choices=(THEIRS, OURS), help="leave the other one out")
+    parser.add_argument("--only", choices=(THEIRS, OURS), help="test only this daemon")
     parser.add_argument("--suite", default="", help="the release of Debian whose kernel is booted")
     options = parser.parse_args()
     if options.rounds < 1:

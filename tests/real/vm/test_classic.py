@@ -183,7 +183,7 @@ def test_network_partition_removes_no_node_while_the_disk_heartbeat_continues(vm
         begin = time.monotonic()
         it.cut(1, 2)
         cluster.until("corosync is partitioned", lambda: cluster.ring(1) == [1] and cluster.ring(2) == [2])
-        print(f"corosync was parted {time.monotonic() - begin:.1f} s after the cut; n1 sees beat: {it.beats(1)}")
+        print(f"corosync split {time.monotonic() - begin:.1f} s after the cut; heartbeats seen by n1: {it.beats(1)}")
         assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "no node should be removed"
         # The higher of two nodes cannot reach the lowest one, so its kernel resets it.
         with pytest.raises(GuestDied) as died:

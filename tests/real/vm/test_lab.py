@@ -25,7 +25,7 @@ def test_without_qemu_the_tests_are_skipped_and_say_what_is_missing(tmp_path: Pa
     for program in ("busybox", "depmod"):
         (tmp_path / program).symlink_to(shutil.which(program) or "/bin/true")
     # Without root, that is the reason which is given instead.
-    missing = f"there is no {QEMU} (Debian: qemu-system-x86)" if os.geteuid() == 0 else "which takes root"
+    missing = f"there is no {QEMU} (Debian: qemu-system-x86)" if os.geteuid() == 0 else "which needs root"
     this = f"{Path(__file__)}::{test_commands_return_code_and_output_and_time_out.__name__}"
     output = subprocess.run(
         (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", this),
@@ -44,7 +44,7 @@ def test_without_qemu_the_tests_are_skipped_and_say_what_is_missing(tmp_path: Pa
 def test_without_root_there_are_no_guests() -> None:
     os.seteuid(NOBODY)
     try:
-        with pytest.raises(Unavailable, match="which takes root"):
+        with pytest.raises(Unavailable, match="which needs root"):
             refuse()
     finally:
         os.seteuid(0)

@@ -3,7 +3,7 @@
     $XDG_CACHE_HOME/ocfs2-controld/            ~/.cache where that is not set
         linux-image-6.1.0-56-amd64_6.1.192-2/  an unpacked package, by name and version
         initrd-4f1c.../                        things made from them, by the digest of all that went in
-        .locks/, .making/                      of those who make entries
+        .locks/, .making/                      for entries that are being built
 
 An entry is built aside and moved into place by one rename(2), under a lock that the kernel releases if its holder is
 killed. So it is complete or absent, even for concurrent callers.

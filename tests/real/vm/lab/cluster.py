@@ -303,7 +303,7 @@ class RealLab(Lab):
         super()._build(count, settings, seed)
         home = self.sandbox.node(REAL)
         self.nodes[REAL] = RealNode(self, home)
-        # Debian's clients know no other name.
+        # Debian's clients have this name built in.
         text = home.config.read_text().replace(json.dumps(str(home.clients)), json.dumps(CLIENTS))
         text = re.sub(r"(?s)\[kernel\]\n.*?\n\n", '[kernel]\ndriver = "links"\n\n', text)
         home.config.write_text(text)
@@ -329,7 +329,7 @@ class RealLab(Lab):
         image = self.sandbox.root / f"{label}.real"
         with image.open("wb") as file:
             file.truncate(VOLUME_BYTES)
-        # On the device, since mkfs opens with O_DIRECT, which files in memory do not know.
+        # On the device, since mkfs opens with O_DIRECT, which tmpfs does not support.
         loop = subprocess.run(("losetup", "-f", "--show", str(image)), check=True, capture_output=True, text=True)
         device = self._devices[volume.uuid] = loop.stdout.strip()
         make = ("mkfs.ocfs2", "-F", "-q", "-M", "local", "-b", "4096", "-C", "4096", "-N", "1", "-U", volume.uuid)

@@ -3,7 +3,7 @@
     with Guest(Hardware("n1"), directory) as guest:
         guest.run("modprobe ocfs2").check()
         with guest.scenario("links"):          fails on a kernel warning; kills what is left running
-            guest.python("tests.real.vm.measure", "links").check()
+            guest.python("libo2cb.ctl.hb_ctl", "--help").check()
 
 A guest takes several commands at once, from several threads. It dies with the thread that made it.
 """
@@ -130,7 +130,7 @@ class Guest:
     """A running guest.
 
     Args:
-        hardware: what it is made of.
+        hardware: its virtual hardware.
         within: a directory for its files, which the caller removes.
         boot: what it boots; None for the root file system of this machine.
     """

@@ -27,7 +27,7 @@ ENVIRONMENT: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sb
 
 @dataclass(frozen=True, slots=True)
 class Hardware:
-    """What a guest is made of.
+    """A guest's virtual hardware.
 
     Attributes:
         name: its host name.
@@ -84,7 +84,7 @@ def require(programs: Mapping[str, str]) -> None:
     if os.uname().machine != "x86_64":
         raise Unavailable(f"the lab boots an x86_64 kernel, and this is {os.uname().machine}")
     if os.geteuid() != 0:
-        raise Unavailable("guests share the whole root file system of this machine, which takes root")
+        raise Unavailable("guests share the whole root file system of this machine, which needs root")
     for program, package in programs.items():
         if shutil.which(program) is None:
             raise Unavailable(f"there is no {program} (Debian: {package})")
@@ -94,7 +94,7 @@ class Machine(ABC):
     """A running machine. It dies with the thread that made this object, also when that is killed.
 
     Args:
-        hardware: what it is made of.
+        hardware: its virtual hardware.
         home: an empty directory, which is /out in the guest.
 
     Attributes:

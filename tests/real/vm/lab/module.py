@@ -44,7 +44,7 @@ def build(kernel: Kernel) -> Path:
         shutil.copytree(original, work)
         heartbeat = (work / "heartbeat.c").read_text()
         if heartbeat.count(OPERATIONS) != 1:
-            raise Unavailable(f"heartbeat.c of {kernel.release} is not what the test module can be made of")
+            raise Unavailable(f"heartbeat.c of {kernel.release} cannot be patched into the test module")
         patched = f'#include "{LINKS.name}"\n\n{OPERATIONS}\t.allow_link = links_allow,\n\t.drop_link = links_drop,\n'
         (work / "heartbeat.c").write_text(heartbeat.replace(OPERATIONS, patched))
         shutil.copy(LINKS, work)

@@ -135,7 +135,7 @@ class VmLab:
         self._guests[number] = Guest(self.hardware(number), self.home)
 
     def hardware(self, number: int) -> Hardware:
-        """What a guest is made of."""
+        """A guest's virtual hardware."""
         return Hardware(f"g{number}", number, MEMORY[self.kind], (self.disk,), self.network, self.suite, kind=self.kind)
 
     def end(self, number: int) -> None:

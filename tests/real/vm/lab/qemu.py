@@ -67,7 +67,7 @@ class QemuMachine(Machine):
     """A QEMU process.
 
     Args:
-        hardware: what it is made of.
+        hardware: its virtual hardware.
         home: an empty directory.
         boot: what it boots; None for the root file system of this machine.
     """
@@ -106,7 +106,7 @@ class QemuMachine(Machine):
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                start_new_session=True,  # an interrupt of the terminal is the tests' to deal with
+                start_new_session=True,  # the tests handle Ctrl-C, not QEMU
             )
         self._seen = psutil.Process(self.process.pid)
 

@@ -16,7 +16,7 @@ _STEP: Final = 0.1
 
 
 def main() -> None:
-    """With an argument, on the host: only tell which files this process has mapped by then."""
+    """With an argument, on the host: only print the files that are mapped after the imports."""
     manager.preload()
     if sys.argv[1:]:
         print(*{word for word in Path("/proc/self/maps").read_text().split() if word.startswith("/")})

@@ -57,7 +57,7 @@ while read -r line; do case $line in node=*) export OCFS2_FENCE_NODE=n${line#nod
 
 @dataclass(frozen=True, slots=True)
 class Rig:
-    """What a cluster is made of.
+    """The configuration of a cluster.
 
     Attributes:
         nodes: how many.
@@ -133,7 +133,7 @@ class StockCluster(Cluster):
     """The cluster. Made by `stock`.
 
     Attributes:
-        rig: what it is made of. A change holds for what is started after it.
+        rig: its configuration. A change applies to what is started after it.
         disks: the volumes, then the blank disks.
         lives: all guests so far, including dead ones.
         fences: set while the fence device works; otherwise requests to it wait.
@@ -261,7 +261,7 @@ class StockCluster(Cluster):
         # The 50 ms in which a node has to answer a join are too few for a guest that waits for a processor.
         family = "ipv6" if ":" in self.rig.networks[0] else "ipv4"
         totem = ["join: 300", f"ip_version: {family}"]
-        if self.rig.kind == "uml":  # an idle token goes round 30 times before it rests, and system calls are dear
+        if self.rig.kind == "uml":  # an idle token goes round 30 times before it rests, and system calls are slow
             totem.append("seqno_unchanged_const: 2")
         return Settings(NAME, self.rig.transport, self.rig.token, len(self.members) == 2, totem=tuple(totem))
 

@@ -41,7 +41,7 @@ MASKED: Final = (
     *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
     *("e2scrub_reap.service", "systemd-binfmt.service", "getty@tty1.service"),
 )
-"""What takes an emulated processor's time, and nobody needs here."""
+"""Unneeded units that would cost an emulated processor time."""
 OWN_FSTAB: Final = "LABEL=programs /opt ext4 defaults 0 0\n"
 PATIENCE: Final = 600.0
 """Seconds after which a wait fails. Starting a daemon takes an idle emulated processor ten."""

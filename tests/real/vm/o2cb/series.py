@@ -233,7 +233,7 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, choices=(2, 3), default=2)
     parser.add_argument("--heartbeat", choices=("local", "global"), default="local")
     parser.add_argument(
-        "--systemd", action="store_true", help="whole Debians with our package, set up as in the manual"
+        "--systemd", action="store_true", help="boot Debian with systemd and our package, as in the manual"
     )
     parser.add_argument("--first", type=int, default=0, help="O2CB's number for n1; the others follow")
     parser.add_argument("--minutes", type=float, default=float("inf"), help="begin no event after this time")

@@ -135,7 +135,7 @@ async def main(point):
     assert seen() == ["my source"], table.mounts()
     assert table.has_changed() and not table.has_changed()
     subprocess.run(["umount", point], check=True)
-    assert table.has_changed() and not table.has_changed(), "the loop had no turn to hear of it"
+    assert table.has_changed() and not table.has_changed(), "the change must show before the loop runs"
     assert seen() == []
     woken.clear()
     await asyncio.wait_for(woken.wait(), 30)
