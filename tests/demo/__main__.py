@@ -13,7 +13,7 @@ from typing import Final
 
 from libo2cb.status.screens import wants_colour
 from tests.demo.dlm_scenarios import DlmPlay
-from tests.demo.layout import Paper
+from tests.demo.layout import Printer
 from tests.demo.scenarios import Play, RacePlay
 from tests.demo.stage import Stage
 from tests.invariants import check_invariants, report
@@ -39,19 +39,19 @@ def main(arguments: list[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, _interrupted)
     colour = not options.plain and wants_colour(os.environ, terminal=sys.stdout.isatty())
-    paper = Paper(sys.stdout, colour=colour)
+    printer = Printer(sys.stdout, colour=colour)
     if options.keep:
         os.environ[KEEP] = "1"
     plays = {options.driver: ALL[options.driver]} if options.driver else ALL if options.all else SHORT
     try:
-        return _run(paper, plays, keep=options.keep)
+        return _run(printer, plays, keep=options.keep)
     except KeyboardInterrupt:
-        paper.line("demo: interrupted; everything is stopped and removed")
+        printer.line("demo: interrupted; everything is stopped and removed")
         return 130
     except Exception as failure:  # noqa: BLE001 (print the traceback, and then a summary)
         traceback.print_exc()
-        paper.line()
-        paper.text(f"demo: a scenario failed: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}")
+        printer.line()
+        printer.text(f"demo: a scenario failed: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}")
         return 1
 
 
@@ -59,29 +59,29 @@ def _interrupted(_number: int, _frame: FrameType | None) -> None:
     raise KeyboardInterrupt
 
 
-def _run(paper: Paper, plays: Mapping[str, type[Play]], *, keep: bool) -> int:
+def _run(printer: Printer, plays: Mapping[str, type[Play]], *, keep: bool) -> int:
     begun, last = time.monotonic(), KEPT
-    paper.text(
+    printer.text(
         "Three nodes on this machine. The daemons are real processes; corosync and the kernel are simulated. "
         "Every line comes from the nodes' logs."
     )
     for driver, play in plays.items():
-        if (last := _play(paper, driver, play, keep=keep)) != KEPT:
+        if (last := _play(printer, driver, play, keep=keep)) != KEPT:
             break
-    paper.line()
-    paper.line(f"Finished after {time.monotonic() - begun:.1f} s.")
-    paper.line(last)
+    printer.line()
+    printer.line(f"Finished after {time.monotonic() - begun:.1f} s.")
+    printer.line(last)
     return 0 if last == KEPT else 1
 
 
-def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
+def _play(printer: Printer, driver: str, play: type[Play], *, keep: bool) -> str:
     """Run the scenarios of one driver. Returns the same as `show_verdict`."""
     with Stage.up(driver) as stage:
-        paper.line()
-        paper.text(f"Started a cluster with the {driver} driver. Directory: {stage.root}")
+        printer.line()
+        printer.text(f"Started a cluster with the {driver} driver. Directory: {stage.root}")
         try:
-            play(stage, paper).run()
-            last = show_verdict(stage.root, paper)
+            play(stage, printer).run()
+            last = show_verdict(stage.root, printer)
         except Exception as failure:
             os.environ[KEEP] = "1"
             failure.add_note(f"everything is stopped, and the logs are kept in {stage.root}")
@@ -89,11 +89,11 @@ def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
         if last != KEPT:
             os.environ[KEEP] = "1"
     if keep or last != KEPT:
-        paper.line(f"The logs are kept in {stage.root}; to check them again: python -m tests.invariants {stage.root}")
+        printer.line(f"The logs are kept in {stage.root}; to check them again: python -m tests.invariants {stage.root}")
     return last
 
 
-def show_verdict(root: Path, paper: Paper) -> str:
+def show_verdict(root: Path, printer: Printer) -> str:
     """Check the invariants on what was recorded in a sandbox, and show the verdict.
 
     Returns:
@@ -102,10 +102,10 @@ def show_verdict(root: Path, paper: Paper) -> str:
     history = load(root, at_rest=True)
     verdicts = check_invariants(history)
     broken = [verdict for verdict in verdicts if not verdict.kept]
-    paper.text(f"Checked {len(verdicts)} invariants against {len(history)} logged events.")
+    printer.text(f"Checked {len(verdicts)} invariants against {len(history)} logged events.")
     if not broken and not history.problems:
         return KEPT
-    paper.line(report(history, verdicts))
+    printer.line(report(history, verdicts))
     if not broken:
         return f"demo: the logs cannot be checked: {history.problems[0]}"
     invariants = "invariant" if len(broken) == 1 else "invariants"

@@ -17,7 +17,7 @@ _COLOURS: Final = {
 _VERB: Final = "1"
 
 
-class Paper:
+class Printer:
     """Writes the demo.
 
     Args:

@@ -10,7 +10,7 @@ from typing import Final
 
 from libo2cb.sandbox import power
 from libo2cb.tools.mount import PAUSE
-from tests.demo.layout import Paper
+from tests.demo.layout import Printer
 from tests.demo.narration import Names
 from tests.demo.stage import LABEL, NODES, Stage
 from tests.demo.timeline import Timeline
@@ -37,13 +37,13 @@ class Play:
 
     Args:
         stage: the cluster.
-        paper: the output.
+        printer: the output.
     """
 
-    def __init__(self, stage: Stage, paper: Paper) -> None:
+    def __init__(self, stage: Stage, printer: Printer) -> None:
         self._stage = stage
         self._lab = stage.lab
-        self._paper = paper
+        self._paper = printer
         names = Names({stage.volume.uuid: LABEL}, dict(enumerate(NODES, 1)))
         self._names = names
         self._timeline = Timeline(stage.root, names)

@@ -49,7 +49,7 @@ def switches(thread: threading.Thread) -> int:
     return int(status.split("voluntary_ctxt_switches:")[1].split()[0])
 
 
-async def go_away_and_come_back(times: int) -> None:
+async def assert_restarts_leak_nothing(times: int) -> None:
     async with running_corosync(1) as engine, membership(engine) as (_, recorder), channel(engine) as (port, members):
         counts = []
         for _ in range(times):
@@ -70,12 +70,12 @@ async def go_away_and_come_back(times: int) -> None:
 
 
 def test_corosync_restarts_leak_nothing() -> None:
-    asyncio.run(go_away_and_come_back(6))
+    asyncio.run(assert_restarts_leak_nothing(6))
 
 
 @pytest.mark.apart
 def test_200_corosync_restarts_leak_nothing() -> None:
-    asyncio.run(go_away_and_come_back(200))
+    asyncio.run(assert_restarts_leak_nothing(200))
 
 
 def test_idle_ports_do_not_wake_up() -> None:

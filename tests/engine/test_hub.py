@@ -27,7 +27,7 @@ async def membership(
     return port, recorder
 
 
-async def shake(hub: RunningHub, times: int, *recorders: EventRecorder[MembershipEvent]) -> None:
+async def partition_and_heal(hub: RunningHub, times: int, *recorders: EventRecorder[MembershipEvent]) -> None:
     """Repeatedly partition n3 and heal, and wait each time until all listeners have the event."""
     for _ in range(times):
         await hub.ask("cut", groups=[["n3"]])
@@ -53,7 +53,7 @@ def test_the_skew_is_seeded_or_forced(order: tuple[str, ...]) -> None:
         async with running_hub(3, seed=7) as hub:
             ports = [await membership(hub, "n1", name) for name in (A, B)]
             await hub.ask("order", node="n1", listeners=order)
-            await shake(hub, 10, *(recorder for _, recorder in ports))
+            await partition_and_heal(hub, 10, *(recorder for _, recorder in ports))
             assert len(firsts(hub)) == 20
             assert set(firsts(hub)) == ({order[0]} if order else {A, B})
             for port, _ in ports:
@@ -182,7 +182,7 @@ def test_final_message_is_read_although_writing_to_its_sender_fails() -> None:
         await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, ours)
         with theirs:
             theirs.sendall(encode({"op": "last"}))
-        connection.say({"event": "refused by the kernel"})  # before the loop has polled for input
+        connection.send({"event": "refused by the kernel"})  # before the loop has polled for input
         await asyncio.wait_for(over.wait(), 30)
         assert received == [{"op": "last"}]
 

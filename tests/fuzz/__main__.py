@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.fuzz.labs import CORPUS, Target
 from tests.fuzz.running import Misbehaviour, shortest
-from tests.fuzz.scripts import Script, mutated, obeyed, parsed, written
+from tests.fuzz.scripts import Script, mutated, parsed, sends_replace, written
 from tests.process.lab import Lab
 
 
@@ -34,7 +34,7 @@ def main() -> int:
         end, runs = time.monotonic() + 60 * options.minutes, 0
         while runs < kept or time.monotonic() < end:
             script = corpus[runs] if runs < kept else mutated(chance, corpus)
-            if runs >= kept and obeyed(script):
+            if runs >= kept and sends_replace(script):
                 continue
             runs += 1
             try:

@@ -94,7 +94,7 @@ def parsed(text: str) -> Script:
     return tuple(steps)
 
 
-def obeyed(script: Script) -> bool:
+def sends_replace(script: Script) -> bool:
     """Whether a script may send REPLACE. The daemon then rightly exits, so it cannot be in the corpus."""
     fields: dict[int, bytes] = {}
     for step in script:
@@ -114,7 +114,7 @@ def _new_step(chance: random.Random) -> Step:
     )
     if what == "pad":
         return Step(
-            what, client, _bent(chance, chance.choice(WORDS)) if chance.random() < 0.5 else chance.choice(WORDS)
+            what, client, _mutate_bytes(chance, chance.choice(WORDS)) if chance.random() < 0.5 else chance.choice(WORDS)
         )
     if what == "send":
         whole = record(chance.choice(WORDS)) * chance.randrange(1, 4)
@@ -123,7 +123,7 @@ def _new_step(chance: random.Random) -> Step:
     return Step(what, client)
 
 
-def _bent(chance: random.Random, data: bytes) -> bytes:
+def _mutate_bytes(chance: random.Random, data: bytes) -> bytes:
     """The bytes with a few random changes."""
     for _ in range(chance.randrange(1, 4)):
         at = chance.randrange(len(data) + 1)
@@ -156,7 +156,7 @@ def mutated(chance: random.Random, corpus: Sequence[Script]) -> Script:
             case 2 if script:
                 step = script[at % len(script)]
                 if step.data:
-                    script[at % len(script)] = replace(step, data=_bent(chance, step.data))
+                    script[at % len(script)] = replace(step, data=_mutate_bytes(chance, step.data))
             case 3 if script:
                 other = chance.randrange(len(script))
                 at %= len(script)

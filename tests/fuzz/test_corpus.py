@@ -11,7 +11,7 @@ from protocol import lists
 from protocol.framing import encode
 from tests.fuzz.labs import CORPUS, Target
 from tests.fuzz.running import Misbehaviour, Runner, kind, shortest
-from tests.fuzz.scripts import CLIENTS, STEPS, Script, Step, mutated, obeyed, parsed, written
+from tests.fuzz.scripts import CLIENTS, STEPS, Script, Step, mutated, parsed, sends_replace, written
 from tests.process.conftest import Up, up
 
 __all__ = ["up"]
@@ -22,7 +22,7 @@ def test_no_script_of_the_corpus_breaks_the_daemon(up: Up) -> None:
     target = Target(up(1))
     scripts = {path.name: parsed(path.read_text()) for path in sorted(CORPUS.glob("*.txt"))}
     assert len(scripts) > 10
-    assert not any(map(obeyed, scripts.values()))
+    assert not any(map(sends_replace, scripts.values()))
     seen: set[str] = set()
     for name, script in scripts.items():
         try:
@@ -43,7 +43,7 @@ def test_script_round_trips(script: Script) -> None:
 
 @pytest.mark.parametrize("line", ["jump 0", "open 9", "send 0 00 00", "send 0 zz"])
 def test_invalid_script_is_refused(line: str) -> None:
-    with pytest.raises(ValueError, match=r"is no step|non-hexadecimal"):
+    with pytest.raises(ValueError, match=r"is not a valid step|non-hexadecimal"):
         parsed(line)
 
 
@@ -61,9 +61,9 @@ def test_the_same_seed_makes_the_same_scripts() -> None:
 def test_replace_is_detected_even_when_split_across_steps() -> None:
     whole = (Step("open", 0), Step("pad", 0, b"REPLACE"))
     pieces = (Step("open", 0), Step("send", 0, b"REP"), Step("pad", 1, b"DUMP"), Step("send", 0, b"LACE"))
-    assert obeyed(whole)
-    assert obeyed(pieces)
-    assert not obeyed((Step("send", 0, b"REP"), Step("send", 1, b"LACE")))
+    assert sends_replace(whole)
+    assert sends_replace(pieces)
+    assert not sends_replace((Step("send", 0, b"REP"), Step("send", 1, b"LACE")))
 
 
 def test_failing_script_is_minimized() -> None:

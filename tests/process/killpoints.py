@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tests.process.kill_scenarios import SCENARIOS, Scenario, Stage
-from tests.process.killsites import Places, Shot, Site, Strace, calls, killed_at, shots
+from tests.process.killsites import KillPlan, Places, Site, Strace, calls, kill_plans, killed_at
 from tests.process.lab import CLUSTER, DAEMONS, O2CB, Daemon, Lab, Node, until
 from tests.support.waiting import DEADLINE
 
@@ -54,7 +54,7 @@ class Kill:
     seconds: float
 
 
-class Range:
+class KillLab:
     """A lab of two nodes in which one scenario is run repeatedly.
 
     Args:
@@ -70,7 +70,7 @@ class Range:
 
     @classmethod
     @contextmanager
-    def open(cls, scenario: Scenario) -> Iterator["Range"]:
+    def open(cls, scenario: Scenario) -> Iterator["KillLab"]:
         """Open it with its own lab. At the end all daemons must be alive, and all invariants must hold."""
         with Lab.up(2, scenario.settings) as lab:
             it = cls(lab, scenario)
@@ -78,12 +78,12 @@ class Range:
             broken = lab.final_violations()
             assert not broken, broken
 
-    def record(self, *, each: bool = False) -> list[Shot]:
+    def record(self, *, each: bool = False) -> list[KillPlan]:
         """Record twice, and return how to hit each site that occurs in both, in the order of the first."""
         first, second = (self._recording(each=each) for _ in range(2))
         return [shot for shot in first if shot in set(second)]
 
-    def _recording(self, *, each: bool) -> list[Shot]:
+    def _recording(self, *, each: bool) -> list[KillPlan]:
         stage = self._stage()
         traces: list[tuple[Daemon, Places, Strace]] = []
         with ExitStack() as attached:
@@ -101,10 +101,10 @@ class Range:
         return [
             shot
             for daemon, places, trace in traces
-            for shot in shots(calls(trace.lines(), places), self.scenario.name, daemon, each=each)
+            for shot in kill_plans(calls(trace.lines(), places), self.scenario.name, daemon, each=each)
         ]
 
-    def kill(self, shot: Shot, tries: int = TRIES) -> Kill:
+    def kill(self, shot: KillPlan, tries: int = TRIES) -> Kill:
         """Kill at a site, restart the daemon, and check the invariants.
 
         Raises:
@@ -123,7 +123,7 @@ class Range:
                 return Kill(shot.site, tried, time.monotonic() - start)
         raise MissedError(f"not killed before {shot.site}, but before {', '.join(map(str, died)) or 'nothing'}")
 
-    def _once(self, shot: Shot) -> list[Site]:
+    def _once(self, shot: KillPlan) -> list[Site]:
         """Run the scenario with a kill. Return the sites at which the daemon's threads died; none if it survived."""
         stage, daemon = self._stage(), shot.site.daemon
         victim = self.n1.process(daemon)
@@ -238,7 +238,7 @@ def _agrees(node: Node, report: "Ocfs2Report") -> bool:
     return mounted == running == here == {region.name for region in _regions(node)}
 
 
-def share(all_shots: Iterable[Shot], size: int) -> list[Shot]:
+def share(all_shots: Iterable[KillPlan], size: int) -> list[KillPlan]:
     """A sample of this size, chosen by a hash of the site, so that it is the same in every run."""
     by_hash = sorted(all_shots, key=lambda shot: hashlib.sha256(str(shot.site).encode()).digest())
     return sorted(by_hash[:size], key=lambda shot: shot.site)
@@ -250,7 +250,7 @@ def run(scenario: Scenario, size: int | None, *, each: bool = False) -> tuple[li
     Raises:
         AssertionError: a kill was missed, or the recovery from it was wrong.
     """
-    with Range.open(scenario) as it:
+    with KillLab.open(scenario) as it:
         found = it.record(each=each)
         chosen = found if size is None else share(found, size)
         return [it.kill(shot) for shot in chosen], len(found)
@@ -259,7 +259,7 @@ def run(scenario: Scenario, size: int | None, *, each: bool = False) -> tuple[li
 def _list(scenarios: Iterable[Scenario], *, each: bool) -> None:
     total = 0
     for scenario in scenarios:
-        with Range.open(scenario) as it:
+        with KillLab.open(scenario) as it:
             found = it.record(each=each)
         for shot in found:
             by = shot.path or "by count"
@@ -273,10 +273,10 @@ def _kill(scenarios: Iterable[Scenario], *, each: bool, size: int | None, only: 
     """Kill at all chosen sites, and return the number of failures. Each failure is followed by a new lab."""
     failed = made = 0
     for scenario in scenarios:
-        left: list[Shot] | None = None
+        left: list[KillPlan] | None = None
         while left is None or left:
             try:
-                with Range.open(scenario) as it:
+                with KillLab.open(scenario) as it:
                     if left is None:
                         found = it.record(each=each)
                         wanted = [shot for shot in found if only in str(shot.site)]

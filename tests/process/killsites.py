@@ -68,7 +68,7 @@ class Site:
 
 
 @dataclass(frozen=True, slots=True)
-class Shot:
+class KillPlan:
     """How a site is hit.
 
     Attributes:
@@ -207,7 +207,7 @@ class Strace:
         return cls(pid, output, "-e", f"trace={_TRACED}")
 
     @classmethod
-    def killer(cls, pid: int, output: Path, shot: Shot, places: Places) -> "Strace":
+    def killer(cls, pid: int, output: Path, shot: KillPlan, places: Places) -> "Strace":
         """Kills before the call."""
         call = shot.site.call
         chosen = ("-P", places.real(shot.path)) if shot.path else ()
@@ -258,18 +258,18 @@ def calls(lines: Iterable[str], places: Places) -> Iterator[Call]:
             yield call
 
 
-def shots(recording: Iterable[Call], scenario: str, daemon: Daemon, *, each: bool) -> list[Shot]:
+def kill_plans(recording: Iterable[Call], scenario: str, daemon: Daemon, *, each: bool) -> list[KillPlan]:
     """How to hit each site of a recording once or, with `each`, for each of its paths and counts.
 
     A count above one applies to the first thread that reaches it.
     """
     count: Counter[tuple[int, str, str]] = Counter()
-    found: dict[tuple[object, ...], Shot] = {}
+    found: dict[tuple[object, ...], KillPlan] = {}
     for call in recording:
         place = (call.thread, call.name, call.path)
         count[place] += 1
         site = Site(scenario, daemon, call.name, call.about)
-        shot = Shot(site, call.path, count[place] if call.path else call.nth)
+        shot = KillPlan(site, call.path, count[place] if call.path else call.nth)
         found.setdefault((site, shot.path, shot.when) if each else (site,), shot)
     return list(found.values())
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.demo.__main__ import KEPT, show_verdict
-from tests.demo.layout import WIDTH, Paper
+from tests.demo.layout import WIDTH, Printer
 from tests.demo.scenarios import RACE
 
 pytestmark = pytest.mark.process
@@ -123,7 +123,7 @@ def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: P
     for record in home.rglob("*.jsonl"):
         (copy / record.relative_to(home)).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(record, copy / record.relative_to(home))
-    assert show_verdict(copy, Paper(io.StringIO(), colour=False)) == KEPT
+    assert show_verdict(copy, Printer(io.StringIO(), colour=False)) == KEPT
     journal = copy / "n1" / "log" / "kernel.jsonl"
     entries = [json.loads(line) for line in journal.read_text().splitlines()]
     link = next(e for e in entries if e["call"] == "symlink" and e["path"].endswith("/n3"))
@@ -131,7 +131,7 @@ def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: P
     with journal.open("a") as file:
         file.write(json.dumps({**removal, "errno": errno.EBUSY}) + "\n")
     shown = io.StringIO()
-    assert show_verdict(copy, Paper(shown, colour=False)).startswith("demo: 1 invariant violated: 1, ")
+    assert show_verdict(copy, Printer(shown, colour=False)).startswith("demo: 1 invariant violated: 1, ")
     assert "n3" in shown.getvalue()
 
 

@@ -14,8 +14,8 @@ from typing import Final
 import pytest
 
 from tests.process.kill_scenarios import SCENARIOS, Scenario
-from tests.process.killpoints import MissedError, Range, run, share
-from tests.process.killsites import Places, Shot, Site, Strace, calls, killed_at, shots
+from tests.process.killpoints import KillLab, MissedError, run, share
+from tests.process.killsites import KillPlan, Places, Site, Strace, calls, kill_plans, killed_at
 from tests.process.lab import O2CB
 from tests.support.waiting import DEADLINE
 
@@ -55,8 +55,8 @@ def test_cluster_recovers_from_a_kill_before_a_system_call(
 @pytest.mark.short
 def test_kill_at_a_real_site_succeeds_and_at_a_missing_site_is_reported() -> None:
     mount = SCENARIOS[0]
-    never = Shot(Site(mount.name, O2CB, "rmdir", "kernel/tree/never"), "{home}/kernel/tree/never", 1)
-    with Range.open(mount) as it:
+    never = KillPlan(Site(mount.name, O2CB, "rmdir", "kernel/tree/never"), "{home}/kernel/tree/never", 1)
+    with KillLab.open(mount) as it:
         with pytest.raises(MissedError, match="rmdir kernel/tree/never, but before nothing"):
             it.kill(never, tries=1)
         (shot,) = share(it.record(), 1)
@@ -103,11 +103,11 @@ def test_recording_is_parsed_into_calls() -> None:
     ]
 
 
-def test_one_shot_for_each_site_or_for_each_count() -> None:
+def test_one_kill_for_each_site_or_for_each_count() -> None:
     recording = list(calls(LINES[:-5], PLACES))
-    assert len(shots(recording, "s", O2CB, each=False)) == 7
-    assert len(shots(recording, "s", O2CB, each=True)) == 8
-    sent = [s for s in shots(recording, "s", O2CB, each=False) if s.site.call == "sendto"]
+    assert len(kill_plans(recording, "s", O2CB, each=False)) == 7
+    assert len(kill_plans(recording, "s", O2CB, each=True)) == 8
+    sent = [s for s in kill_plans(recording, "s", O2CB, each=False) if s.site.call == "sendto"]
     # -P narrows the count to the hub's socket.
     assert [(s.path, s.when) for s in sent] == [("hub.sock", 1)]
 
@@ -121,7 +121,7 @@ def test_kill_site_is_found_in_the_recording() -> None:
 
 
 def test_sample_does_not_depend_on_the_order() -> None:
-    many = [Shot(Site("s", O2CB, "read", f"kernel/{name}"), "", 1) for name in "abcdefgh"]
+    many = [KillPlan(Site("s", O2CB, "read", f"kernel/{name}"), "", 1) for name in "abcdefgh"]
     chosen = share(many, 3)
     assert share(reversed(many), 3) == chosen
     assert len(chosen) == 3

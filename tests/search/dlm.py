@@ -119,14 +119,14 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
             super()._take(choice)
 
     def _ocfs2_act(self, node: SimNode) -> None:
-        action, loud = node.ocfs2_todo[0], self.loud
+        action, externally_visible = node.ocfs2_todo[0], self.externally_visible
         if isinstance(action, ocdo.Reset) and self._nobody_is_put_out:
             raise InvariantViolation(
                 f"invariant 5: n{node.number} resets itself, and was never partitioned: {action.why}"
             )
         super()._ocfs2_act(node)
         if isinstance(action, ocdo.CallKernel) and action.call is Call.STOP:
-            self.loud = loud  # `shown` covers it
+            self.externally_visible = externally_visible  # `shown` covers it
             if self.begun and self._only_restarts and self.scenario.parked and not self.scenario.prelude:
                 raise InvariantViolation(f"invariant 5: n{node.number} stops a lockspace for the restart of a daemon")
 
@@ -153,7 +153,7 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
         The invariants catch code that relies on a new entry in that case.
         """
         if not node.kernel.linked(str(number)):
-            self.loud, identity = True, node.standing(number).identity
+            self.externally_visible, identity = True, node.standing(number).identity
             self._removing(node, number)
             node.kernel = node.kernel.remove_node(identity.name).make_node(identity, local=False)
 

@@ -148,7 +148,7 @@ class _Search:
         """Number the current state. Return None if it violates an invariant or exceeds the limit."""
         bad = self.make.bad
         if bad is not None:
-            self.make.forgive()
+            self.make.clear_violation()
             self._broken(bad, index, option)
             return None
         saved = self.states.save()

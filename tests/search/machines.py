@@ -61,12 +61,12 @@ class Machines(CheckedModel):
     Attributes:
         begun: the initial state has been reached; careful nodes act call by call from here on.
         fuse: after how many calls the daemon of node `doomed` is killed.
-        audible: in the last step an ocfs2_controld sent a message that can affect some node.
-        loud: in the last step one did something else that is externally visible.
+        affects_nodes: in the last step an ocfs2_controld sent a message that can affect some node.
+        externally_visible: in the last step one did something else that is externally visible.
         runs: how often ocfs2_controld has been started on each node.
         lasting: controller states that are kept alive, by their ids.
         sent_messages: all sent messages, kept alive, by envelope and view.
-        uttered: the messages that ocfs2_controld sent in the last step.
+        last_sent: the messages that ocfs2_controld sent in the last step.
     """
 
     def __init__(self, scenario: Scenario) -> None:
@@ -80,12 +80,12 @@ class Machines(CheckedModel):
         self.runs: dict[int, int] = {}
         self.fuse: int | None = None
         self.doomed = 0
-        self.loud = self.audible = False
+        self.externally_visible = self.affects_nodes = False
         self.begun = False
         self._steps: dict[tuple[object, ...], tuple[object, ...]] = {}
         self.lasting: dict[int, object] = {}
         self.sent_messages: dict[tuple[int, View | None], SentMessage] = {}
-        self.uttered: tuple[SentMessage, ...] = ()
+        self.last_sent: tuple[SentMessage, ...] = ()
         self._passed_over: set[tuple[int, ViewMember, int]] = set()
 
     def _pid(self, number: int, daemon: str) -> int:
@@ -153,7 +153,7 @@ class Machines(CheckedModel):
         """Actions that no other party can observe are performed at once, even on a careful node."""
         return self.begun and node.number in self.scenario.careful and not isinstance(action, _QUIET)
 
-    def _burn(self, node: SimNode) -> None:
+    def _count_call(self, node: SimNode) -> None:
         if self.fuse is None or node.number != self.doomed:
             return
         if self.fuse == 0:
@@ -163,16 +163,16 @@ class Machines(CheckedModel):
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]
         if not isinstance(action, _QUIET):
-            self._burn(node)
-            self.loud |= not isinstance(action, ocdo.Multicast)
+            self._count_call(node)
+            self.externally_visible |= not isinstance(action, ocdo.Multicast)
         match action:
             case ocdo.Multicast(envelope):
                 node.ocfs2_todo.popleft()
                 with contextlib.suppress(ModelError):  # its engine's CPG group is gone, and the message is lost
                     sent = self._sent_message(node, envelope)
                     self.engine.send(node.number, OCFS2, sent)  # type: ignore[arg-type]  # no bytes
-                    self.uttered += (sent,)
-                self.audible |= self._has_effect(node)
+                    self.last_sent += (sent,)
+                self.affects_nodes |= self._has_effect(node)
             case ocdo.KeepRefs():
                 node.ocfs2_todo.popleft()
             case ocdo.SendOrdering(message) if node.number not in self.scenario.full:
@@ -206,7 +206,7 @@ class Machines(CheckedModel):
                 return True
         return False
 
-    def bury(self) -> None:
+    def deliver_stale(self) -> None:
         """Deliver each node's messages from other views, and check that they have no effect (invariant 7)."""
         for key in [k for k, p in self.engine.ports.items() if k.stream is Stream.CHANNEL and p.queue]:
             node = self.nodes[key.node]

@@ -226,7 +226,7 @@ class SearchModel(Machines):
                 ring = Ring(engine.sequence + 4, members[0])
                 yield Members(ring, quorate, members, joined, left)
 
-    def whisper(self, number: int, event: Members) -> None:
+    def queue_membership(self, number: int, event: Members) -> None:
         """Queue a membership event for a node."""
         key = Key(number, OCFS2, Stream.MEMBERSHIP)
         port = self.engine.ports[key]
@@ -244,7 +244,7 @@ class SearchModel(Machines):
         choice = option.choice
         if option.spends:
             self.budget = self.budget.spend(option.spends)
-        self.loud, self.audible, self.uttered = False, False, ()
+        self.externally_visible, self.affects_nodes, self.last_sent = False, False, ()
         if choice[0] == "killed":
             self.fuse, self.doomed = int(choice[1]), int(choice[3])
             try:
@@ -381,7 +381,7 @@ class SearchModel(Machines):
     def tidy(self) -> None:
         """Discard what can no longer have an effect."""
         if self.scenario.reduced:
-            self.bury()
+            self.deliver_stale()
         self.forget(self._may_be_asked)
 
     def _may_be_asked(self, life: Life) -> bool:

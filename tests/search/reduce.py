@@ -106,7 +106,7 @@ class Reduction:
         before = model.shown(n)
         if not self._steps.well(saved, option):
             return False
-        return not model.loud and not model.audible and model.shown(n) == before
+        return not model.externally_visible and not model.affects_nodes and model.shown(n) == before
 
     def _commute(self, saved: Saved, one: Option, other: Option) -> bool:
         """Whether two steps lead to the same state in either order."""
@@ -120,7 +120,7 @@ class Reduction:
         if other.spends and other not in set(self._cluster.options()):
             return None
         try:
-            if not self._steps.go_on(other) or not self._steps.forgive():
+            if not self._steps.go_on(other) or not self._steps.clear_violation():
                 return None
         except ModelError:  # the daemon has ended, and its port is gone
             return None
@@ -149,7 +149,7 @@ class Reduction:
         self._states.load(saved)
         for event in list(self._cluster.possible_memberships(n)):
             self._states.load(saved)
-            self._cluster.whisper(n, event)
+            self._cluster.queue_membership(n, event)
             if not self._swap(self._states.save(), option, reported):
                 return False
         return True
@@ -168,9 +168,9 @@ class Reduction:
                 taken = self._steps.take(saved, option) if i == 0 else self._steps.go_on(option)
             except ModelError:  # the daemon has ended, and its port is gone
                 taken = False
-            if not taken or not self._steps.forgive():
+            if not taken or not self._steps.clear_violation():
                 return None, [], []
-            messages.append([self._canon.part(x) for x in self._cluster.uttered])
+            messages.append([self._canon.part(x) for x in self._cluster.last_sent])
         node = self._states.node(self._states.save(), int(one.choice[1]))
         return self._canon.key([node]), messages[0], messages[1]
 
@@ -214,9 +214,9 @@ class Reduction:
                     return False
                 stopped = {(fs, False, started) for fs, _, started in before}
                 only_stops = stopped.union(before).issuperset(model.shown(number))
-                words = [word for output in model.uttered for word in output.envelope.words]
+                words = [word for output in model.last_sent for word in output.envelope.words]
                 speaks = words if not was_behind else [x for x in words if not isinstance(x, Statement)]
-                if model.loud or not only_stops or (model.audible and speaks):
+                if model.externally_visible or not only_stops or (model.affects_nodes and speaks):
                     return False
                 todo.append(self._states.save())
         return True

@@ -3,7 +3,7 @@
 A leaves. B announces that it has started, not knowing yet that A has left. When C reads that message it has already
 read of A's departure, which precedes it in C's queue, so C ignores it. Such a message cannot affect any node, so it is
 left out of the state's key, and sending it counts as silent. That C ignores it is verified, not assumed: the message is
-still delivered to C's controller (`Machines.bury`).
+still delivered to C's controller (`Machines.deliver_stale`).
 """
 
 from collections.abc import Iterator

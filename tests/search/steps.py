@@ -45,9 +45,9 @@ class Steps:
     def well(self, saved: Saved, *options: Option) -> bool:
         """Take these steps in order, and return whether all were possible and violated no invariant."""
         self.states.load(saved)
-        return all(self.go_on(option) and self.forgive() for option in options)
+        return all(self.go_on(option) and self.clear_violation() for option in options)
 
-    def forgive(self) -> bool:
+    def clear_violation(self) -> bool:
         """Clear the violation of the last step, and return whether there was none."""
         bad, self.bad = self.bad, None
         return bad is None

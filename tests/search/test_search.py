@@ -63,7 +63,7 @@ def test_two_searches_find_the_same_states() -> None:
 
 @pytest.mark.apart
 @pytest.mark.parametrize("name", [scenario.name for scenario in FENCING])
-def test_every_fencing_scene_is_searched_completely(name: str) -> None:
+def test_every_fencing_scenario_is_searched_completely(name: str) -> None:
     scenario = SCENARIOS[name]
     result = search(scenario)
     assert not result.findings, describe(scenario, result.findings)
@@ -71,7 +71,7 @@ def test_every_fencing_scene_is_searched_completely(name: str) -> None:
 
 
 @pytest.mark.apart
-def test_no_scene_violates_an_invariant_within_four_minutes_of_search(capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_scenario_violates_an_invariant_within_four_minutes_of_search(capsys: pytest.CaptureFixture[str]) -> None:
     code, output = main(["--all", "--seconds", "240"]), capsys.readouterr().out
     assert code == 0, output
     assert f"{len(SCENARIOS)} models" in output
@@ -151,7 +151,7 @@ def test_one_message_of_a_restarted_daemon_restarts_the_group_on_all_nodes(monke
 
 
 def test_a_mutation_outside_a_function_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    with pytest.raises(LookupError, match="in no function"):
+    with pytest.raises(LookupError, match="not inside a function"):
         apply_mutations(monkeypatch, ["a-failed-fence-is-a-fence"])
 
 

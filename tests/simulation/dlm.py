@@ -108,7 +108,7 @@ class DlmRun(Run):
             self.fault("kill", *each)
         for each in r.sample(killed, len(killed)):
             if self.chance(0.4):
-                r.choice((self.repair, self.blow))()
+                r.choice((self.repair, self.inject_one))()
             self.walk(r.choice(WALKS))
             self.fault("start", *each)
 

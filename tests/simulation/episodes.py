@@ -42,7 +42,7 @@ class EpisodeGenerator(ABC):
         self.filesystems = r.choice(("F", "F", "F", "FG"))
         self.off_addresses = 30
         # Swarm testing: each run uses only some faults and episodes, so that rare ones coincide often in some runs.
-        self.kinds = [k for k in BLOWS if k in CLIENTS or r.random() < 0.5]
+        self.kinds = [k for k in FAULT_KINDS if k in CLIENTS or r.random() < 0.5]
         self.episodes = [p for p in EPISODES if r.random() < 0.6] or [EpisodeGenerator.change]
         self.aim: int | None = None
 
@@ -202,15 +202,15 @@ class EpisodeGenerator(ABC):
         name, *args = self.random.choice(found)
         return self.fault(str(name), *args)
 
-    def blow(self) -> None:
+    def inject_one(self) -> None:
         """Inject one of the faults that this run uses."""
         name = self.random.choice(self.kinds)
-        BLOWS[name](self)
+        FAULT_KINDS[name](self)
 
     def burst(self) -> None:
         """Inject several faults in quick succession."""
         for _ in range(self.random.choice(BURST)):
-            self.blow()
+            self.inject_one()
             self.walk(self.random.choice(WALKS))
 
     def begin_change(self, fs: str) -> None:
@@ -253,7 +253,7 @@ class EpisodeGenerator(ABC):
         inside = self.here(fs, mounted=True)
         if inside:
             self.aim = self.random.choice(inside).number
-            BLOWS[self.random.choice(("power off", "cut", "hang", "fast restart", "engine crash", "kill"))](self)
+            FAULT_KINDS[self.random.choice(("power off", "cut", "hang", "fast restart", "engine crash", "kill"))](self)
         self.until(lambda: Phase.RECOVER in self.phase(fs), 60)
         if self.chance(0.5):
             self.begin_change(fs)
@@ -396,7 +396,7 @@ class EpisodeGenerator(ABC):
             self.fault("fence now", self.somebody(), self.somebody())
             self.until(lambda: False, self.random.choice(WALKS))
 
-    def squeeze(self) -> None:
+    def refuse_kernel_calls(self) -> None:
         """The kernel refuses calls during a membership change."""
         fs = self.random.choice(self.filesystems)
         for _ in range(self.random.randint(1, 2)):
@@ -421,7 +421,7 @@ EPISODES: tuple[Callable[[EpisodeGenerator], None], ...] = (
     EpisodeGenerator.majorities,
     EpisodeGenerator.halves,
     EpisodeGenerator.stall,
-    EpisodeGenerator.squeeze,
+    EpisodeGenerator.refuse_kernel_calls,
 )
 
 
@@ -460,7 +460,7 @@ def _client_dies(p: EpisodeGenerator) -> None:
     p.fault("client dies", p.random.choice(nodes) if nodes else p.somebody(), p.random.randrange(4), p.chance(0.5))
 
 
-BLOWS: dict[str, Callable[[EpisodeGenerator], object]] = {
+FAULT_KINDS: dict[str, Callable[[EpisodeGenerator], object]] = {
     "mount": lambda p: p.fault("mount", p.somebody(), p.random.choice(p.filesystems), p.chance(0.2)),
     "umount": lambda p: p.fault("umount", p.somebody(), p.random.choice(p.filesystems), p.chance(0.3)),
     "client dies": _client_dies,

@@ -46,6 +46,6 @@ def finding(node: Node, words: str) -> Finding:
     """Wait for the status finding that contains these words."""
 
     def found() -> Finding | None:
-        return next((it for it in findings(Facts(node.o2cb(), node.ocfs2())) if it.tells(words)), None)
+        return next((it for it in findings(Facts(node.o2cb(), node.ocfs2())) if it.mentions(words)), None)
 
     return until(f"status of {node.name} says {words}", found)

@@ -38,7 +38,7 @@ def mounted(setup: Setup = DEFAULT_SETUP, fencing: FencingKind = FencingKind.COM
     return sim
 
 
-def lost_by_hand(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
+def awaits_manual_fence(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     sim = mounted(setup, FencingKind.MANUAL)
     sim.power_off(2)
     sim.wait(6)
@@ -54,7 +54,7 @@ def fence_fails(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     return sim
 
 
-def engine_away(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
+def engine_unavailable(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     sim = mounted(setup)
     sim.engine.crash(1)
     sim.wait(6)
@@ -77,7 +77,7 @@ def engine_hangs(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     return sim
 
 
-def no_seat(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
+def cpg_join_refused(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     sim = cluster(1, recording_cluster(setup.driver), setup=setup)
     why = "node 1 cannot join the CPG group: 130 nodes are configured; remove nodes from the nodelist"
     sim.ocfs2(1, ChannelDown(why))
@@ -110,7 +110,7 @@ def fence_runs(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     return sim
 
 
-def daemon_away(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
+def daemon_not_responding(setup: Setup = DEFAULT_SETUP) -> SimulatedCluster:
     sim = mounted(setup)
     sim.kill_ocfs2(2)
     sim.wait(6)

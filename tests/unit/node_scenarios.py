@@ -125,28 +125,28 @@ def another_was_renumbered(setup: Setup = LINKS) -> Node:
     return Node(setup).feed(up(), ALL, Configured((*NODES[:2], ConfiguredNode(5, "n3", "10.0.0.3"))))
 
 
-def taken_out(setup: Setup = LINKS) -> Node:
+def removed_from_nodelist(setup: Setup = LINKS) -> Node:
     return Node(setup).feed(up(*NODES[1:]), ALL)
 
 
-def unfit_here(setup: Setup = LINKS) -> Node:
+def invalid_local_node(setup: Setup = LINKS) -> Node:
     return Node(setup).feed(up(*with_node(1, address="fd00::1")), ALL)
 
 
-def unfit_number(setup: Setup = LINKS) -> Node:
+def invalid_node_number(setup: Setup = LINKS) -> Node:
     return Node(setup).feed(up(*NODES, ConfiguredNode(174260225, "n4", "10.0.0.4")), ALL)
 
 
-def of_another_cluster(setup: Setup = LINKS) -> Node:
+def cluster_renamed(setup: Setup = LINKS) -> Node:
     """The engine was restarted with another cluster_name."""
     return Node(setup).feed(up(), ALL).feed(EngineUp("other", 1, NODES), ALL)
 
 
-def of_one_address(setup: Setup = LINKS) -> Node:
+def duplicate_address(setup: Setup = LINKS) -> Node:
     return Node(setup).feed(up(*with_node(3, address="10.0.0.2")), ALL)
 
 
-def no_interface_has_it(setup: Setup = LINKS) -> Node:
+def address_not_local(setup: Setup = LINKS) -> Node:
     return Node(setup, refused={1: EADDRNOTAVAIL}).feed(up(), ALL)
 
 
@@ -154,7 +154,7 @@ def port_taken(setup: Setup = LINKS) -> Node:
     return Node(setup, refused={1: EADDRINUSE}).feed(up(), ALL)
 
 
-def may_not(setup: Setup = LINKS) -> Node:
+def node_creation_denied(setup: Setup = LINKS) -> Node:
     return Node(setup, refused={2: EACCES}).feed(up(), ALL)
 
 
@@ -166,17 +166,17 @@ def no_tree(setup: Setup = LINKS) -> Node:
     return Node(setup, tree=ENOENT).feed(up(), ALL)
 
 
-def tree_not_for_us(setup: Setup = LINKS) -> Node:
+def cluster_creation_denied(setup: Setup = LINKS) -> Node:
     return Node(setup, tree=EACCES).feed(up(), ALL)
 
 
-def beats_outside(setup: Setup = CLASSIC) -> Node:
+def removed_node_heartbeats(setup: Setup = CLASSIC) -> Node:
     node = Node(setup).feed(up(), ALL)
     node.beats[3] = ("F",)
     return node.feed(Configured(NODES[:2]), ALONE)
 
 
-def beats_unseen(setup: Setup = CLASSIC) -> Node:
+def heartbeat_unreadable(setup: Setup = CLASSIC) -> Node:
     node = Node(setup, blind=True).feed(up(), ALL)
     node.beats[3] = ("F",)
     return node.feed(Configured(NODES[:2]), ALONE)
@@ -201,7 +201,7 @@ def a_dead_node_is_linked(setup: Setup = LINKS) -> Node:
     return node.feed(ALONE)
 
 
-def changes_places(setup: Setup = LINKS) -> Node:
+def address_reassigned(setup: Setup = LINKS) -> Node:
     """n2 now has n3's address, so n3, which is linked, must be removed first."""
     node = a_dead_node_is_linked(setup)
     return node.feed(Configured(with_node(2, address="10.0.0.3")))

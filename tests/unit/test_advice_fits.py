@@ -123,10 +123,10 @@ def of_nodes(case: Case) -> Iterator[node_scenarios.Node]:
         if callable(scenario) and getattr(scenario, "__annotations__", {}).keys() == {"setup", "return"}
     ]
     assert len(scenarios) > 15
-    linked = {node_scenarios.readdressed, node_scenarios.a_dead_node_is_linked, node_scenarios.changes_places}
-    beating = {node_scenarios.beats_outside, node_scenarios.beats_unseen}
+    linked = {node_scenarios.readdressed, node_scenarios.a_dead_node_is_linked, node_scenarios.address_reassigned}
+    beating = {node_scenarios.removed_node_heartbeats, node_scenarios.heartbeat_unreadable}
     renumbered = {node_scenarios.renumbered, node_scenarios.another_was_renumbered}
-    listening = {node_scenarios.port_taken, node_scenarios.no_interface_has_it}
+    listening = {node_scenarios.port_taken, node_scenarios.address_not_local}
     never = linked if setup.driver == "classic" else beating
     never |= set() if setup.engine == "corosync" else renumbered
     never |= listening if setup.driver in {"sandbox", "dlm"} else set()
@@ -164,7 +164,7 @@ def engine_up_from_corosync() -> EngineUp:
         keys[f"nodelist.node.{place}.ring0_addr"] = f"10.0.0.{place + 1}"
     found = nodelist.read(keys, 1, "db1", {})
     assert len(found.notes) > 100
-    return EngineUp(found.cluster, 1, *found.told)
+    return EngineUp(found.cluster, 1, *found.event_fields)
 
 
 @cache

@@ -50,7 +50,7 @@ NOT_APPLICABLE = {
 BUSY = (EBUSY, "Another mount is in progress")
 
 
-class Shop(ManualCluster):
+class ServedController(ManualCluster):
     """The controller of a single node, behind a real client socket."""
 
     def __init__(self, name: str) -> None:
@@ -81,15 +81,15 @@ class Shop(ManualCluster):
                 pass
 
 
-def serve(tmp_path: Path, scenario: Callable[[Shop, str], Awaitable[None]]) -> None:
+def serve(tmp_path: Path, scenario: Callable[[ServedController, str], Awaitable[None]]) -> None:
     async def play() -> None:
         name = str(tmp_path / "clients")
-        shop = Shop(name)
-        shop.clients.server.listen()
+        server_side = ServedController(name)
+        server_side.clients.server.listen()
         try:
-            await scenario(shop, name)
+            await scenario(server_side, name)
         finally:
-            await shop.clients.finish()
+            await server_side.clients.finish()
 
     asyncio.run(play())
 
@@ -130,7 +130,7 @@ def addresses(cluster: OrderingNode) -> dict[str, str]:
 # ocfs2_controld
 
 
-def test_01_a_second_mount_that_was_told_114_ends_with_its_mresult() -> None:
+def test_01_a_second_mount_that_got_ealready_ends_with_its_mresult() -> None:
     cluster = joined(ManualCluster())
     second = cluster.call()
     assert [code for code, _ in second.mount()] == [114]
@@ -205,7 +205,7 @@ def test_07_a_wrong_mresult_is_answered_and_the_right_one_may_follow() -> None:
     assert cluster.usage() is Usage.USED
 
 
-def test_08_a_third_mount_is_told_114_too() -> None:
+def test_08_a_third_mount_gets_ealready_too() -> None:
     cluster = joined(ManualCluster())
     for _ in range(3):
         caller = cluster.call()
@@ -334,7 +334,7 @@ def test_17_a_long_uuid_is_refused_at_once() -> None:
     "text", [b"", b"nonsense", b"mount ocfs2", b"STATUS 0 OK", b"DUMP ", b"MOUNT a b", b"\xff\xfe"]
 )
 def test_18_a_bad_record_is_answered_and_the_connection_goes_on(tmp_path: Path, text: bytes) -> None:
-    async def scenario(_shop: Shop, name: str) -> None:
+    async def scenario(_shop: ServedController, name: str) -> None:
         with client(name) as sock:
             answer = await ask(sock, text)
             assert answer.startswith(b"STATUS 22 ")
@@ -345,14 +345,14 @@ def test_18_a_bad_record_is_answered_and_the_connection_goes_on(tmp_path: Path, 
 
 
 def test_19_half_a_record_blocks_nobody(tmp_path: Path) -> None:
-    async def scenario(shop: Shop, name: str) -> None:
+    async def scenario(server_side: ServedController, name: str) -> None:
         with client(name) as half, client(name) as other:
             record = encode(ListClusters())
             half.sendall(record[:100])
             assert await listed(other) == CLUSTERS
-            shop.engine.crash(1)
-            shop.settle()
-            assert not shop.state.engine.up, "the membership goes on too"
+            server_side.engine.crash(1)
+            server_side.settle()
+            assert not server_side.state.engine.up, "the membership goes on too"
             half.sendall(record[100:])
             assert [(await read(half)).partition(b"\0")[0] for _ in range(3)] == CLUSTERS
 
@@ -362,11 +362,13 @@ def test_19_half_a_record_blocks_nobody(tmp_path: Path) -> None:
 def test_20_a_full_socket_cuts_no_record(tmp_path: Path) -> None:
     asked = 400
 
-    async def scenario(shop: Shop, name: str) -> None:
+    async def scenario(server_side: ServedController, name: str) -> None:
         with client(name) as sock:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2304)
             feed = asyncio.create_task(asyncio.get_running_loop().sock_sendall(sock, encode(ListClusters()) * asked))
-            await eventually(lambda: any(c.waiting for c in shop.clients.server.connections.values()), "it is full")
+            await eventually(
+                lambda: any(c.waiting for c in server_side.clients.server.connections.values()), "it is full"
+            )
             data = await read(sock, asked * 3 * RECORD)
             await feed
         records = [data[i : i + RECORD].partition(b"\0")[0] for i in range(0, len(data), RECORD)]
@@ -402,15 +404,15 @@ def test_21_simultaneous_replies_are_separate_and_a_failed_link_makes_no_member(
 
 
 def test_22_connection_close_is_reported_once(tmp_path: Path) -> None:
-    async def scenario(shop: Shop, name: str) -> None:
+    async def scenario(server_side: ServedController, name: str) -> None:
         with client(name) as first, client(name) as second:
             await listed(first)
             await listed(second)
             first.shutdown(socket.SHUT_RDWR)
         with client(name) as third:
             assert await listed(third) == CLUSTERS
-        await eventually(lambda: not shop.clients.server.connections)
-        ends = [e.connection for e in shop.events if isinstance(e, ev.ClientClosed)]
+        await eventually(lambda: not server_side.clients.server.connections)
+        ends = [e.connection for e in server_side.events if isinstance(e, ev.ClientClosed)]
         assert sorted(ends) == [1, 2, 3]
 
     serve(tmp_path, scenario)

@@ -307,7 +307,7 @@ def _with(group: words.Group, count: int) -> Statement:
     return Statement(**{**{f: getattr(s, f) for f in s.__slots__}, "table": table})
 
 
-class Fed:
+class ScriptedChannel:
     """A channel port whose events come from the test."""
 
     def __init__(self) -> None:
@@ -325,7 +325,7 @@ class Fed:
 
 def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
     async def scenario() -> None:
-        port, received = Fed(), list[TransportEvent]()
+        port, received = ScriptedChannel(), list[TransportEvent]()
         transport = Transport(port, received.append, lambda: len(received), lambda: None)
         await transport.start()
         a, b = ChannelMember(1, 11), ChannelMember(2, 22)
@@ -348,7 +348,7 @@ def test_daemon_that_falls_behind_leaves_the_channel(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("ocfs2_controld.runtime.transport.MAX_EVENTS", 3)
 
     async def scenario() -> None:
-        port, inbox = Fed(), list[TransportEvent]()
+        port, inbox = ScriptedChannel(), list[TransportEvent]()
         gone: list[str] = []
         transport = Transport(port, inbox.append, lambda: len(inbox), lambda: gone.append("left"))
         await transport.start()

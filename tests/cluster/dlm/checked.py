@@ -33,14 +33,14 @@ class DlmCheckedCluster(CheckedCluster, DlmInvariantCluster):
         """Invariant 20: a join blocks its node's other mounts and umounts no longer than configured, for each phase."""
         super().check_waits()
         for n, node in self.nodes.items():
-            self._check_leisure(node)
+            self._check_pending_recreation(node)
             event = ModelPort(node).waiting()
             idle = node.ocfs2 is not None and OCFS2 not in node.paused and not node.ocfs2_todo and not node.ocfs2_inbox
             waits = idle and not node.kernel.uevent and event is not None and event[1] is Waits.JOIN
             if waits and self.now > self._read_at[n] + self.join_seconds * 3 * len(self.nodes):
                 raise InvariantViolation(f"invariant 20: on n{n} the join of {short(event[0])} waits past its deadline")
 
-    def _check_leisure(self, node: SimNode) -> None:
+    def _check_pending_recreation(self, node: SimNode) -> None:
         """Invariant 3: recreating a node entry is not put off while a lock request waits for it."""
         for request in node.o2cb.requests.values() if node.o2cb is not None and not node.o2cb_todo else ():
             slot = node.o2cb.slots.get(request.identity.number)

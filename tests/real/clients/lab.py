@@ -200,9 +200,9 @@ class ClientLab(Lab):
         self.stack = ExitStack()
         super()._build(count, settings, seed)
         for name, plain in list(self.nodes.items()):
-            self.nodes[name] = self._furnish(ClientNode(self, plain.home))
+            self.nodes[name] = self._set_up_node(ClientNode(self, plain.home))
 
-    def _furnish(self, node: ClientNode) -> ClientNode:
+    def _set_up_node(self, node: ClientNode) -> ClientNode:
         _rename_socket(node.home)
         node.spaces = Namespaces(node.home.root)
         self.stack.callback(node.spaces.close)

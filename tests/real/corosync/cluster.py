@@ -129,7 +129,7 @@ class NotWithinError(AssertionError):
 
 
 @dataclass(slots=True)
-class Seat:
+class CorosyncNode:
     """A machine with its corosync.
 
     Attributes:
@@ -174,7 +174,7 @@ class Cluster:
     directory: Path
     settings: Settings
     machines: Machines
-    seats: dict[int, Seat] = field(default_factory=dict)
+    seats: dict[int, CorosyncNode] = field(default_factory=dict)
 
     @classmethod
     @contextmanager
@@ -215,12 +215,12 @@ class Cluster:
 
     # Machines, and what is configured.
 
-    def add(self, member: Member) -> Seat:
+    def add(self, member: Member) -> CorosyncNode:
         """Add a machine. It is in no configuration, not even its own, until `configure`."""
         directory = self.directory / "corosync" / member.name
         (directory / "etc" / "uidgid.d").mkdir(parents=True)
         machine = self.machines.add(member.number, member.name, member.all_addresses, directory)
-        self.seats[member.number] = Seat(member, machine, directory)
+        self.seats[member.number] = CorosyncNode(member, machine, directory)
         return self.seats[member.number]
 
     def forget(self, number: int) -> None:
@@ -399,7 +399,7 @@ class Cluster:
                 seat.answer = answered(self.run(number, ("corosync-quorumtool", "-s"), _ANSWERS).stdout) or seat.answer
         return seat.answer
 
-    def _log(self, seat: Seat) -> str:
+    def _log(self, seat: CorosyncNode) -> str:
         """What a corosync has logged since it was started."""
         try:
             with seat.log.open("rb") as file:

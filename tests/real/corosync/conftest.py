@@ -24,7 +24,7 @@ def _corosync() -> None:
         pytest.skip(f"no real corosync here: {why}")
 
 
-class Shelf:
+class LabPool:
     """The labs of one file."""
 
     def __init__(self) -> None:
@@ -51,9 +51,9 @@ class Shelf:
 
 
 @pytest.fixture(scope="module")
-def shelf() -> Iterator[Shelf]:
+def lab_pool() -> Iterator[LabPool]:
     """The labs of this file."""
-    it = Shelf()
+    it = LabPool()
     try:
         yield it
     finally:
@@ -61,12 +61,12 @@ def shelf() -> Iterator[Shelf]:
 
 
 @pytest.fixture
-def shared(shelf: Shelf, request: pytest.FixtureRequest) -> Iterator[Shared]:
+def shared(lab_pool: LabPool, request: pytest.FixtureRequest) -> Iterator[Shared]:
     """A factory for labs: `shared(nodes, settings)`. Each is restored and checked after the test."""
     labs: list[RealLab] = []
 
     def take(count: int, settings: Settings | None = None) -> RealLab:
-        lab = shelf.take(count, settings or Settings())
+        lab = lab_pool.take(count, settings or Settings())
         for node in lab.nodes.values():
             node.mark()
         labs.append(lab)
@@ -83,11 +83,11 @@ def shared(shelf: Shelf, request: pytest.FixtureRequest) -> Iterator[Shared]:
             assert not broken, broken
     except BaseException:
         for lab in labs:
-            shelf.drop(lab)
+            lab_pool.drop(lab)
         raise
     if request.node.stash.get(FAILED, True):
         for lab in labs:
-            shelf.drop(lab)
+            lab_pool.drop(lab)
 
 
 def everywhere(lab: RealLab, label: str) -> Volume:

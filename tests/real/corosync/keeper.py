@@ -55,7 +55,7 @@ class Namespace:
         os.close(self.file)
 
 
-def inhabitants(namespaces: Collection[Namespace]) -> list[Process]:
+def processes_in(namespaces: Collection[Namespace]) -> list[Process]:
     """The processes that live in these namespaces, whoever started them; never this one."""
     names = {namespace.name for namespace in namespaces}
     found = []
@@ -74,7 +74,7 @@ def end_all(namespaces: Collection[Namespace], spared: Collection[int] = ()) -> 
         TimeoutError: a process does not exit.
     """
     deadline = time.monotonic() + PATIENCE
-    while left := [it for it in inhabitants(namespaces) if it.pid not in spared]:
+    while left := [it for it in processes_in(namespaces) if it.pid not in spared]:
         if time.monotonic() > deadline:
             raise TimeoutError(f"{', '.join(map(str, left))} did not die within {PATIENCE:.0f} s of SIGKILL")
         for process in left:

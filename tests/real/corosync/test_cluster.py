@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from tests.real.corosync.cluster import Cluster, Member, Settings
-from tests.real.corosync.keeper import Namespace, end_all, inhabitants
+from tests.real.corosync.keeper import Namespace, end_all, processes_in
 from tests.real.corosync.namespaces import SOURCE, environment
 from tests.support.waiting import until
 
@@ -115,10 +115,10 @@ def test_a_power_off_ends_whatever_runs_on_the_machine() -> None:
     with Cluster.up(1) as cluster:
         command = (*cluster.prefix(1), "/bin/sh", "-c", "setsid sleep 600 & exec sleep 600")
         with subprocess.Popen(command) as process:
-            until("both processes are running", lambda: len(inhabitants([cluster.seats[1].machine.namespace])) == 4)
+            until("both processes are running", lambda: len(processes_in([cluster.seats[1].machine.namespace])) == 4)
             cluster.power_off(1)
             assert process.wait() == -signal.SIGKILL
-        left = inhabitants([cluster.seats[1].machine.namespace])
+        left = processes_in([cluster.seats[1].machine.namespace])
         assert [it.pid for it in left] == [cluster.seats[1].machine.holder.pid]
         memory = subprocess.run((*cluster.prefix(1), "ls", "/dev/shm"), capture_output=True, text=True, check=True)  # noqa: S108 (a machine's own)
         assert not memory.stdout
@@ -137,10 +137,10 @@ def test_nothing_is_left_of_a_cluster_whose_process_is_killed() -> None:
         assert run.stdout is not None
         directory, *holders = run.stdout.readline().split()
         networks = [Namespace.of(int(pid)) for pid in holders]
-        assert len(inhabitants(networks)) == 4  # on each a holder and a corosync
+        assert len(processes_in(networks)) == 4  # on each a holder and a corosync
         run.send_signal(signal.SIGKILL)
     try:
-        until("the keeper has ended all processes", lambda: not inhabitants(networks))
+        until("the keeper has ended all processes", lambda: not processes_in(networks))
         until("the directory is gone", lambda: not Path(directory).exists())
     finally:
         end_all(networks)

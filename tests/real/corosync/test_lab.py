@@ -12,7 +12,7 @@ import pytest
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from tests.process.lab import DAEMONS, until
 from tests.real.corosync.cluster import Settings as Corosync
-from tests.real.corosync.keeper import Namespace, end_all, inhabitants
+from tests.real.corosync.keeper import Namespace, end_all, processes_in
 from tests.real.corosync.lab import RealLab, Settings
 from tests.real.corosync.namespaces import SOURCE, environment
 from tests.real.corosync.rings import undelivered
@@ -37,10 +37,10 @@ def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
         assert run.stdout is not None
         home, *holders = run.stdout.readline().split()
         networks = [Namespace.of(int(pid)) for pid in holders]
-        assert len(inhabitants(networks)) >= 2 * (2 + len(DAEMONS))  # on each a holder, a corosync, and both daemons
+        assert len(processes_in(networks)) >= 2 * (2 + len(DAEMONS))  # on each a holder, a corosync, and both daemons
         run.send_signal(signal.SIGKILL)
     try:
-        until("the keeper has ended all processes", lambda: not inhabitants(networks))
+        until("the keeper has ended all processes", lambda: not processes_in(networks))
         until("the directory is removed", lambda: not Path(home).exists())
     finally:
         end_all(networks)
@@ -59,7 +59,7 @@ def test_nothing_is_left_of_a_lab_whose_test_fails() -> None:
 
     with pytest.raises(LookupError):
         fails()
-    assert not inhabitants(networks)
+    assert not processes_in(networks)
     networks[0].close()
 
 

@@ -14,7 +14,7 @@ import pytest
 from libo2cb.fence.methods.pacemaker import BASELINES
 from tests.process.lab import OCFS2, until
 from tests.real.corosync import cluster
-from tests.real.corosync.keeper import inhabitants
+from tests.real.corosync.keeper import processes_in
 from tests.real.corosync.lab import RealLab, Settings
 from tests.real.corosync.namespaces import SOURCE
 from tests.real.corosync.rings import SWITCH
@@ -90,7 +90,7 @@ def end_pacemaker(lab):
 
     def left():
         found = []
-        for process in inhabitants([seat.machine.namespace for seat in lab.cluster.seats.values()]):
+        for process in processes_in([seat.machine.namespace for seat in lab.cluster.seats.values()]):
             with suppress(OSError):
                 if Path(f"/proc/{process.pid}/comm").read_text().startswith("pacemaker"):
                     found.append(process)

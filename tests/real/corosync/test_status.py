@@ -27,7 +27,7 @@ def test_node_renumbered_by_a_reload_is_healthy_after_a_restart() -> None:
         assert lab.cluster.reload(1).returncode == 0
         here = finding(n2, "systemctl restart corosync")
         assert here.verdict is Verdict.ACTION
-        assert here.tells("as number 2, but the nodelist now has 5")
+        assert here.mentions("as number 2, but the nodelist now has 5")
         assert finding(n1, "addition of node 2 waits").verdict is Verdict.ACTION
 
         lab.cluster.stop(2)

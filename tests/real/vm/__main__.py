@@ -11,7 +11,7 @@ import os
 import sys
 
 from libo2cb.status.screens import wants_colour
-from tests.demo.layout import Paper
+from tests.demo.layout import Printer
 from tests.real.vm import demo
 from tests.real.vm.lab import debian, kernel, module, uml
 from tests.real.vm.lab.cache import Unavailable
@@ -29,7 +29,7 @@ def main() -> int:
     options = parser.parse_args()
     try:
         if options.do == "demo":
-            demo.show(Paper(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
+            demo.show(Printer(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
             return 0
         with VmLab.up("uml" if options.uml else "qemu", options.uml or "") as lab:
             return _do(lab, options.do, options.words)

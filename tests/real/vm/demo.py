@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from tests.demo.layout import WIDTH, Paper
+from tests.demo.layout import WIDTH, Printer
 from tests.demo.narration import Step
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.dlm_audit import CLUSTER, TREE, calls_of, meaning
@@ -22,22 +22,22 @@ _CALLS: Final = {
 }
 
 
-def show(paper: Paper) -> None:
+def show(printer: Printer) -> None:
     """Run the demo.
 
     Raises:
         AssertionError: the run differs from its description.
     """
-    paper.text("Two guests boot in QEMU, with Debian's own kernel, corosync and ocfs2-tools, and one shared disk.")
+    printer.text("Two guests boot in QEMU, with Debian's own kernel, corosync and ocfs2-tools, and one shared disk.")
     with stock(Rig(traced=True)) as cluster:
-        paper.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').check().strip()}, and mount the volume vol0.")
-        _without_order(paper, cluster)
+        printer.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').check().strip()}, and mount the volume vol0.")
+        _without_order(printer, cluster)
         # That kernel is damaged on purpose, and is not checked.
         while cluster.lives:
             cluster.lives.pop().close()
         cluster.format(0, cluster.rig.label)
         cluster.power_on(1, 2)
-        _with_order(paper, Stage(cluster))
+        _with_order(printer, Stage(cluster))
 
 
 def _share(cluster: StockCluster) -> None:
@@ -60,15 +60,15 @@ def _outcomes(cluster: StockCluster) -> list[str]:
     )
 
 
-def _without_order(paper: Paper, cluster: StockCluster) -> None:
-    paper.scenario(
+def _without_order(printer: Printer, cluster: StockCluster) -> None:
+    printer.scenario(
         "Without an order",
         "n2 dies. The node manager is notified first, and removes n2; the lockspace manager stops locking too late. "
         "Our daemons are frozen, and a shell plays both, with a gap of seconds in place of milliseconds.",
     )
 
     def print_line(who: str, text: str) -> None:
-        paper.line(f"  {who:<13} {text}"[:WIDTH])
+        printer.line(f"  {who:<13} {text}"[:WIDTH])
 
     def kernel(pattern: str) -> None:
         lines = cluster.until(f"the kernel says {pattern}", lambda: cluster.guests[1].messages(pattern))
@@ -99,8 +99,8 @@ def _without_order(paper: Paper, cluster: StockCluster) -> None:
     )
 
 
-def _with_order(paper: Paper, stage: Stage) -> None:
-    paper.scenario(
+def _with_order(printer: Printer, stage: Stage) -> None:
+    printer.scenario(
         "With our daemons",
         "New guests, a new volume, writers on both, the same failure. o2cb_controld is again first: ocfs2_controld "
         "is frozen until the same appends have begun. Calls to the kernel are as strace saw them.",
@@ -118,16 +118,16 @@ def _with_order(paper: Paper, stage: Stage) -> None:
     for when, who, verb, text in sorted(_moments(cluster)):
         if when > zero:
             first.setdefault(verb, Step(int(when * 1e9), "n1", who, verb, text))
-    paper.steps(first.values(), int(zero * 1e9))
+    printer.steps(first.values(), int(zero * 1e9))
     assert list(first) == ["QUEUED", "STOPPED", "FENCED", "UNLINKED", "REMOVED", "STARTED"]
-    paper.line(f"  kernel        {cluster.guests[1].messages('End replay journal')[0]}")
+    printer.line(f"  kernel        {cluster.guests[1].messages('End replay journal')[0]}")
     cluster.until("all appends end", lambda: len(_outcomes(cluster)) == FILES)
     assert set(_outcomes(cluster)) == {"ok"}
-    paper.line(f"  application   all {FILES} appends worked")
+    printer.line(f"  application   all {FILES} appends worked")
     output = stage.finish()
     cluster.check_kernel_log()
-    paper.line()
-    paper.text(output)
+    printer.line()
+    printer.text(output)
 
 
 def _moments(cluster: StockCluster) -> Iterator[tuple[float, str, str, str]]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.demo.layout import WIDTH, Paper
+from tests.demo.layout import WIDTH, Printer
 from tests.real.vm import demo, refusals, scenarios
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import Rig
@@ -64,7 +64,7 @@ def test_writers_survive_link_failures_and_daemon_restarts(rig: Rig) -> None:
 @pytest.mark.apart
 def test_the_demo_fits_one_screen() -> None:
     screen = io.StringIO()
-    demo.show(Paper(screen, colour=False))
+    demo.show(Printer(screen, colour=False))
     lines = screen.getvalue().splitlines()
     print(*lines, sep="\n")
     assert len(lines) <= 40

@@ -11,7 +11,7 @@ DEADLINE = 60.0
 AWHILE = 0.05
 
 
-class Bell(EventLoop[str, None]):
+class OneTimerLoop(EventLoop[str, None]):
     """Asks for one tick and exits on it. An earlier event is slow to produce, as a mount table can be."""
 
     alarm = 0.0
@@ -51,6 +51,6 @@ class Bell(EventLoop[str, None]):
 def test_timer_that_expires_during_event_handling_still_fires() -> None:
     with open(os.devnull, "w", encoding="ascii") as nowhere:  # noqa: PTH123 (a descriptor, no path)
         logger = Logger(Origin("bell", "run", "boot", ""), descriptor=nowhere.fileno())
-        bell = Bell("links", logger, "tick")
+        bell = OneTimerLoop("links", logger, "tick")
         assert asyncio.run(asyncio.wait_for(bell.run(), DEADLINE)) == 7
         logger.close()

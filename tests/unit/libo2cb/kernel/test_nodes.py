@@ -112,14 +112,14 @@ def test_failed_rollback_is_reported_and_the_node_recreated_later(kernel: TreeKe
 
 
 def test_node_that_reads_back_differently_is_rolled_back(tmp_path: Path) -> None:
-    class Deaf(SandboxFs):
+    class RacingFs(SandboxFs):
         """A tree in which somebody else sets the port first."""
 
         def write(self, path: str, value: bytes) -> None:
             super().write(path, b"1" if path.endswith("ipv4_port") else value)
 
     boot(tmp_path)
-    kernel = TreeKernel(Deaf(tmp_path))
+    kernel = TreeKernel(RacingFs(tmp_path))
     o2cb_create_cluster(kernel, "c")
     with pytest.raises(KernelRefusal, match="n1") as refusal:
         o2cb_add_node(kernel, "c", N1)

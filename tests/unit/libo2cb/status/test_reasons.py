@@ -17,8 +17,14 @@ from tests.support.reports import report
 from tests.unit import group_scenarios, node_scenarios, samples
 
 ROOT = Path(__file__).parents[4]
-GROUP_SCENARIOS = "lost_by_hand fence_fails fence_runs engine_away no_quorum engine_hangs no_seat no_o2cb daemon_away"
-NODE_SCENARIOS = "renumbered taken_out of_one_address port_taken no_tree beats_outside readdressed still_connected"
+GROUP_SCENARIOS = (
+    "awaits_manual_fence fence_fails fence_runs engine_unavailable "
+    "no_quorum engine_hangs cpg_join_refused no_o2cb daemon_not_responding"
+)
+NODE_SCENARIOS = (
+    "renumbered removed_from_nodelist duplicate_address port_taken "
+    "no_tree removed_node_heartbeats readdressed still_connected"
+)
 
 
 def unseen_node():

@@ -11,24 +11,24 @@ from o2cb_controld import events as ev
 from tests.unit.node_scenarios import (
     Node,
     a_dead_node_is_linked,
+    address_not_local,
+    address_reassigned,
     another_was_renumbered,
-    beats_outside,
-    beats_unseen,
-    changes_places,
+    cluster_creation_denied,
+    cluster_renamed,
+    duplicate_address,
+    heartbeat_unreadable,
+    invalid_local_node,
+    invalid_node_number,
     kernel_fails,
-    may_not,
-    no_interface_has_it,
     no_tree,
-    of_another_cluster,
-    of_one_address,
+    node_creation_denied,
     port_taken,
     readdressed,
+    removed_from_nodelist,
+    removed_node_heartbeats,
     renumbered,
     still_connected,
-    taken_out,
-    tree_not_for_us,
-    unfit_here,
-    unfit_number,
 )
 
 
@@ -37,19 +37,19 @@ from tests.unit.node_scenarios import (
     [
         (renumbered, "systemctl restart corosync"),
         (another_was_renumbered, "restart"),
-        (taken_out, "nodelist"),
-        (unfit_here, "IPv4"),
-        (unfit_number, "restart"),
-        (of_one_address, "another address"),
-        (of_another_cluster, "systemctl restart ocfs2_controld o2cb_controld"),
-        (no_interface_has_it, "10.0.0.1"),
+        (removed_from_nodelist, "nodelist"),
+        (invalid_local_node, "IPv4"),
+        (invalid_node_number, "restart"),
+        (duplicate_address, "another address"),
+        (cluster_renamed, "systemctl restart ocfs2_controld o2cb_controld"),
+        (address_not_local, "10.0.0.1"),
         (port_taken, "7777"),
-        (may_not, "root"),
+        (node_creation_denied, "root"),
         (kernel_fails, "dmesg"),
         (no_tree, "modprobe ocfs2_nodemanager"),
-        (tree_not_for_us, "root"),
-        (beats_outside, "unmount F on n3"),
-        (beats_unseen, "mount -t debugfs"),
+        (cluster_creation_denied, "root"),
+        (removed_node_heartbeats, "unmount F on n3"),
+        (heartbeat_unreadable, "mount -t debugfs"),
         (readdressed, "unmount"),
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
@@ -64,7 +64,9 @@ def test_state_that_needs_an_operator_reports_action_and_a_remedy(scenario: Call
     assert Verdict.CHANGING not in {finding.verdict for finding in found}, "one problem is reported twice"
 
 
-@pytest.mark.parametrize("scenario", [still_connected, a_dead_node_is_linked, changes_places], ids=lambda s: s.__name__)
+@pytest.mark.parametrize(
+    "scenario", [still_connected, a_dead_node_is_linked, address_reassigned], ids=lambda s: s.__name__
+)
 def test_transient_state_is_reported_as_changing(scenario: Callable[[], Node]) -> None:
     found = scenario().after(6.0)
     assert {finding.verdict for finding in found} == {Verdict.CHANGING}
@@ -75,13 +77,13 @@ def test_transient_state_needs_an_operator_after_a_minute() -> None:
     assert still_connected().after(59.0)[0].verdict is Verdict.CHANGING
     found = still_connected().after(66.0)
     assert found[0].verdict is Verdict.ACTION
-    assert found[0].tells("dmesg")
+    assert found[0].mentions("dmesg")
 
 
 def test_restart_clears_the_entries_of_another_cluster_but_replace_does_not() -> None:
-    assert of_another_cluster().feed(ev.Signal("SIGTERM")).kernel.cluster == ""
-    assert of_another_cluster().feed(ev.Replace()).kernel.nodes
-    assert not of_another_cluster().state.totals.surprises, "the engine's membership event is not unexpected"
+    assert cluster_renamed().feed(ev.Signal("SIGTERM")).kernel.cluster == ""
+    assert cluster_renamed().feed(ev.Replace()).kernel.nodes
+    assert not cluster_renamed().state.totals.surprises, "the engine's membership event is not unexpected"
 
 
 def test_remedy_is_logged_once() -> None:

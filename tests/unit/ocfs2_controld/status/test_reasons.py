@@ -35,9 +35,9 @@ def test_corosync_is_not_blamed_within_its_own_timeouts() -> None:
     sim.wait(25)
     found = findings(Facts(ocfs2=report(sim, 3)))
     assert {finding.verdict for finding in found} == {Verdict.CHANGING}
-    assert all(finding.tells("corosync takes up to 66 s") for finding in found)
+    assert all(finding.mentions("corosync takes up to 66 s") for finding in found)
     sim.wait(42)
-    assert findings(Facts(ocfs2=report(sim, 3)))[0].tells("KILL corosync")
+    assert findings(Facts(ocfs2=report(sim, 3)))[0].mentions("KILL corosync")
 
 
 def test_on_o2cb_the_wait_is_not_blamed_on_corosync() -> None:
@@ -45,7 +45,7 @@ def test_on_o2cb_the_wait_is_not_blamed_on_corosync() -> None:
     state = sim.nodes[3].ocfs2
     state.engine = replace(state.engine, detection=66.0, votes=Votes(single_partition=True))
     sim.wait(25)
-    assert findings(Facts(ocfs2=report(sim, 3)))[0].tells("O2CB takes up to 66 s")
+    assert findings(Facts(ocfs2=report(sim, 3)))[0].mentions("O2CB takes up to 66 s")
 
 
 def test_a_hung_engine_is_named_once_a_message_is_undelivered_for_too_long() -> None:

@@ -12,15 +12,15 @@ from ocfs2_controld.runtime.queries import FirstSeen
 from tests.cluster.simulated import SimulatedCluster
 from tests.support.reports import report
 from tests.unit.group_scenarios import (
-    daemon_away,
-    engine_away,
+    awaits_manual_fence,
+    cpg_join_refused,
+    daemon_not_responding,
     engine_hangs,
+    engine_unavailable,
     fence_fails,
     fence_runs,
-    lost_by_hand,
     no_o2cb,
     no_quorum,
-    no_seat,
     used_after_its_unmount,
 )
 
@@ -32,13 +32,13 @@ def remedies_of(found: tuple[Finding, ...]) -> list[str]:
 @pytest.mark.parametrize(
     ("scenario", "node", "words"),
     [
-        (lost_by_hand, 1, "ocfs2_ctl fence ack n2"),
-        (lost_by_hand, 3, "ocfs2_ctl fence ack n2"),
+        (awaits_manual_fence, 1, "ocfs2_ctl fence ack n2"),
+        (awaits_manual_fence, 3, "ocfs2_ctl fence ack n2"),
         (fence_fails, 1, "ocfs2_ctl fence ack n2"),
-        (engine_away, 1, "start the membership layer"),
+        (engine_unavailable, 1, "start the membership layer"),
         (no_quorum, 1, "bring the missing nodes up"),
         (engine_hangs, 1, "hang"),
-        (no_seat, 1, "correct the problem described in the reason"),
+        (cpg_join_refused, 1, "correct the problem described in the reason"),
         (used_after_its_unmount, 1, "stop whatever still uses the device"),
         (no_o2cb, 3, "start"),
     ],
@@ -53,7 +53,7 @@ def test_a_state_that_needs_an_operator_says_what_to_do(
     assert any(words in text for text in remedies_of(found)), status(facts)
 
 
-@pytest.mark.parametrize("scenario", [fence_runs, daemon_away], ids=lambda s: s.__name__)
+@pytest.mark.parametrize("scenario", [fence_runs, daemon_not_responding], ids=lambda s: s.__name__)
 def test_a_state_that_resolves_itself_asks_for_no_action(scenario: Callable[[], SimulatedCluster]) -> None:
     facts = Facts(ocfs2=report(scenario(), 1))
     waits = facts.ocfs2.waits if facts.ocfs2 else ()

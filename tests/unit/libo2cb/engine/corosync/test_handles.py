@@ -90,8 +90,8 @@ def test_a_library_that_is_missing_is_named_with_its_package(monkeypatch: pytest
 
 def test_a_library_of_an_older_corosync_is_named_before_anything_is_called(monkeypatch: pytest.MonkeyPatch) -> None:
     """The library libcmap stands in for libquorum 3.0: it loads, but lacks the functions."""
-    elder = loaded_from(monkeypatch, "quorum", "libcmap.so.4", "libquorum5")
-    with elder, pytest.raises(errors.LibraryTooOld) as caught:
+    too_old = loaded_from(monkeypatch, "quorum", "libcmap.so.4", "libquorum5")
+    with too_old, pytest.raises(errors.LibraryTooOld) as caught:
         CorosyncMembership("o2cb")
     assert "libcmap.so.4 is too old: it has no quorum_" in caught.value.sentence()
     assert "install corosync 3.1 or later" in caught.value.sentence()

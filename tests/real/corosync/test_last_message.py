@@ -3,7 +3,7 @@
 import pytest
 
 from tests.real.corosync.cluster import Settings
-from tests.real.corosync.lastword import Cut, measure, report
+from tests.real.corosync.last_message import Cut, measure, report
 
 pytestmark = pytest.mark.process
 
