@@ -25,6 +25,7 @@ from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.tree import boot
 from tests.kernel import dlm_program
+from tests.support.waiting import NotWithinError, until
 
 PATIENCE = 60.0
 PORT = 21064
@@ -184,13 +185,15 @@ class DlmLab:
 
     def until(self, name: str, true: Callable[[Lockspace], bool]) -> Lockspace:
         """Wait until the lockspace satisfies the condition, and return it."""
-        end = time.monotonic() + PATIENCE
-        while time.monotonic() < end:
-            for space in self.lockspaces.lockspaces():
-                if space.name == name and true(space):
-                    return space
-            time.sleep(0.01)
-        raise AssertionError(f"{name} never reached the expected state: {self.lockspaces.lockspaces()}")
+        spaces = self.lockspaces.lockspaces
+        try:
+            return until(
+                f"{name} is as expected",
+                lambda: next((s for s in spaces() if s.name == name and true(s)), None),
+                PATIENCE,
+            )
+        except NotWithinError as late:
+            raise NotWithinError(f"{late}: {spaces()}") from late
 
     def let_in(self, name: str) -> None:
         """Accept a join as the daemon does."""
@@ -202,12 +205,9 @@ class DlmLab:
 
     def until_any(self) -> Lockspace:
         """Wait until any lockspace has a pending event, and return it."""
-        end = time.monotonic() + PATIENCE
-        while time.monotonic() < end:
-            if waiting := [space for space in self.lockspaces.lockspaces() if space.waits]:
-                return waiting[0]
-            time.sleep(0.01)
-        raise AssertionError("no event arrived")
+        return until(
+            "an event arrives", lambda: next((s for s in self.lockspaces.lockspaces() if s.waits), None), PATIENCE
+        )
 
     def joined(self, name: str = "F") -> None:
         """Join a lockspace as its only member, and wait until it runs."""

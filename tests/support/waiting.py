@@ -17,8 +17,8 @@ class NotWithinError(AssertionError):
     """A condition did not hold within its deadline."""
 
 
-def until(what: str, found: Callable[[], T | None], deadline: float = DEADLINE) -> T:
-    """Poll until the result is neither None nor False, and return it.
+def until(what: str, found: Callable[[], T | None], deadline: float = DEADLINE, step: float = STEP) -> T:
+    """Poll every `step` seconds until the result is neither None nor False, and return it.
 
     Raises:
         NotWithinError: the deadline has passed.
@@ -30,7 +30,7 @@ def until(what: str, found: Callable[[], T | None], deadline: float = DEADLINE) 
             return it
         if time.monotonic() > end:
             raise NotWithinError(f"not within {deadline:.0f} s: {what}")
-        time.sleep(STEP)
+        time.sleep(step)
 
 
 async def eventually(found: Callable[[], T], what: str = "the condition holds") -> T:

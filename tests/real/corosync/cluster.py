@@ -29,6 +29,7 @@ from libo2cb.kernel.processes import Process
 from tests.real.corosync import namespaces
 from tests.real.corosync.namespaces import Machine, Machines
 from tests.real.corosync.ring_state import Ring, answered, logged
+from tests.support.waiting import NotWithinError, until
 
 Transport = Literal["udpu", "knet"]
 
@@ -122,10 +123,6 @@ def missing() -> str:
     """Why no cluster can be made here; "" when one can."""
     absent = [each for each in ("corosync", "corosync-cfgtool") if shutil.which(each) is None]
     return f"not installed: {', '.join(absent)}" if absent else namespaces.missing()
-
-
-class NotWithinError(AssertionError):
-    """A condition did not hold within its deadline."""
 
 
 @dataclass(slots=True)
@@ -415,8 +412,11 @@ class Cluster:
             NotWithinError: the deadline has passed.
         """
         wanted = {number: sorted(members) for number, members in rings.items()}
-        end = time.monotonic() + deadline
-        while (found := {number: list(self.ring(number).members) for number in wanted}) != wanted:
-            if time.monotonic() > end:
-                raise NotWithinError(f"not within {deadline:.0f} s: rings {wanted}; they are {found}")
-            time.sleep(_STEP)
+
+        def found() -> dict[int, list[int]]:
+            return {number: list(self.ring(number).members) for number in wanted}
+
+        try:
+            until(f"rings {wanted}", lambda: found() == wanted, deadline)
+        except NotWithinError as late:
+            raise NotWithinError(f"{late}; they are {found()}") from late

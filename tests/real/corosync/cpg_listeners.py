@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, Self
 
-from tests.real.corosync.cluster import DEADLINE, Cluster, NotWithinError
+from tests.real.corosync.cluster import DEADLINE, Cluster
 from tests.real.corosync.namespaces import environment
+from tests.support.waiting import NotWithinError
 
 Record = dict[str, Any]
 NODEDOWN: Final = 3

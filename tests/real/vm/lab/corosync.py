@@ -16,7 +16,6 @@ gone.
 import json
 import shlex
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -29,6 +28,7 @@ from tests.real.corosync.ring_state import Ring, answered, logged
 from tests.real.vm.lab import station, trace
 from tests.real.vm.lab.guest import Done, Guest
 from tests.real.vm.lab.pool import Regions, VmLab
+from tests.support.waiting import until
 
 T = TypeVar("T")
 
@@ -300,11 +300,7 @@ class Cluster:
         Raises:
             AssertionError: the deadline has passed.
         """
-        end = time.monotonic() + deadline
-        while not (it := found()):
-            assert time.monotonic() < end, f"not within {deadline:.0f} s: {what}"
-            time.sleep(_STEP)
-        return it
+        return until(what, lambda: found() or None, deadline, _STEP)
 
     def each(self, run: Callable[[int], T], numbers: Iterable[int]) -> list[T]:
         """Run it for several nodes at the same time."""

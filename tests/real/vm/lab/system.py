@@ -16,7 +16,6 @@ that all guests of the lab share has the name SHARED. Machine n is nN, with the 
 import re
 import shutil
 import tempfile
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -27,6 +26,7 @@ from tests.real.vm.lab.guest import COMPLAINTS, SECONDS, Done, Guest, KernelComp
 from tests.real.vm.lab.kernel import Start
 from tests.real.vm.lab.machine import AGENT, Boot, Hardware
 from tests.real.vm.lab.pool import VmLab
+from tests.support.waiting import until
 
 START: Final = Start(
     Path(__file__).with_name("system.sh"), ("virtio_pci", "virtio_blk", "crc32c_generic", "ext4", "virtio_console")
@@ -212,11 +212,9 @@ class System:
             AssertionError: it is still on, or was not switched off but reset.
         """
         assert self._guest is not None, "it is off"
-        begin, before = time.monotonic(), len(self.console)
+        machine, before = self._guest.machine, len(self.console)
         self._guest.run(f"systemctl --no-block {how}").check()
-        while self._guest.machine.lives():
-            assert time.monotonic() - begin < seconds, f"{self.name} does not go off within {seconds:.0f} s"
-            time.sleep(_STEP)
+        until(f"{self.name} is off", lambda: not machine.lives(), seconds, _STEP)
         self.crash()
         output = self.console[before:]
         assert ("reboot: Restarting system" if how == "reboot" else "reboot: Power down") in output, (

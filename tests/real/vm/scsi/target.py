@@ -7,7 +7,6 @@ into PREEMPT.
 import os
 import socket
 import subprocess
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Final
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.scsi.lio_setup import IQN
+from tests.support.waiting import until
 
 QEMU_PACKAGES: Final = ("qemu-block-extra", "libiscsi7")
 
@@ -40,10 +40,7 @@ class Target:
         with (home / "tgt.log").open("w") as log:
             command = ("setpriv", "--pdeathsig", "KILL", self._tgt / "tgtd", "-f", "--iscsi", self._portal)
             self._daemon = subprocess.Popen(command, env=self._environ, stdout=log, stderr=log)
-        deadline = time.monotonic() + 60
-        while not self._admin("--op", "new", "--mode", "target", "-T", f"{IQN}:disks"):
-            assert time.monotonic() < deadline, "tgtd does not answer"
-            time.sleep(0.1)
+        until("tgtd answers", lambda: self._admin("--op", "new", "--mode", "target", "-T", f"{IQN}:disks"), step=0.1)
         for lun, image in enumerate(images, 1):
             assert self._admin("--op", "new", "--mode", "logicalunit", "--lun", lun, "-b", image)
         assert self._admin("--op", "bind", "--mode", "target", "-I", "127.0.0.1")

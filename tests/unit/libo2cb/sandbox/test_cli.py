@@ -7,8 +7,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ from libo2cb.sandbox.homes import NodeSettings, Sandbox, SandboxError, register_
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 from tests.sandbox_cleanup import cleaned_up
+from tests.support.waiting import until
 
 PATIENCE = 30.0
 # A "daemon" that writes two lines, has a child with a session of its own, and has left a grandchild to init.
@@ -61,13 +61,6 @@ class Box:
         return roots + [p for pid in children if (p := Process.of(pid))]
 
 
-def wait(done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not done():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
 @pytest.fixture
 def box() -> Iterator[Box]:
     root = Path(tempfile.mkdtemp(prefix="box"))  # pytest's directories are too long for a Unix socket's name
@@ -82,11 +75,11 @@ def box() -> Iterator[Box]:
 
 def test_exited_daemon_is_restarted_within_the_same_boot(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
-    wait(lambda: len(box.living("n1")) == 2)
+    until("n1 runs", lambda: len(box.living("n1")) == 2)
     boot = box.status()["n1"]["boot"]
     for process in box.living("n1"):
         process.kill(signal.SIGKILL)
-    wait(lambda: not box.living("n1"))
+    until("its processes have ended", lambda: not box.living("n1"))
     assert "n1 was already on; restarted: o2cb_controld" in box.ok("start", "n1", "--daemon", DAEMON)
     assert box.status()["n1"]["boot"] == boot
     assert "n1 is already on" in box.refused("start", "n1", "--daemon", DAEMON)
@@ -95,7 +88,7 @@ def test_exited_daemon_is_restarted_within_the_same_boot(box: Box) -> None:
 def test_sandbox_goes_through_up_kill_start_and_down(box: Box) -> None:
     assert "up: n1, n2" in box.ok("up", "--nodes", "2", "--daemon", DAEMON)
     home = box.sandbox.node("n2")
-    wait(lambda: len(box.living("n1")) == len(box.living("n2")) == 2)
+    until("both nodes run", lambda: len(box.living("n1")) == len(box.living("n2")) == 2)
     written, orphan = (home.log / "o2cb_controld.jsonl").read_text().splitlines()
     assert written == str(home.config)
     status = box.status()
@@ -201,24 +194,27 @@ def test_a_node_may_switch_itself_off(box: Box) -> None:
     box.ok("up", "--nodes", "2", "--daemon", DAEMON)
     box.ok("kill", "n1")
     box.run("start", "n1", "--daemon", DAEMON, "--daemon", f"suicide=sh -c '{own}; sleep 600'")
-    wait(lambda: [x["op"] for x in box.history() if x.get("node") == 1].count("dead") == 2)
+    until(
+        "the second power-off is recorded",
+        lambda: [x["op"] for x in box.history() if x.get("node") == 1].count("dead") == 2,
+    )
     assert box.living("n1") == []
     assert box.living("n2")
 
 
 def test_paused_node_leaves_the_ring_and_returns_on_resume(box: Box) -> None:
     box.ok("up", "--nodes", "3", "--daemon", DAEMON)
-    wait(lambda: len(box.living("n3")) == 2)
+    until("n3 runs", lambda: len(box.living("n3")) == 2)
     box.ok("pause", "n3")
 
     def states() -> set[str]:
         return {psutil.Process(p.pid).status() for p in box.living("n3")}
 
-    wait(lambda: states() == {psutil.STATUS_STOPPED})
+    until("all are stopped", lambda: states() == {psutil.STATUS_STOPPED})
     status = box.status()
     assert (status["n3"]["engine"], status["n1"]["members"]) == ("hung", [1, 2])
     box.ok("resume", "n3")
-    wait(lambda: psutil.STATUS_STOPPED not in states())
+    until("all have resumed", lambda: psutil.STATUS_STOPPED not in states())
     assert box.status()["n1"]["members"] == [1, 2, 3]
     assert "not hung" in box.refused("resume", "n3")
     box.ok("pause", "n3")

@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-import time
 from pathlib import Path
 
 from hypothesis import given
@@ -14,6 +13,7 @@ from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.runner import MAX_OUTPUT_BYTES, TEXT_CHARACTERS, FenceResult
 from libo2cb.kernel.processes import Process
+from tests.support.waiting import until
 
 DB3 = Target("db 3", 3, "10.0.0.13", "0b0a0d0c-1111-4222-8333-444455556666")
 LONG = 60.0
@@ -89,11 +89,8 @@ def test_at_the_timeout_the_command_and_its_children_are_killed(tmp_path: Path) 
     assert outcome.code is None
     assert outcome.text == "the fence command did not finish within 1 s: working"
     assert outcome.seconds < LONG
-    deadline = time.monotonic() + LONG
-    for pid in map(int, pids.read_text().split()):
-        while (process := Process.of(pid)) is not None and process.alive():
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+    processes = [Process.of(int(pid)) for pid in pids.read_text().split()]
+    until("the command and its child have ended", lambda: not any(p and p.alive() for p in processes), LONG)
 
 
 def test_background_child_holding_the_output_is_not_waited_for(tmp_path: Path) -> None:
