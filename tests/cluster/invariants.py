@@ -89,6 +89,8 @@ class InvariantCluster(SimulatedCluster):
             self._check_stops(node, fs, start)
         for life in members:
             by = predicates.recovered_by([y for x, f, y in self.recovered if (x, f) == (life, fs)], self.nodes.values())
+            if by is not None and life == me and me in self.falsely_fenced and start < self.made[by, fs]:
+                continue  # a daemon that was paused makes an old START before it reads that its node was fenced
             # With two_node, a node that was falsely declared off can fence its peer as well. Both are excused then.
             if by is not None and not {me, by} <= self.falsely_fenced:
                 raise InvariantViolation(
