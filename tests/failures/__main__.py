@@ -119,7 +119,7 @@ def main() -> int:
     try:
         uml.refuse(options.suite)
     except Unavailable as why:
-        print(f"The lab cannot be had here: {why}", file=sys.stderr)
+        print(f"The lab is not available here: {why}", file=sys.stderr)
         return 2
     well = _run(options)
     if options.repeat is None:

@@ -148,9 +148,9 @@ class Series:
         for volume in cluster.volumes.all:
             cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").check()
             done = cluster.run(reader.number, volume.fsck)
-            if not volume.is_clean(done.code, done.out):
+            if damage := volume.damage(done.code, done.out):
                 (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
-                self.checker.find("fsck", f"{volume.point} ({volume.filesystem}) is damaged")
+                self.checker.find("fsck", f"{volume.point} ({volume.filesystem}) {damage}")
         cluster.run(reader.number, cluster.volumes.mount()).check()
         self.checker.check_data(reader, again=True)
 

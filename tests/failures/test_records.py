@@ -8,6 +8,7 @@ from tests.failures import ledger, rounds
 from tests.failures.checker import Finding, known_causes
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.plan import METHODS, NODES, draw
+from tests.failures.volumes import Volume
 from tests.failures.workload import lost_increments
 
 ROUNDS = [
@@ -55,6 +56,20 @@ def test_a_skipped_gfs2_journal_is_named_only_beside_damaged_data():
     assert "skipped a journal" in known_causes(damage, log)[0]
     assert known_causes(damage, ["6,gfs2: fsid=demo:v0.2: recover generation 16 jid 0"]) == []
     assert known_causes([Finding("healthy node lost", "n2")], log) == []
+
+
+@pytest.mark.parametrize(
+    ("complaints", "damage"),
+    [
+        ("", ""),
+        ("Found invalid inode at block 18553 (0x4879)", "has leaked the blocks of interrupted creates"),
+        ("Found invalid inode at block 18553 (0x4879)\nFound unlinked inode at 18554 (0x487a)", "is damaged"),
+        ("RG #16473 (0x4059) free count inconsistent: is 5764 should be 5765", "is damaged"),
+    ],
+)
+def test_a_leaked_gfs2_block_is_told_from_other_damage(complaints, damage):
+    output = f"Starting pass1\n{complaints}\nStarting check_statfs\nThe statfs file is wrong:\n"
+    assert Volume("gfs2", "/dev/vda", "/mnt/0").damage(4, output) == damage
 
 
 def test_totals_accumulate_without_spoiled_rounds_and_doubled_lines(tmp_path):

@@ -19,6 +19,11 @@ _GFS2_PROGRESS: Final = re.compile(
     r"|Initializing fsck|Validating resource group index\.|Level 1 resource group check: .*|\(level 1 passed\)"
     r"|Starting \w+|Reconciling bitmaps\.|\s*\d+ percent complete\.|\w+ completed in \S+"
 )
+_GFS2_LEAK: Final = re.compile(
+    r"Found invalid inode at block .*|Block .* was 'inode', should be free\.|The bitmap inconsistency was ignored\."
+    r"|Block .* bitmap says 3 \(inode\) but FSCK saw 0 \(free\)|.* left inconsistent|RG #.* count inconsistent: .*"
+)
+"""See real/vm/test_gfs2_create.py."""
 _LVMLOCKD: Final = """
 modprobe dm_mod; mkdir -p /run/lvm /run/lock/lvm
 # All but use_lvmlockd is for a machine without udevd and dmeventd.
@@ -42,13 +47,18 @@ class Volume:
         """The command that checks it while nobody has it mounted."""
         return f"fsck.gfs2 -n {self.device}" if self.filesystem == "gfs2" else f"fsck.ocfs2 -fn {self.device}"
 
-    def is_clean(self, code: int | None, output: str) -> bool:
-        """By the result of that command."""
-        if self.filesystem == "ocfs2":  # it ends with 0 also after it has asked whether it should repair something
-            return code == 0 and "All passes succeeded" in output and not re.search(r"\[[A-Z_]+\]", output)
+    def damage(self, code: int | None, output: str) -> str:
+        """What that command has found; empty if the volume is clean."""
+        if self.filesystem == "ocfs2":  # it exits with 0 even after it has offered a repair
+            clean = code == 0 and "All passes succeeded" in output and not re.search(r"\[[A-Z_]+\]", output)
+            return "" if clean else "is damaged"
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
         passes, last, _ = output.partition("Starting check_statfs")
-        return code == 0 or (bool(last) and all(map(_GFS2_PROGRESS.fullmatch, passes.splitlines())))
+        complaints = [line for line in passes.splitlines() if not _GFS2_PROGRESS.fullmatch(line)]
+        if code == 0 or (last and not complaints):
+            return ""
+        leaked = last and "Found invalid inode" in passes and all(map(_GFS2_LEAK.fullmatch, complaints))
+        return "has leaked the blocks of interrupted creates" if leaked else "is damaged"
 
 
 class Volumes:

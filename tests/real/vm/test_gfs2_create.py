@@ -1,0 +1,40 @@
+"""A fault of the kernel, with either daemon: GFS2 leaks a block if a node fails while it creates a file.
+
+gfs2_create_inode allocates the block in one transaction, asks the DLM for the new inode's locks, and writes the inode
+in another. A real failure has to hit that wait, after another process has flushed the journal; here a stopped lockspace
+makes the wait last.
+"""
+
+import pytest
+
+from tests.failures.volumes import Volume
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import FASTEST, STABLE
+
+pytestmark = pytest.mark.apart
+
+VOLUME = Volume("gfs2", "/dev/vda", "/mnt/0")
+INTERRUPTED_CREATE = """
+exec 3>/mnt/0/old; date | dd conv=fsync >&3
+echo 0 >/sys/kernel/dlm/web/control
+touch /mnt/0/new &
+until sleep 0.5; grep -q '(touch) D' /proc/$!/stat; do :; done
+date | dd conv=fsync >&3
+"""
+
+
+@pytest.mark.parametrize("suite", [STABLE, FASTEST])
+@pytest.mark.parametrize("control", ["ours", "dlm_controld"])
+def test_a_failure_during_a_create_leaks_a_block(control, suite):
+    rig = Rig(nodes=2, volumes=0, blank=1, kind="uml", suite=suite, control=control, packages=("gfs2-utils",))
+    with stock(rig) as cluster:
+        cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vda").check()
+        for number in (1, 2):
+            cluster.run(number, "mount -t gfs2 /dev/vda /mnt/0").check()
+        cluster.run(2, INTERRUPTED_CREATE).check()
+        cluster.power_off(2)
+        assert cluster.run(1, "ls /mnt/0").check().split() == ["old"]
+        cluster.umount(1).check()
+        fsck = cluster.run(1, VOLUME.fsck)
+        assert VOLUME.damage(fsck.code, fsck.out) == "has leaked the blocks of interrupted creates", fsck.out
