@@ -411,6 +411,8 @@ class Cluster(Switchboard):
         """Report quorum changes caused by a new nodelist, without forming a new ring."""
         for n in self._running():
             engine = self.engines[n]
+            if all(node.number in engine.members for node in self.nodes):  # this ends wait_for_all too
+                engine = self.engines[n] = replace(engine, whole=True)
             quorate = self._quorate(engine.members)
             if engine.ring and quorate != engine.quorate:
                 self.engines[n] = replace(engine, quorate=quorate)

@@ -144,6 +144,17 @@ def test_the_fence_of_a_replaced_machine_does_not_count_for_its_successor():
     assert [lost.name for lost in report(cluster.cluster, 1).unfenced] == [cluster.cluster.hosts[3].name]
 
 
+def test_two_nodes_keep_quorum_when_a_third_that_their_corosync_has_never_seen_is_removed():
+    cluster = Cluster(3, Method.POWER, mounted=(1,))
+    cluster.on_power_loss(3, connecting=False)
+    for n in (1, 2):
+        cluster.on_restart_corosync(n, 1)
+    cluster.on_seconds(100)
+    cluster.on_remove_node(3)
+    cluster.on_seconds(1)
+    assert cluster.runs(1)
+
+
 def test_a_reboot_of_the_same_machine_ends_its_previous_boot():
     cluster = Cluster(3, Method.MANUAL)
     cluster.on_power_loss(3, connecting=False)
