@@ -28,7 +28,7 @@ class Engine:
         quorate: whether that ring has quorum.
         members: the nodes in that ring.
         left_at: by node, the ring in which it last left a quorate partition.
-        appeared: by node, when it last joined.
+        appeared: when each node last joined the ring, or lost its daemon there. Its grace time counts from then.
         gone_at: by absent node, when it left.
         quorate_since: when quorum was last gained; None without quorum.
         detection: how many seconds corosync may need to remove a failed node; 0 if unknown.

@@ -46,10 +46,11 @@ def statement_due(state: State) -> float | None:
 def table_for_statement(state: State) -> GroupTable | None:
     """Return the table for this daemon's Statement, without the fences that it has announced but is not running.
 
-    Both nodes' calls fail, and the network is back before their FenceFailed has been delivered.
+    Both nodes' calls fail, and the network is back before their FenceFailed has been delivered. The same
+    goes for an announcement that only its sender has received, and too late (fence/timing.py).
     """
     table = state.table
-    if table is None or not table.begun or (state.fencing.keyless is None and not state.engine.two_node):
+    if table is None or not table.begun:
         return table
     begun = {life: by for life, by in table.begun.items() if by != state.member or _has_effect(state, life)}
     return replace(table, begun=FrozenMap(begun))

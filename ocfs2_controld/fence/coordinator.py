@@ -55,7 +55,7 @@ class Input(Enum):
 def _announce(s: Step, life: Life, _: str) -> None:
     fence, kind = s.fence(life), s.state.settings.fencing
     if kind is FencingKind.COMMAND:
-        fence.phase = FencePhase.ANNOUNCED
+        fence.phase, fence.due = FencePhase.ANNOUNCED, s.now
         s.send(FenceBegun(life, s.state.member))
     elif kind is FencingKind.NONE:
         fence.attempts += 1
@@ -259,6 +259,8 @@ def _advance(s: Step, life: Life, fence: Fence, needed: tuple[Life, ...]) -> Non
     delivered = state.table is not None and state.table.begun.get(life) == state.member
     match fence.phase:
         case FencePhase.ANNOUNCED if delivered and not _may_fence(state):
+            s.send(FenceFailed(life))
+        case FencePhase.ANNOUNCED if delivered and timing.is_outdated(state, fence.due, s.now):
             s.send(FenceFailed(life))
         case FencePhase.ANNOUNCED if delivered and state.has_quorum and not _spared(state, life):
             due = timing.due_at(state, life, s.now)

@@ -6,6 +6,7 @@ Each wait here spares a healthy node, and each is bounded. `fence ack` and `fenc
 
 from collections.abc import Iterable
 from math import ceil
+from typing import Final
 
 from libo2cb.fence.two_nodes import survivor
 from ocfs2_controld.core.cluster import Engine
@@ -15,6 +16,9 @@ from ocfs2_controld.core.step import Step
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Held, Statement
 from protocol.identity import Life
+
+ANNOUNCEMENT_SECONDS: Final = 5.0
+"""The least time for which an announcement counts, so that a short token does not keep a busy node from fencing."""
 
 
 def daemon_left(s: Step, node: int) -> None:
@@ -112,6 +116,15 @@ def due_at(state: State, life: Life, now: float) -> float:
     if (hold := state.hold_on(life.node)) is not None:
         due = max(due, hold.until)
     return max(due, _after_delay(state, life, now))
+
+
+def is_outdated(state: State, announced: float, now: float) -> bool:
+    """Whether the announcement of a fence has come back so late that it must be withdrawn and made again.
+
+    A's corosync hangs for a minute, in which C returns and forms a ring with B. When it resumes, A may receive its own
+    last message before the new ring, and would fence C with a quorum that it lost long ago.
+    """
+    return now > announced + max(state.engine.detection, ANNOUNCEMENT_SECONDS)
 
 
 def _has_head_start(state: State, node: int) -> bool:

@@ -3,6 +3,7 @@
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import COORDINATOR, CROSSING, RECONCILE, RECONCILE_GROUP, RULES, STORAGE
 
+ABSENCE = "ocfs2_controld/group/absence.py"
 ANSWERS = "ocfs2_controld/core/answers.py"
 HANDOVER = "ocfs2_controld/fence/handover.py"
 LEVELS = "libo2cb/fence/levels.py"
@@ -258,5 +259,19 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         VIEWS,
         "s.send(Expel(their_view,",
         "str(Expel(their_view,",
+    ),
+    Mutation(
+        "an-outdated-announcement-starts-a-fence",
+        "invariant 24",
+        COORDINATOR,
+        "timing.is_outdated(state, fence.due, s.now)",
+        "False",
+    ),
+    Mutation(
+        "a-replaced-daemon-loses-its-grace-time-at-a-heal",
+        "invariant 24",
+        ABSENCE,
+        "state.engine.appeared.get(node, since) < since",
+        "False",
     ),
 )

@@ -299,6 +299,20 @@ def test_a_scsi_fence_that_is_slow_to_end_does_not_remove_the_key_of_the_next_bo
     assert cluster.cluster.san.disks[0].keys == {1, 2, 3}
 
 
+def test_a_paused_node_does_not_fence_with_the_quorum_that_it_had_before():
+    """Its hold on n3 expires during the pause, and it receives its own announcement before the new ring."""
+    for seed in range(8):
+        cluster = Cluster(3, Method.POWER, mounted=(3,))
+        cluster.cluster.random.seed(seed)
+        cluster.on_replace(1, (OCFS2,), 1)
+        cluster.on_restart_corosync(3, 5)
+        cluster.on_seconds(0.1)
+        cluster.on_freeze(2, declared_off=False, seconds=60)
+        cluster.on_seconds(100)
+        assert cluster.runs(3)
+        assert not cluster.fences()
+
+
 def test_a_node_whose_switch_port_is_closed_does_not_fence_back():
     cluster = Cluster(2, Method.PORT)
     cluster.on_partition((2,))
@@ -449,6 +463,18 @@ def with_one_node_off():
     cluster.on_seconds(1)
     assert cluster.runs(1)
     return cluster
+
+
+def test_a_node_whose_daemon_is_being_replaced_is_not_fenced_because_an_isolated_node_has_lost_it():
+    cluster = Cluster(5, Method.POWER, mounted=(1, 3))
+    cluster.on_seconds(100)
+    cluster.on_replace(1, (OCFS2,), 10)
+    cluster.on_seconds(0.1)
+    cluster.on_partition((3,))
+    cluster.on_seconds(0.1)
+    cluster.on_heal()
+    cluster.on_seconds(60)
+    assert cluster.runs(1)
 
 
 def test_new_daemons_know_that_a_node_was_fenced():
