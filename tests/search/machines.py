@@ -229,7 +229,9 @@ class Machines(CheckedModel):
         if known in self._passed_over:
             return
         after, todo = self._ocfs2_step(state, [ocev.MessageDelivered(sender, message.envelope)])
-        if after != state or any(not isinstance(x, Log) for x in todo):
+        # A state stands for all with its key, so any step may bring a field up to date that the key leaves out.
+        changed = after != state and after != self._ocfs2_step(state, [])[0]
+        if changed or any(not isinstance(x, Log) for x in todo):
             words = ", ".join(type(w).__name__ for w in message.envelope.words)
             raise InvariantViolation(
                 f"invariant 7: n{number} acts on a message of n{sender.node} from another view: {words}"
