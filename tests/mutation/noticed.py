@@ -179,7 +179,7 @@ NOTICED: dict[str, str] = {
     "a-new-corosync-fences-its-peers": "transcript fencing/restart_and_a_partition",
     "a-restarted-survivor-keeps-its-head-start": "transcript fencing/restart_and_a_partition",
     "a-hold-uses-up-the-head-start": "transcript fencing/restart_and_a_partition",
-    "a-new-daemon-forgets-the-hold-of-its-peer": "transcript fencing/restart_of_the_daemon_and_a_partition",
+    "a-new-daemon-forgets-the-hold-of-its-peer": "unit ocfs2_controld/fence/test_administration",
     "a-hold-is-renewed": "transcript fencing/restart_never_completes",
     "a-hold-outlasts-the-return": "transcript fencing/restart",
     "the-last-to-return-is-fenced": "transcript fencing/switch_reboots",

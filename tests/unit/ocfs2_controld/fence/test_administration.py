@@ -358,10 +358,14 @@ def declared_off_while_paused(cluster):
     cluster.on_seconds(0.1)
 
 
+@pytest.mark.parametrize("only_the_table_knows", [False, True])
 @pytest.mark.parametrize("restarted", [(), (1,), (1, 2)])
-def test_a_fenced_node_that_returns_before_the_recovery_has_ended_resets(restarted):
+def test_a_fenced_node_that_returns_before_the_recovery_has_ended_resets(restarted, only_the_table_knows):
     cluster = Cluster(2, Method.MANUAL)
     declared_off_while_paused(cluster)
+    if only_the_table_knows:
+        node = cluster.cluster.nodes[1]
+        node.ocfs2 = replace(node.ocfs2, fencing=replace(node.ocfs2.fencing, fenced_boots=frozenset()))
     cluster.replace_daemons(*restarted)
     cluster.on_resume(2, singleton=True)
     cluster.on_seconds(1)
@@ -441,6 +445,16 @@ def test_a_new_daemon_waits_for_a_corosync_that_restarts_together_with_that_of_i
     cluster.on_restart_corosync(3, 5)
     cluster.on_seconds(30)
     assert cluster.fences() == []
+
+
+def test_a_new_daemon_without_a_handover_leaves_the_survivor_its_hold_and_its_head_start():
+    cluster = Cluster(2, Method.POWER)
+    cluster.cluster.hands_over, cluster.cluster.join_delay, cluster.cluster.fence_delay = False, 0.0, 20.0
+    cluster.on_replace(2, (OCFS2,), 1)
+    cluster.on_seconds(0.1)
+    cluster.on_partition((2,))
+    cluster.on_seconds(100)
+    assert cluster.fences() == ["n1 ocfs2: fence n2"]
 
 
 def test_a_hold_keeps_its_deadline_when_the_daemons_are_replaced():
