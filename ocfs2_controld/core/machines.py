@@ -60,5 +60,7 @@ def returned_after_fence(statements: Sequence[Statement], minor: int) -> set[Lif
     """
     if minor < MACHINES_MINOR:
         return set()
-    fenced = (x for x in statements if any(x.life in by.fenced and by.life not in x.fenced for by in statements))
+    listed = {life for x in statements for life in x.fenced}
+    suspects = (x for x in statements if x.life in listed)
+    fenced = (x for x in suspects if any(x.life in by.fenced and by.life not in x.fenced for by in statements))
     return {x.life for x in fenced if any(claim.inside is Inside.MEMBER for claim in x.claims.values())}
