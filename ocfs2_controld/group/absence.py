@@ -21,8 +21,8 @@ def daemon_left(s: Step, node: int) -> None:
     state, comeback = s.state, s.state.comebacks.get(node)
     since = s.now if comeback is None or _was_back(state, node, comeback, s.now) else comeback.away_since
     state.away, state.comebacks = state.away.put(node, since), state.comebacks.without(node)
-    # C is cut off while B's daemon is being replaced, and takes B for lost. If C's table wins when the network heals,
-    # B is no longer listed as away, but its fence must still wait for the grace time.
+    # C is cut off while B's daemon is being replaced, and takes B for failed. If C's table wins at the heal, nothing
+    # shows any more that only B's daemon is down. B's fence must still wait for the grace time.
     if state.engine.appeared.get(node, since) < since:
         state.engine = replace(state.engine, appeared=state.engine.appeared.put(node, since))
 
