@@ -241,9 +241,9 @@ class Cluster(StockCluster):
         self.until(f"n{number} mounts", mounted)
 
     def _corosync(self, number: int) -> None:
-        clock = cache.program(Path(__file__).with_name("coarse_clock.c"), "-shared", "-fPIC")
+        library = cache.program(Path(__file__).with_name("corosync_preload.c"), "-shared", "-fPIC")
         self._configure(number)
-        self.begin(number, f"env LD_PRELOAD={clock} corosync -f", "corosync")
+        self.begin(number, f"env LD_PRELOAD={library} corosync -f", "corosync")
 
     def _hardware(self, number: int) -> Hardware:
         hardware = super()._hardware(number)

@@ -1,6 +1,4 @@
-/* Preloaded into corosync in a User-Mode Linux guest, where reading a clock is a slow system call. Such reads are 70 %
- * of corosync's calls. This repeats the last reading for about 0.2 ms; corosync's timers count milliseconds.
- */
+/* Preloaded into corosync in a User-Mode Linux guest, where system calls and page faults are slow. */
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -13,6 +11,7 @@ static __thread struct {
 	struct timespec time;
 } last[CLOCKS];
 
+/* 70 % of corosync's calls read a clock. This repeats the last reading for about 0.2 ms; its timers count milliseconds. */
 int clock_gettime(clockid_t clock, struct timespec *time) {
 	if (clock < 0 || clock >= CLOCKS) return syscall(SYS_clock_gettime, clock, time);
 	if (__rdtsc() - last[clock].cycle > CYCLES) {
@@ -20,5 +19,11 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 		last[clock].cycle = __rdtsc();
 	}
 	*time = last[clock].time;
+	return 0;
+}
+
+/* Locking touches 100 MB, which is nearly half of a boot's page faults. The guests have no swap. */
+int mlockall(int flags) {
+	(void)flags;
 	return 0;
 }
