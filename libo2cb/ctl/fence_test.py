@@ -91,7 +91,7 @@ def comment_notes(fencing: Fencing) -> Iterator[CheckLine]:
 
 
 def _found_by_daemon(config: Config) -> Iterator[CheckLine]:
-    """What only ocfs2_controld can know about this node's disks, for instance that another node has different ones."""
+    """What only ocfs2_controld can know, for instance that another node has different disks or devices."""
     if report := common.group_facts(config, common.REPORT_TIMEOUT).ocfs2:
         yield from (check_device_test(test) for test in report.fencing.tests if test.node == report.local_name)
 

@@ -51,6 +51,7 @@ class FenceContext:
         target_watches: the sbd disks that the node to be fenced last said it watches; None if it could not say.
         mounted: this node has a lockspace.
         two_node: the node to be fenced may have quorum too.
+        target_agents: the fence agents in its configuration; None if it is not known to fence back.
     """
 
     local: str = ""
@@ -62,6 +63,14 @@ class FenceContext:
     target_watches: tuple[str, ...] | None = None
     mounted: bool = False
     two_node: bool = False
+    target_agents: tuple[str, ...] | None = None
+
+    def target_ignores(self, agent: str) -> bool:
+        """Whether the node to be fenced would fence back after this agent has closed its switch port.
+
+        It keeps running, and can only learn of the fence by asking the same agent.
+        """
+        return self.two_node and self.target_agents is not None and agent not in self.target_agents
 
     @classmethod
     def of(cls, config: Config, local: int, nodes: Iterable[ConfiguredNode], members: Collection[int]) -> Self:
@@ -106,6 +115,10 @@ class FenceMethod:
     def covers(self, node: str) -> bool:  # noqa: ARG002 (for subclasses)
         """Whether the configuration has what it takes to fence this node."""
         return True
+
+    def switch_ports(self, node: str) -> list[str]:  # noqa: ARG002 (for subclasses)
+        """The names of the agents that fence this node at a switch port. Blocks."""
+        return []
 
     def fence(self, target: Target) -> FenceResult:
         """Make sure that a node can write no more. An exception counts as a failed attempt."""

@@ -126,12 +126,14 @@ class RunFence:
             belong to another machine.
         address: its machine's address, or empty in the same case.
         watches: the sbd disks that it last said it watches; None if it runs a release that does not say.
+        agents: the fence agents in its configuration; None if it is not known to fence back.
     """
 
     life: Life
     name: str
     address: str
     watches: tuple[str, ...] | None = None
+    agents: tuple[str, ...] | None = None
 
 
 @frozen

@@ -24,8 +24,10 @@ def machine_of(state: State, life: Life) -> Machine | None:
     entry = Machine(node.name, node.ring_address or node.address)
     if not life.unknown:
         return entry  # only a daemon of an earlier release has met this boot
-    same = [machine.watches for machine in earlier if machine.name == node.name and not machine.displaced]
-    return replace(entry, watches=common_disks(same) if same else ())
+    same = [machine for machine in earlier if machine.name == node.name and not machine.displaced]
+    if not same:
+        return replace(entry, watches=())
+    return replace(entry, watches=common_disks([machine.watches for machine in same]), agents=same[-1].agents)
 
 
 def name_of(state: State, life: Life) -> str:

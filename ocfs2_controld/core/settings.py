@@ -40,6 +40,7 @@ class Settings:
         stagger_seconds: how long a lockspace's lowest node delays its START: half of the kernel's shortest poll.
         fence_attempt: what messages call one run of the fence method.
         machine: a hash of the machine id; empty if there is none.
+        fence_agents: the names of the agents in the configuration; None if this node fences nobody by itself.
     """
 
     boot: str
@@ -64,3 +65,4 @@ class Settings:
     stagger_seconds: float = 0.01
     fence_attempt: str = "fence command"
     machine: str = ""
+    fence_agents: tuple[str, ...] | None = None

@@ -69,7 +69,10 @@ def _begin(s: Step, life: Life, _: str) -> None:
     fence.attempts += 1
     storage.fence_begins(s, life.node)
     s.do(log(Event.FENCE_BEGUN, "warning", life=str(life), attempt=fence.attempts))
-    s.do(RunFence(life, machine.name, machine.address, machine.watches) if machine else RunFence(life, "", ""))
+    if machine is None:
+        s.do(RunFence(life, "", ""))
+    else:
+        s.do(RunFence(life, machine.name, machine.address, machine.watches, machine.agents))
 
 
 def _succeed(s: Step, life: Life, text: str) -> None:

@@ -28,7 +28,7 @@ def _listed(state: State, identity: NodeIdentity, machine: Machine | None) -> Ma
 
 def for_statement(state: State, identity: NodeIdentity, view: View) -> FrozenMap[Life, Machine]:
     """The record of this boot, and those of the boots that will not send their own."""
-    own = Machine("", "", state.settings.machine, state.fencing.watches)
+    own = Machine("", "", state.settings.machine, state.fencing.watches, agents=state.settings.fence_agents)
     members = set(view.members)
     staying = {p.life for p in state.present.values() if p.member in members}
     others = {life: machine for life, machine in state.fencing.machines.items() if life not in staying}

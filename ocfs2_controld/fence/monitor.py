@@ -39,6 +39,7 @@ class FenceMonitor(Plugin):
         self._fence_running = False
         self._peers: dict[str, bool] = {}  # whether each is a member
         self._results: dict[str, list[FenceTest]] = {}
+        self._switch_ports: dict[str, list[str]] = {}
         self._due: dict[str, float] = {}
         self._pauses: dict[str, float] = {}
         self._clients: list[asyncio.StreamWriter] = []
@@ -78,7 +79,16 @@ class FenceMonitor(Plugin):
         if self._state is not None:
             do = "give all nodes the same shared disks: ocfs2_ctl fence setup sbd DEVICE"
             tests += tuple(outcome(report.local_name or "", "sbd", why, do) for why in self._other_disks(self._state))
+            tests += tuple(self._ignored_ports(self._state, report.local_name or ""))
         return report.model_copy(update={"fencing": report.fencing.model_copy(update={"tests": tests})})
+
+    def _ignored_ports(self, state: State, local: str) -> Iterator[FenceTest]:
+        """Report, before a node fails, that its switch port would not be used."""
+        for machine in filter(None, (state.fencing.machines.get(peer.life) for peer in state.present.values())):
+            context = FenceContext(two_node=state.engine.two_node, target_agents=machine.agents)
+            for agent in filter(context.target_ignores, self._switch_ports.get(machine.name, ())):
+                why = f"{agent} is not used to fence {machine.name}, which lacks that device and would fence back"
+                yield outcome(local, agent, why, "give both nodes the same [[fencing.device]] tables in controld.toml")
 
     def _other_disks(self, state: State) -> Iterator[str]:
         """Compare the sbd disks that the daemons announce. A slot on our disk does not show that its node reads it."""
@@ -130,6 +140,7 @@ class FenceMonitor(Plugin):
         runs, config, engine = self._peers[name], self.context.config, self._engine
         method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
         try:
+            self._switch_ports[name] = await in_thread(partial(method.switch_ports, name), f"fence test {name}")
             tests = await in_thread(partial(method.test, name), f"fence test {name}")
         except OSError as error:
             self._log(log(Event.FENCE_TESTED, "error", name=name, ok=False, cause=str(error)))

@@ -67,7 +67,14 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         fence_delay_seconds=config.fencing.survivor_delay,
         machine=_machine(config),
         fence_attempt=method_for(config.fencing).description.attempt,
+        fence_agents=_fence_agents(config),
     )
+
+
+def _fence_agents(config: Config) -> tuple[str, ...] | None:
+    if config.fencing.mode != "command":
+        return None
+    return tuple(sorted({Path(device.agent).name for device in config.fencing.device}))
 
 
 def _machine(config: Config) -> str:

@@ -67,7 +67,9 @@ class BackgroundTasks:
     def fence(self, fence: RunFence, engine: Engine, *, requested: bool = False, mounted: bool = False) -> None:
         """Fence a node by the configured method; `requested` by an operator, and `mounted` if we have a region."""
         context = FenceContext.of(self._config, engine.local, engine.nodes, engine.members)
-        context = replace(context, target_watches=fence.watches, mounted=mounted, two_node=engine.two_node)
+        context = replace(
+            context, target_watches=fence.watches, target_agents=fence.agents, mounted=mounted, two_node=engine.two_node
+        )
         self._spawn(self._fence(fence, context, check_vote=not requested and rests_on_device(engine)))
 
     def leave(self, channel: ChannelPort) -> None:

@@ -173,9 +173,16 @@ def _to_disks(value: Json) -> tuple[str, ...]:
 
 
 def _to_machine(value: Json) -> tuple[Life, Machine]:
-    life, name, address, machine, watches, displaced = _is_list(value, 6)
-    disks = None if watches is None else _to_disks(watches)
-    return _to_life(life), Machine(_is_text(name), _is_text(address), _is_text(machine), disks, _is_bool(displaced))
+    """The last field is optional."""
+    life, name, address, machine, watches, displaced, agents = _is_list([*_is_list(value), None][:7], 7)
+    return _to_life(life), Machine(
+        _is_text(name),
+        _is_text(address),
+        _is_text(machine),
+        None if watches is None else _to_disks(watches),
+        _is_bool(displaced),
+        None if agents is None else tuple(map(_is_text, _few(_is_list(agents), "agents", MAX_LIVES))),
+    )
 
 
 def machines_from_json(value: Json) -> FrozenMap[Life, Machine]:

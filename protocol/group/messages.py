@@ -50,6 +50,7 @@ class Machine:
         id: a hash of its machine id; empty if unknown.
         watches: the sbd disks that it last said it watches; None if it runs a release that does not say.
         displaced: another machine has taken its name or address since, so a fence would hit that one.
+        agents: the fence agents in its configuration; None if it fences nobody by itself, or has not said.
     """
 
     name: str
@@ -57,6 +58,7 @@ class Machine:
     id: str = ""
     watches: tuple[str, ...] | None = None
     displaced: bool = False
+    agents: tuple[str, ...] | None = None
 
 
 @frozen

@@ -98,7 +98,7 @@ def _packed(t: GroupTable) -> str:
 
 def machines_to_json(machines: Mapping[Life, Machine]) -> Json:
     """Encode the machines of some boots."""
-    return [[_life(x), m.name, m.address, m.id, m.watches, m.displaced] for x, m in sorted(machines.items())]
+    return [[_life(x), m.name, m.address, m.id, m.watches, m.displaced, m.agents] for x, m in sorted(machines.items())]
 
 
 def inheritance_to_json(inheritance: Inheritance) -> Json:

@@ -238,7 +238,9 @@ class Hosts(Reservations, DlmCheckedCluster):
         self.hosts[number].runs_sbd = runs
 
     def _begin(self, node, settings):
-        return super()._begin(node, replace(settings, machine=self.hosts[node.number].machine_id))
+        host = self.hosts[node.number]
+        agents = None if host.in_force is Method.MANUAL else (host.in_force.value,)
+        return super()._begin(node, replace(settings, machine=host.machine_id, fence_agents=agents))
 
     def _found(self, node):
         announces = self.hosts[node.number].in_force is Method.SBD
@@ -303,11 +305,15 @@ class Hosts(Reservations, DlmCheckedCluster):
         if not call.action.name:
             return ev.Proof.NOTHING, "its name is not known"
         node = self.nodes[call.caller.node]
-        context = FenceContext(mounted=bool(node.kernel.regions), two_node=node.ocfs2.engine.two_node)
+        context = FenceContext(
+            mounted=bool(node.kernel.regions), two_node=node.ocfs2.engine.two_node, target_agents=call.action.agents
+        )
         if verdict := own_port_verdict(
             context, lambda: call.method is Method.PORT and not self.hosts[node.number].port_open
         ):
             return verdict, "its own port is closed"
+        if call.method is Method.PORT and context.target_ignores(call.method):
+            return ev.Proof.NOTHING, "it would fence back"
         if call.method is Method.SBD and not message_counts(call.action.watches, SBD_DISKS):
             return ev.Proof.NOTHING, "it has not said that it runs sbd"
         return None

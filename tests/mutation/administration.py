@@ -127,6 +127,13 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
     ),
     Mutation("a-closed-port-fences-back", "invariant 23", LEVELS, " or not is_cut_off():", " or True:"),
     Mutation(
+        "a-port-is-closed-unannounced",
+        "invariant 23",
+        "libo2cb/fence/method.py",
+        "and agent not in self.target_agents",
+        "and False",
+    ),
+    Mutation(
         "a-delayed-statement-is-expelled",
         "invariant 24",
         ANSWERS,

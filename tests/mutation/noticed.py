@@ -212,6 +212,7 @@ NOTICED: dict[str, str] = {
     "a-scsi-fence-goes-on-without-quorum": "unit ocfs2_controld/fence/test_administration",
     "a-scsi-fence-removes-the-keys-of-absent-nodes": "unit ocfs2_controld/fence/test_administration",
     "a-statement-waits-only-for-the-key-to-go": "unit ocfs2_controld/fence/test_administration",
+    "a-port-is-closed-unannounced": "unit ocfs2_controld/fence/test_administration",
     "a-closed-port-fences-back": "unit ocfs2_controld/fence/test_administration",
     "a-delayed-statement-is-expelled": "unit ocfs2_controld/fence/test_administration",
     "a-call-is-stated-to-a-patient-peer": "unit ocfs2_controld/fence/test_administration",

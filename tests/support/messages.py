@@ -165,7 +165,7 @@ tables = st.builds(
 )
 nodes = st.lists(numbers, max_size=3).map(tuple)
 disks = st.lists(texts, max_size=3).map(tuple)
-machines = st.builds(Machine, texts, texts, texts, st.none() | disks, st.booleans())
+machines = st.builds(Machine, texts, texts, texts, st.none() | disks, st.booleans(), st.none() | disks)
 claims = st.builds(Claim, st.sampled_from(Inside), st.booleans(), starts, nodes)
 statements = st.builds(
     Statement,

@@ -44,6 +44,11 @@ class Device(ABC):
         """Whether a node must switch this device on after each boot."""
         return self.agent.unfences
 
+    @property
+    def is_switch_port(self) -> bool:
+        """Whether its node keeps running when it is fenced, and must ask `is_cut_off` so as not to fence back."""
+        return False
+
     def unfence(self) -> None:
         """Switch the device on. Only called on the node itself."""
         self.agent.switch("on")

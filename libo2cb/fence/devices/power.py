@@ -35,9 +35,18 @@ class PowerDevice(Device):
         """Whether a running node is rightly reported off until it has switched the device on itself."""
         return self.unfences
 
+    @property
+    def is_switch_port(self) -> bool:
+        """It is one if its node switches it on by itself, unless it is sbd."""
+        return self.unfences and not self.agent.configured.is_sbd
+
     def fence(self) -> Proof:
         """Switch the node off, and verify it."""
         agent = self.agent
+        if self.is_switch_port and self.context.target_ignores(agent.name):
+            why = f"{agent.node} has no {agent.name} among its devices, so it would miss this fence and fence back"
+            do = f"make sure that {agent.node} is off, then: ocfs2_ctl fence ack {agent.node}"
+            raise DeviceError(why, do, urgent=True)
         if "status" not in agent.metadata.actions:
             agent.call("off")
             return Proof.OFF
@@ -65,7 +74,7 @@ class PowerDevice(Device):
 
     def is_cut_off(self) -> bool:
         """Only a switch port or the like can be off while its node runs."""
-        return self.unfences and self.agent.status(quiet=True) == "off"
+        return self.is_switch_port and self.agent.status(quiet=True) == "off"
 
     def _is_on(self) -> bool:
         """Recorded before we act, so that the retry of an interrupted call can believe "already off"."""

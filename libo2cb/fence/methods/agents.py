@@ -45,6 +45,15 @@ class AgentsMethod(FenceMethod):
         """Whether the node has a device."""
         return bool(self.fencing.devices_of(node))
 
+    def switch_ports(self, node: str) -> list[str]:
+        """Ask the node's devices."""
+        names = []
+        for table in self.fencing.devices_of(node):
+            with suppress(DeviceError):  # the device's test reports it
+                if (device := device_for(table, self.fencing, self.context)).is_switch_port:
+                    names.append(device.agent.name)
+        return names
+
     def fence(self, target: Target) -> FenceResult:
         """Try the node's levels in order."""
         return levels.fence(self.fencing, target.name, self.context)

@@ -8,8 +8,9 @@ from libo2cb.fence import sbd
 from libo2cb.fence.method import Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.proof import Proof
+from tests.process.lab import OCFS2, Lab, NodeSettings
 from tests.real.fence.agents import agent, device, plug, script
-from tests.support.fence_agents import UUID, context, fencing
+from tests.support.fence_agents import UUID, configure, context, fencing, until_action
 
 pytestmark = pytest.mark.slow
 
@@ -32,6 +33,42 @@ def test_a_node_asks_its_own_switch_port_before_it_closes_another(tmp_path, own,
     tables = [device(name, dummy, "unfence = true", status_file=port) for name, port in ports.items()]
     assert method(tmp_path, *tables, **known).fence(Target("n2")).proved is proof
     assert ports["n2"].read_text() == ("off" if proof is Proof.OFF else "on")
+
+
+@pytest.mark.parametrize(
+    ("port", "known", "fenced"),
+    [
+        (True, {"two_node": True, "target_agents": ("fence_ipmilan",)}, False),
+        (True, {"two_node": True, "target_agents": ()}, False),
+        (True, {"two_node": True, "target_agents": ("fence_dummy",)}, True),
+        (True, {"two_node": True}, True),
+        (True, {"target_agents": ()}, True),
+        (False, {"two_node": True, "target_agents": ()}, True),
+    ],
+)
+def test_a_switch_port_stays_open_if_its_node_would_fence_back(tmp_path, port, known, fenced):
+    outlet = plug(tmp_path / "p2")
+    table = device("n2", agent("fence_dummy", tmp_path), "unfence = true" * port, status_file=outlet)
+    result = method(tmp_path, table, **known).fence(Target("n2"))
+    assert (result.ok, outlet.read_text()) == (fenced, "off" if fenced else "on")
+    assert ("ocfs2_ctl fence ack n2" in result.text) is not fenced
+
+
+@pytest.mark.process
+def test_status_warns_of_a_peer_that_lacks_its_switch_port_and_the_fence_waits(tmp_path):
+    dummy, ports = agent("fence_dummy", tmp_path), {name: plug(tmp_path / f"{name}.port") for name in ("n1", "n2")}
+    tables = "".join(device(name, dummy, "unfence = true", status_file=port) for name, port in ports.items())
+    with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
+        configure(lab["n1"], f'kind = "agents"\n{tables}')
+        configure(lab["n2"], 'kind = "command"\ncommand = ["/bin/false"]\n')
+        for node in lab.nodes.values():
+            node.start("o2cb_controld")
+            node.start(OCFS2)
+        lab["n1"].ready()
+        until_action(lab["n1"], "fence_dummy is not used to fence n2")
+        lab.hub("cut", groups=[["n1"], ["n2"]])
+        until_action(lab["n1"], "it would miss this fence")
+        assert ports["n2"].read_text() == "on"
 
 
 @pytest.fixture

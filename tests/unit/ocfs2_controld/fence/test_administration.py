@@ -321,6 +321,25 @@ def test_a_node_whose_switch_port_is_closed_does_not_fence_back():
     assert not cluster.is_on(2)
 
 
+def test_no_switch_port_is_closed_while_its_node_would_fence_back_by_power():
+    cluster = Cluster(2, Method.POWER)
+    cluster.on_change_method(1, "port")
+    cluster.on_partition((2,))
+    cluster.on_seconds(100)
+    assert cluster.cluster.hosts[2].port_open
+    assert (cluster.is_on(1), cluster.runs(2)) == (False, True)
+
+
+@pytest.mark.parametrize(("size", "method"), [(2, Method.MANUAL), (3, Method.POWER)])
+def test_a_node_that_cannot_fence_back_need_not_know_its_switch_port(size, method):
+    cluster = Cluster(size, method)
+    cluster.on_change_method(1, "port")
+    cluster.on_partition((2,))
+    cluster.on_seconds(100)
+    assert not cluster.cluster.hosts[2].port_open
+    assert cluster.runs(1)
+
+
 def test_replaced_daemons_of_two_nodes_also_wait_for_their_calls():
     cluster = Cluster(2, Method.POWER)
     cluster.on_switch_reboots(90)

@@ -16,12 +16,12 @@ from protocol.identity import Life, Ring
 from tests.unit.group_scenarios import mounted
 
 VERSION_1 = b"""{"version": 1, "boot": "b", "cluster": "demo",
-"machines": [[[3, "c"], "n3", "10.0.0.3", "9f", ["disk"], false]], "holds": [[3, 130.0, "PEER_RESTART"]],
+"machines": [[[3, "c"], "n3", "10.0.0.3", "9f", ["disk"], false, ["fence_sbd"]]], "holds": [[3, 130.0, "PEER_RESTART"]],
 "inheritance": [[[3, "c"]], [[4, "d"]], [5]], "ring": [8, 1], "natural_quorum": false,
 "without_quorum_since": 90.0, "clean": [5], "fenced_boots": [[4, "d"]]}"""
 NOTES = Handover(
     "demo",
-    FrozenMap({Life(3, "c"): Machine("n3", "10.0.0.3", "9f", ("disk",))}),
+    FrozenMap({Life(3, "c"): Machine("n3", "10.0.0.3", "9f", ("disk",), agents=("fence_sbd",))}),
     FrozenMap({3: Hold(30.0, HoldCause.PEER_RESTART)}),
     Inheritance((Life(3, "c"),), (Life(4, "d"),), (5,)),
     Ring(8, 1),
@@ -40,6 +40,11 @@ def test_version_1_round_trips_unchanged():
 def test_the_list_of_fenced_boots_is_optional():
     notes = decode(VERSION_1.replace(b', "fenced_boots": [[4, "d"]]', b""), "b", 100.0)
     assert (notes.machines, notes.fenced_boots) == (NOTES.machines, frozenset())
+
+
+def test_the_agents_of_a_machine_are_optional():
+    notes = decode(VERSION_1.replace(b', ["fence_sbd"]', b""), "b", 100.0)
+    assert notes.machines[Life(3, "c")] == Machine("n3", "10.0.0.3", "9f", ("disk",))
 
 
 def test_deadlines_stay_the_same_on_the_clock_of_a_later_daemon():
