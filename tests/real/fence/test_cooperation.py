@@ -66,6 +66,9 @@ def test_status_warns_of_a_peer_that_lacks_its_switch_port_and_the_fence_waits(t
             node.start(OCFS2)
         lab["n1"].ready()
         until_action(lab["n1"], "fence_dummy is not used to fence n2")
+        volume = lab.volume("vm")
+        for node in lab.nodes.values():
+            node.mount(volume, "/vm")
         lab.hub("cut", groups=[["n1"], ["n2"]])
         until_action(lab["n1"], "it would miss this fence")
         assert ports["n2"].read_text() == "on"
