@@ -22,7 +22,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 	return 0;
 }
 
-/* Locking touches 100 MB, which is nearly half of a boot's page faults. The guests have no swap. */
+/* Locking touches every page that corosync has mapped. The guests have no swap. */
 int mlockall(int flags) {
 	(void)flags;
 	return 0;
