@@ -22,6 +22,7 @@ _WATCHER: Final = re.compile(rf"sbd: watcher: (.+?) - slot: (\d+)(?: - uuid: ({_
 _STALE_SECONDS: Final = 4
 """sbd goes on feeding the watchdog for its I/O time-out of 3 s plus one loop after a good read; 1 s is for rounding."""
 _WATCHDOG: Final = re.compile(r"/dev/watchdog\d*")
+_not_sbd: set[tuple[str, int]] = set()
 
 
 class Header(NamedTuple):
@@ -133,7 +134,7 @@ class Watcher(NamedTuple):
 
 def watchers() -> list[Watcher]:
     """This node's, by their process titles."""
-    found = ((pid, _WATCHER.match(title)) for pid, title in _processes())
+    found = ((pid, _WATCHER.match(title)) for pid, title in _titles())
     return [Watcher(pid, os.path.realpath(match[1]), int(match[2])) for pid, match in found if match]
 
 
@@ -143,7 +144,7 @@ def watched_identities() -> frozenset[str]:
     The watcher of a disk that fails exits, so that disk is missing until sbd has started a new one.
     """
     found = set()
-    for match in filter(None, (_WATCHER.match(title) for _, title in _processes())):
+    for match in filter(None, (_WATCHER.match(title) for _, title in _titles())):
         with suppress(DeviceError):  # a title is cut short if sbd was started with a small environment
             found.add(match[3] or Sbd(PROGRAM).identity(match[1]))
     return frozenset(found)
@@ -151,13 +152,13 @@ def watched_identities() -> frozenset[str]:
 
 def feeds_watchdog() -> bool:
     """Whether sbd has a watchdog open. It opens it when it has read its disks for the first time."""
-    return any(_watchdogs_of(pid) for pid, title in _processes() if title.startswith("sbd: inquisitor"))
+    return any(_watchdogs_of(pid) for pid, title in _titles() if title.startswith("sbd: inquisitor"))
 
 
 def watchdog_holders() -> dict[str, str]:
     """For each watchdog device that is open, the program that has it. Opening one to find out would arm it."""
     found = {}
-    for pid, _ in _processes():
+    for pid in (int(entry.name) for entry in _processes() if _is_trusted(entry)):
         for device in _watchdogs_of(pid):
             with suppress(OSError):
                 found[device] = (PROC / str(pid) / "comm").read_text(errors="replace").strip()
@@ -166,17 +167,37 @@ def watchdog_holders() -> dict[str, str]:
 
 def watches_pacemaker() -> bool:
     """Whether sbd runs with Pacemaker's integration."""
-    return any(title.startswith("sbd: watcher: Pacemaker") for _, title in _processes())
+    return any(title.startswith("sbd: watcher: Pacemaker") for _, title in _titles())
 
 
-def _processes() -> Iterator[tuple[int, str]]:
-    """Pid and title of each process of root or of our own user: any user could give a process sbd's title."""
-    for entry in PROC.iterdir():
+def _processes() -> list[os.DirEntry[str]]:
+    return [entry for entry in os.scandir(PROC) if entry.name.isdigit()]
+
+
+def _is_trusted(process: os.DirEntry[str]) -> bool:
+    """Whether it belongs to root or to our own user: any user could give a process sbd's title."""
+    with suppress(OSError):
+        return process.stat().st_uid in {0, os.geteuid()}
+    return False
+
+
+def _titles() -> Iterator[tuple[int, str]]:
+    """Pid and title of each process of sbd.
+
+    The daemon asks every few seconds, and a host has thousands of processes, so each of the others is read only once.
+    sbd forks its inquisitor and its watchers, so they never have another name. A reused pid has a new inode.
+    """
+    processes = {(entry.path, entry.inode()): entry for entry in _processes()}
+    _not_sbd.intersection_update(processes)
+    for key, entry in processes.items():
+        if key in _not_sbd:
+            continue
         with suppress(OSError):
-            if entry.name.isdigit() and entry.stat().st_uid in {0, os.geteuid()}:
-                # Reading a command line waits for the process's memory, which may be stuck on a frozen volume.
-                is_sbd = (entry / "comm").read_bytes().strip() == b"sbd"
-                yield int(entry.name), os.fsdecode((entry / "cmdline").read_bytes()) if is_sbd else ""
+            # Reading a command line waits for the process's memory, which may be stuck on a frozen volume.
+            if Path(entry, "comm").read_bytes().strip() != b"sbd":
+                _not_sbd.add(key)
+            elif _is_trusted(entry):
+                yield int(entry.name), os.fsdecode(Path(entry, "cmdline").read_bytes())
 
 
 def _watchdogs_of(pid: int) -> list[str]:

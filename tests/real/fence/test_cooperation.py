@@ -11,6 +11,7 @@ from libo2cb.fence.proof import Proof
 from tests.process.lab import OCFS2, Lab, NodeSettings
 from tests.real.fence.agents import agent, device, plug, script
 from tests.support.fence_agents import UUID, configure, context, fencing, until_action
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -70,7 +71,7 @@ def test_status_warns_of_a_peer_that_lacks_its_switch_port_and_the_fence_waits(t
         for node in lab.nodes.values():
             node.mount(volume, "/vm")
         lab.hub("cut", groups=[["n1"], ["n2"]])
-        until_action(lab["n1"], "it would miss this fence")
+        until("the fence is refused", lambda: "it would miss this fence" in lab["n1"].ocfs2().model_dump_json())
         assert ports["n2"].read_text() == "on"
 
 
@@ -119,3 +120,20 @@ def test_a_node_watches_a_failed_disk_until_its_sbd_ends(table, tmp_path, monkey
     assert watched((UUID,)) == (UUID,)
     watchdog.unlink()
     assert watched((UUID,)) == ()
+
+
+def test_other_processes_are_read_once_and_a_reused_pid_again(tmp_path, monkeypatch):
+    def start(name):
+        (process := tmp_path / "7").mkdir()
+        (process / "comm").write_text(f"{name}\n")
+        (process / "cmdline").write_text("sbd: watcher: /dev/sdc - slot: 0")
+        return process
+
+    monkeypatch.setattr(sbd, "PROC", tmp_path)
+    other = start("qemu")
+    assert sbd.watchers() == []
+    (other / "comm").write_text("sbd\n")
+    assert sbd.watchers() == []
+    other.rename(tmp_path / "ended")
+    start("sbd")
+    assert sbd.watchers() == [sbd.Watcher(7, "/dev/sdc", 0)]
