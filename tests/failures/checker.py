@@ -97,12 +97,20 @@ class Checker:
         self.stop_at_damage()
 
     def _watch_status(self) -> None:
-        """Ask the nodes on which a writer hangs, in turn: a guest pays a second of processor time for each status."""
+        """Ask the nodes on which a writer hangs, in turn: a guest pays a second of processor time for each status.
+
+        Each death starts the allowed time anew. If a node fails just as another one's recovery ends, the writers hang
+        throughout, but the second failure has yet to be detected.
+        """
         allowed = self._cluster.plan.detection + STATUS_SECONDS
         seen: dict[Job, tuple[int, float]] = {}
         asked: dict[int, float] = {}
+        deaths = 0
         while not self._ends.wait(1):
             now, hanging = time.monotonic(), []
+            before, deaths = deaths, sum(not boot.lives for boot in self._cluster.boots)
+            if deaths > before:
+                seen.clear()
             for boot in self._cluster.running:
                 for job in (job for job in boot.jobs if job.kind == FILES):
                     if boot.paused or job not in seen or seen[job][0] != job.progress():
