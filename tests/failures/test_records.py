@@ -72,6 +72,15 @@ def test_a_leaked_gfs2_block_is_told_from_other_damage(complaints, damage):
     assert Volume("gfs2", "/dev/vda", "/mnt/0").damage(4, output) == damage
 
 
+def test_leaked_ocfs2_clusters_are_told_from_other_damage():
+    def damage(*lines):
+        return Volume("ocfs2", "/dev/vda", "/mnt/0").damage(0, "\n".join((*lines, "All passes succeeded.")))
+
+    leaked = "[CLUSTER_ALLOC_BIT] Cluster 65557 is marked in the global cluster bitmap but it isn't in use."
+    unmarked = "[CLUSTER_ALLOC_BIT] Cluster 7 is in use but isn't set in the global cluster bitmap."
+    assert (damage(), damage(leaked), damage(leaked, unmarked)) == ("", "has leaked free clusters", "is damaged")
+
+
 def test_totals_accumulate_without_spoiled_rounds_and_doubled_lines(tmp_path):
     file, page = tmp_path / "results.jsonl", tmp_path / "page.md"
     for record in (SERIES, SERIES, replace(SERIES, seed=8, suite="trixie", commit="def")):

@@ -24,6 +24,8 @@ _GFS2_LEAK: Final = re.compile(
     r"|Block .* bitmap says 3 \(inode\) but FSCK saw 0 \(free\)|.* left inconsistent|RG #.* count inconsistent: .*"
 )
 """See real/vm/test_gfs2_create.py."""
+_OCFS2_LEAK: Final = re.compile(r"\[CLUSTER_ALLOC_BIT\] Cluster \d+ is marked in the global cluster bitmap but it isn't")
+"""See real/vm/test_ocfs2_local_alloc.py."""
 _LVMLOCKD: Final = """
 modprobe dm_mod; mkdir -p /run/lvm /run/lock/lvm
 # All but use_lvmlockd is for a machine without udevd and dmeventd.
@@ -43,6 +45,11 @@ class Volume:
     point: str
 
     @property
+    def options(self) -> str:
+        """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
+        return "noatime,X-mount.mkdir" + ",localalloc=4" * (self.filesystem == "ocfs2")
+
+    @property
     def fsck(self) -> str:
         """The command that checks it while nobody has it mounted."""
         return f"fsck.gfs2 -n {self.device}" if self.filesystem == "gfs2" else f"fsck.ocfs2 -fn {self.device}"
@@ -50,8 +57,10 @@ class Volume:
     def damage(self, code: int | None, output: str) -> str:
         """What that command has found; empty if the volume is clean."""
         if self.filesystem == "ocfs2":  # it exits with 0 even after it has offered a repair
-            clean = code == 0 and "All passes succeeded" in output and not re.search(r"\[[A-Z_]+\]", output)
-            return "" if clean else "is damaged"
+            rest, leaks = _OCFS2_LEAK.subn("", output)
+            if "All passes succeeded" not in rest or re.search(r"\[[A-Z_]+\]", rest) or code != 0:
+                return "is damaged"
+            return "has leaked free clusters" if leaks else ""
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
         passes, last, _ = output.partition("Starting check_statfs")
         complaints = [line for line in passes.splitlines() if not _GFS2_PROGRESS.fullmatch(line)]
@@ -103,7 +112,7 @@ class Volumes:
     def mount(self) -> str:
         """Mount those that are not mounted."""
         each = (
-            f"mountpoint -q {it.point} || mount -t {it.filesystem} -o noatime,X-mount.mkdir {it.device} {it.point}"
+            f"mountpoint -q {it.point} || mount -t {it.filesystem} -o {it.options} {it.device} {it.point}"
             for it in self.all
         )
         return "\n".join(("set -e", *each))
