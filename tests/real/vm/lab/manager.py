@@ -52,6 +52,7 @@ CHOSEN: Final = (
 )
 _KCMP: Final = 312
 """The system call that compares two descriptors."""
+_MCL_FUTURE: Final = 2
 _FIRST: Final = 3
 """The number of the first descriptor that is handed over (sd_listen_fds(3))."""
 
@@ -224,7 +225,11 @@ def preload() -> None:
 
 def main() -> None:
     """Import, and serve."""
+    # Locked memory is mapped in batches instead of fault by fault, which saves User-Mode Linux a quarter of the time.
+    libc = ctypes.CDLL(None)
+    libc.mlockall(_MCL_FUTURE)
     preload()
+    libc.munlockall()
     ServiceKeeper().serve()
 
 
