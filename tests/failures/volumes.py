@@ -24,7 +24,9 @@ _GFS2_LEAK: Final = re.compile(
     r"|Block .* bitmap says 3 \(inode\) but FSCK saw 0 \(free\)|.* left inconsistent|RG #.* count inconsistent: .*"
 )
 """See real/vm/test_gfs2_create.py."""
-_OCFS2_LEAK: Final = re.compile(r"\[CLUSTER_ALLOC_BIT\] Cluster \d+ is marked in the global cluster bitmap but")
+_OCFS2_LEAK: Final = re.compile(
+    r"\[CLUSTER_ALLOC_BIT\] Cluster \d+ is marked in the global cluster bitmap but it isn't"
+)
 """See real/vm/test_ocfs2_local_alloc.py."""
 _LVMLOCKD: Final = """
 modprobe dm_mod; mkdir -p /run/lvm /run/lock/lvm
