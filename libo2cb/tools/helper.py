@@ -27,6 +27,12 @@ class Interrupted(Exception):
     """A signal has asked the command to stop."""
 
 
+def launched_as(verb: str) -> str:
+    """The name of the mount or umount helper. A package calls it ocfs2_mount, since ocfs2-tools has mount.ocfs2."""
+    packaged = f"ocfs2_{verb}"
+    return packaged if sys.argv and sys.argv[0].rpartition("/")[2] == packaged else f"{verb}.ocfs2"
+
+
 def main(
     command: str,
     usage: str,

@@ -52,8 +52,8 @@ with permanent():
     from libo2cb.wording import errno_text
     from protocol.client import MOUNT_SERVICE
 
-COMMAND: Final = "mount.ocfs2"
-USAGE: Final = f"usage: mount.ocfs2 DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]\n{helper.VERBOSE}"
+COMMAND: Final = helper.launched_as("mount")
+USAGE: Final = f"usage: {COMMAND} DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]\n{helper.VERBOSE}"
 EXIT_INTERRUPTED: Final = 8
 PAUSE: Final = "OCFS2_MOUNT_PAUSE"
 """An environment variable for sandbox tests: "after-status" stops this process just before it mounts."""

@@ -38,8 +38,8 @@ with permanent():
     from libo2cb.tools.mount_options import MS_RDONLY, MS_REMOUNT, MountOptions
     from protocol.client import MOUNT_SERVICE
 
-COMMAND: Final = "umount.ocfs2"
-USAGE: Final = f"usage: umount.ocfs2 DIRECTORY|DEVICE [-flnrv] [--config FILE]\n{helper.VERBOSE}"
+COMMAND: Final = helper.launched_as("umount")
+USAGE: Final = f"usage: {COMMAND} DIRECTORY|DEVICE [-flnrv] [--config FILE]\n{helper.VERBOSE}"
 MNT_FORCE: Final = 1
 MNT_DETACH: Final = 2
 _HINTS: Final = {

@@ -19,7 +19,7 @@ from tests.real.vm.lab.dlm_audit import calls_of
 from tests.real.vm.lab.guest import GuestDied
 from tests.simulation import older
 
-LAST_RELEASE: Final = "35223fe"
+LAST_RELEASE: Final = older.RELEASES[-1]
 _SPARE_SECTOR: Final = 5
 """Neither OCFS2 nor GFS2 nor LVM uses it."""
 

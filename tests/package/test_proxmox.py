@@ -36,7 +36,7 @@ class Host:
 
     def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=15, seconds=PATIENT):
         """Proxmox VE's services run in taint mode."""
-        perl = ("perl", "-T", "-I", SOURCE / "debian", Path(__file__).with_name("proxmox.pl"))
+        perl = ("perl", "-T", "-I", SOURCE / "libo2cb/system/proxmox", Path(__file__).with_name("proxmox.pl"))
         command = (*perl, self.home, self.socket, path, str(api), caller, method)
         environ = {"PATH": "/usr/bin", "ANSWER_SECONDS": str(seconds)}
         return subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)

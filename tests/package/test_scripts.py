@@ -11,6 +11,7 @@ import pytest
 from tests.real.vm.lab.machine import SOURCE
 
 DEBIAN = SOURCE / "debian"
+SYSTEM = SOURCE / "libo2cb" / "system"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
 PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
 PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2", "/etc/pve", "/usr/sbin/pvesm")
@@ -38,7 +39,8 @@ class Node:
         self.file(name if "/" in name else f"/bin/{name}", f"#!/bin/sh\n{record}\n{body}\n").chmod(0o755)
 
     def run(self, script, *arguments, **environ):
-        text = re.sub("|".join(map(re.escape, PLACES)), rf"{self.root}\g<0>", (DEBIAN / script).read_text())
+        source = (DEBIAN if script.startswith("ocfs2-controld.") else SYSTEM / "scripts") / script
+        text = re.sub("|".join(map(re.escape, PLACES)), rf"{self.root}\g<0>", source.read_text())
         self.file("/script", text).chmod(0o755)
         self.file("/calls")
         environ = {"PATH": f"{self.root}/bin:{os.environ['PATH']}", "PATIENCE": "0", "PAUSE": "0", **environ}
@@ -132,7 +134,7 @@ def test_the_package_is_not_removed_while_proxmox_may_need_its_plugin(node):
 
 @pytest.mark.parametrize("driver", ["dlm", "dml"])
 def test_an_update_restarts_the_daemons_only_if_the_new_ones_can_start(node, driver):
-    config = node.file("/controld.toml", (DEBIAN / "controld.toml").read_text().replace('"dlm"', f'"{driver}"'))
+    config = node.file("/controld.toml", (SYSTEM / "config/controld.toml").read_text().replace('"dlm"', f'"{driver}"'))
     elsewhere = f"import libo2cb.config, pathlib; libo2cb.config.DEFAULT_PATH = pathlib.Path('{config}')"
     node.program("/usr/lib/ocfs2-controld/bin/python3", f'exec {sys.executable} -c "{elsewhere}$3"')
     for program in ("py3compile", "deb-systemd-helper", "deb-systemd-invoke"):
@@ -269,5 +271,5 @@ def test_needrestart_leaves_corosync_and_the_mounts_alone():
     rule = (
         'do shift or $@ and die $@; for $s (@ARGV) { print "$s\n" if grep { $s =~ $_ } keys %{$nrconf{override_rc}} }'
     )
-    command = ["perl", "-e", rule, DEBIAN / "needrestart.conf", *spared, "ssh.service", "ocfs2_controld.service"]
+    command = ["perl", "-e", rule, SYSTEM / "config/needrestart.conf", *spared, "ssh.service", "ocfs2_controld.service"]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == spared

@@ -68,7 +68,7 @@ def started_before(*more, fstab=FSTAB):
         pytest.skip(str(why))
     with tempfile.TemporaryDirectory() as name:
         units = Path(name)
-        for directory in (*theirs.glob("**/lib/systemd/system"), SOURCE / "debian" / "system"):
+        for directory in (*theirs.glob("**/lib/systemd/system"), SOURCE / "libo2cb/system/units"):
             shutil.copytree(directory, units, symlinks=True, dirs_exist_ok=True)
         for unit in (SOURCE / "libo2cb" / "daemon" / "units").glob("*.service"):
             shutil.copy(unit, units)
@@ -117,7 +117,7 @@ def test_unmount_is_queued_before_corosync_and_its_dependents_stop(before):
 
 
 def test_users_stop_before_the_last_unmount_and_never_wait_for_quorum():
-    starts = re.search(r"(?m)^ExecStart=.* start (\S+)", (SOURCE / "debian" / "system" / UNMOUNT).read_text())
+    starts = re.search(r"(?m)^ExecStart=.* start (\S+)", (SOURCE / "libo2cb/system/units" / UNMOUNT).read_text())
     before = started_before(starts[1])
     for user in (*GUESTS, "pacemaker.service"):
         assert UNMOUNT in before[user]

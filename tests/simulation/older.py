@@ -23,8 +23,8 @@ from protocol.group import to_json
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
 """The released commit that uses version 1.0."""
-RELEASES: Final = (USED, "0b6eca3", "aa10482", "35223fe")
-"""A commit for each older minor version."""
+RELEASES: Final = (USED, "0b6eca3", "aa10482", "35223fe", "f932867")
+"""A released commit for each minor version, the latest last."""
 _PACKAGES: Final = ("libo2cb", "protocol", "ocfs2_controld")
 _LATER_NAMES: Final = {
     "ocfs2_controld.change": "ocfs2_controld.group.reconcile",
@@ -70,6 +70,8 @@ def load(tree: Path) -> Mapping[str, ModuleType]:
             names |= _LATER_NAMES
         else:
             names["codec"] = "protocol.group"
+        if (tree / "protocol" / "group" / "to_json.py").exists():
+            names["codec"] = "protocol.group.to_json"
         return {name: importlib.import_module(module) for name, module in names.items()}
     finally:
         sys.path.remove(str(tree))
@@ -118,7 +120,7 @@ class Compared:
             old = self.old["ocfs2_controld.change"].reconcile(messages[0].view, messages, **more)
             self.changes += 1
             assert outcome.change == old.change
-            stale = getattr(old, ("put_out", "void", "void", "stale")[outcome.minor])
+            stale = getattr(old, ("put_out", "void", "void", "stale")[min(outcome.minor, 3)])
             assert [str(x) for x in outcome.stale] == [str(x) for x in stale]
             self._same(outcome.table, old.table)
         return outcome

@@ -79,3 +79,12 @@ def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, 
         run.cluster.versions = {1: Version(1, 3)}
         run.go()
     assert both.changes > 20
+
+
+def test_the_last_release_computes_the_same_table(tmp_path, monkeypatch):
+    minor = len(RELEASES) - 1
+    both = beside(minor, tmp_path, monkeypatch)
+    for run in map(DlmRun, range(5)):
+        run.cluster.versions = {1: Version(1, minor)}
+        run.go()
+    assert both.changes > 20

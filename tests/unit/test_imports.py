@@ -19,6 +19,7 @@ CHOSEN = ("drivers", "plugins")
 """Only __main__ imports these; everything else sees them through the interfaces in core."""
 
 LIBRARY_LAYERS = (
+    "system",
     "ctl",
     "bug_report check history",
     "tools version",

@@ -82,16 +82,16 @@ def test_each_block_of_commands_is_run_by_a_test() -> None:
 
 def test_the_first_volume_takes_three_commands_and_the_configuration_of_the_package() -> None:
     assert sum(len(typed(name)) for name in ("install", "fencing", "volume")) == 3
-    config = parse((ROOT / "debian" / "controld.toml").read_text())
+    config = parse((ROOT / "libo2cb/system/config/controld.toml").read_text())
     assert (config.engine.kind, config.kernel.driver, config.fencing.kind) == ("corosync", "dlm", "manual")
 
 
 def test_named_units_are_those_of_the_package() -> None:
     named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"ocfs2-[\w@]+\.service", TEXT)}
-    assert named == {unit.name for unit in (ROOT / "debian" / "system").glob("*.service")}
+    assert named == {unit.name for unit in (ROOT / "libo2cb/system/units").glob("*.service")}
 
 
 def test_the_package_has_a_place_for_each_command() -> None:
     commands = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
     del commands["ocfs2_hb_ctl"]  # ocfs2-tools has that name; ocfs2_ctl accepts its flags
-    assert [name for name in commands if f'"{name}": (' not in (ROOT / "debian" / "commands.py").read_text()] == []
+    assert [name for name in commands if f'"{name}": (' not in (ROOT / "libo2cb/system/install.py").read_text()] == []

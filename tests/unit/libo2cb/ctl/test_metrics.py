@@ -22,7 +22,7 @@ from tests.unit.tool_daemons import node
 __all__ = ["node"]
 
 ROOT = Path(__file__).parents[4]
-RULES = ROOT / "debian" / "alerts.yml"
+RULES = ROOT / "libo2cb/system/monitoring/alerts.yml"
 VM = {"lockspace": samples.VM, "volume": "vm-images"}
 needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="needs promtool, from Debian's prometheus")
 

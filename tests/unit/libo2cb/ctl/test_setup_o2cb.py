@@ -28,7 +28,7 @@ POINT = DEFAULT_MOUNT_POINT
 class Machine:
     def __init__(self, root):
         self.root, self.config, self.volume = root, root / "controld.toml", VOLUME
-        self.write("controld.toml", (ROOT / "debian/controld.toml").read_text())
+        self.write("controld.toml", (ROOT / "libo2cb/system/config/controld.toml").read_text())
         self.write(
             "etc/lvm/lvm.conf", "global {\n\t# Configuration option global/use_lvmlockd.\n\t# use_lvmlockd = 0\n}\n"
         )

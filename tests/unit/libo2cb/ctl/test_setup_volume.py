@@ -67,7 +67,7 @@ class Machine:
     def run(self, *words):
         """The exit code and the output. `words` may end with another device and mount point."""
         operands = () if words and not str(words[-1]).startswith("-") else (self.device, self.point)
-        config = ("--config", ROOT / "debian/controld.toml")
+        config = ("--config", ROOT / "libo2cb/system/config/controld.toml")
         code = main(["setup", "volume", *map(str, (*config, *words, *operands))])
         return code, "".join(self._capsys.readouterr())
 
@@ -289,7 +289,7 @@ def test_nothing_is_done_while_the_cluster_cannot_mount(machine):
 def test_a_node_that_cannot_mount_at_boot_is_refused(machine, monkeypatch):
     monkeypatch.setattr(setup_volume, "_check_node", CHECK_NODE)
     assert "does not take another configuration" in machine.refuses("--format")
-    monkeypatch.setattr(setup_volume, "DEFAULT_PATH", ROOT / "debian/controld.toml")
+    monkeypatch.setattr(setup_volume, "DEFAULT_PATH", ROOT / "libo2cb/system/config/controld.toml")
     monkeypatch.setattr(setup_volume.changes, "unit_property", lambda *_: "not-found")
     assert "install the Debian package" in machine.refuses("--format")
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
@@ -299,7 +299,7 @@ def test_a_node_that_cannot_mount_at_boot_is_refused(machine, monkeypatch):
 def test_a_sandbox_and_another_driver_are_refused(machine, monkeypatch):
     monkeypatch.setattr(setup_volume, "_check_node", CHECK_NODE)
     (other := machine.home / "other.toml").write_text(
-        (ROOT / "debian/controld.toml").read_text().replace('"dlm"', '"links"')
+        (ROOT / "libo2cb/system/config/controld.toml").read_text().replace('"dlm"', '"links"')
     )
     assert 'this needs "dlm"' in machine.refuses("--config", other, "--format")
     monkeypatch.setattr(setup_volume, "in_sandbox", lambda _: True)

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -310,7 +311,10 @@ def test_a_wrong_port_is_refused(port: str, capsys: pytest.CaptureFixture[str]) 
 
 
 def test_version_help_and_failure_print_the_expected_text(capsys: pytest.CaptureFixture[str]) -> None:
-    for option, words in [("-V", "o2cb_controld 0.2.0 (protocol 1.0)"), ("-h", "stays in the foreground")]:
+    for option, words in [
+        ("-V", f"o2cb_controld {version('ocfs2-controld')} (protocol 1.0)"),
+        ("-h", "stays in the foreground"),
+    ]:
         with pytest.raises(SystemExit) as caught:
             cli.parse("o2cb_controld", "It serves.", [option])
         assert caught.value.code == 0

@@ -1,10 +1,10 @@
-"""Writes each command of the package, with its man page and its completion: `commands.py ROOT`.
+"""Writes the man pages and completions: `python -m libo2cb.system.man_pages docs/configuration.md DESTDIR/usr`.
 
-Both are made from what the command itself reads its arguments with, and shows for --help.
+Both are made from what the command itself reads its arguments with, and shows for --help. This needs
+argparse-manpage and shtab, which only a package's build installs.
 """
 
 import argparse
-import sys
 import textwrap
 from collections.abc import Iterator
 from importlib import import_module
@@ -13,36 +13,17 @@ from pathlib import Path
 from typing import Final, NoReturn
 from unittest.mock import patch
 
-import config_page
 import shtab
 from argparse_manpage.manpage import Manpage, get_reproducible_date
-from config_page import escaped
 
 from libo2cb.ctl import hb_ctl
 from libo2cb.ctl import parser as ctl
+from libo2cb.system import config_page
+from libo2cb.system.config_page import escaped
+from libo2cb.system.install import COMMANDS
 
 PROJECT: Final = distribution("ocfs2-controld")
 MANUAL: Final = "OCFS2 on corosync"
-COMMANDS: Final = {
-    "o2cb_controld": ("sbin/o2cb_controld", "keep the kernel's nodes as corosync says"),
-    "ocfs2_controld": ("sbin/ocfs2_controld", "keep the groups of nodes that mount a volume"),
-    "ocfs2_ctl": ("sbin/ocfs2_ctl", "show, check and control a node of an OCFS2 cluster"),
-    "mount.ocfs2": ("sbin/ocfs2_mount", "mount an OCFS2 volume, and say what the mount waits for"),
-    "umount.ocfs2": ("sbin/ocfs2_umount", "unmount an OCFS2 volume"),
-    "ocfs2_grow": ("sbin/ocfs2_grow", "grow a shared logical volume and the OCFS2 volume on it"),
-    "o2cb_sandbox": ("bin/o2cb_sandbox", "run a whole cluster on this machine, without root"),
-}
-"""For each command of the wheel: its path below /usr, and its line for apropos(1).
-
-No path may clash with ocfs2-tools. That is why ocfs2_hb_ctl is left out; ocfs2_ctl accepts its flags.
-"""
-PROGRAM: Final = """#!/usr/lib/ocfs2-controld/bin/python3 -I
-import sys
-
-from {0.module} import {0.attr}
-
-sys.exit({0.attr}())
-"""
 FILES: Final = r""".TP
 .I /etc/ocfs2/controld.toml
 The configuration; see
@@ -68,7 +49,9 @@ def parser_of(entry: EntryPoint) -> argparse.ArgumentParser:
         with patch.object(argparse.ArgumentParser, "parse_args", stop):
             entry.load()([])
     except Parsing as parsing:
-        return parsing.args[0]
+        parser: argparse.ArgumentParser = parsing.args[0]
+        parser.prog = Path(COMMANDS[entry.name][0]).name
+        return parser
     raise SystemExit(f"{entry.name} reads no arguments with argparse")
 
 
@@ -84,7 +67,7 @@ def page(entry: EntryPoint) -> str:
     usage = getattr(import_module(entry.module), "USAGE", None)
     made = Manpage(argparse.ArgumentParser(Path(place).name, add_help=False) if usage else parser_of(entry))
     if usage:
-        made.add_section("synopsis", "=", forms(usage))
+        made.add_section("synopsis", "=", forms(usage.replace(entry.name, Path(place).name)))
     return finished(made, place, purpose)
 
 
@@ -98,8 +81,9 @@ def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[s
         yield from ctl_pages(subparser, summary)
     usage = " ".join(parser.format_usage().removeprefix(f"usage: {parser.prog}").split())
     if subcommands:
-        subcommands.container._group_actions.remove(subcommands)  # noqa: SLF001 (each has a page of its own)
-    description, examples = parser.description, parser.epilog.removeprefix("examples:\n").partition("\n\n")[0]
+        vars(subcommands)["container"]._group_actions.remove(subcommands)  # noqa: SLF001 (each has a page of its own)
+    description = parser.description or ""
+    examples = (parser.epilog or "").removeprefix("examples:\n").partition("\n\n")[0]
     parser.description = parser.epilog = None
     made = Manpage(parser)
     made.prog = parser.prog.replace(" ", "-")
@@ -136,28 +120,31 @@ def completion(entry: EntryPoint) -> str:
     """A command's completion for bash."""
     parser = parser_of(entry)
     complete_files(parser)
-    return shtab.complete(parser, "bash")
+    return str(shtab.complete(parser, "bash"))
 
 
 def complete_files(parser: argparse.ArgumentParser) -> None:
     """Mark the arguments that name files, in subcommands too."""
     for action in parser._actions:  # noqa: SLF001 (argparse shows them in no other way)
         if action.metavar == "FILE" or action.dest in {"config", "device", "directory", "home", "place", "target"}:
-            action.complete = shtab.FILE
+            vars(action)["complete"] = shtab.FILE
         for subparser in action.choices.values() if isinstance(action.choices, dict) else ():
             complete_files(subparser)
 
 
-def main(root: Path) -> None:
-    """Write them below this directory."""
-    reference = (Path(__file__).parents[1] / "docs" / "configuration.md").read_text("utf-8")
+def main() -> None:
+    """Write all pages and completions."""
+    parser = argparse.ArgumentParser(prog="libo2cb.system.man_pages")
+    parser.add_argument("reference", type=Path, help="docs/configuration.md of the source")
+    parser.add_argument("prefix", type=Path, help="the directory that contains share, such as DESTDIR/usr")
+    options = parser.parse_args()
+    root, reference = options.prefix, options.reference.read_text("utf-8")
     write(root, "share/man/man5/controld.toml.5", config_page.page(reference, PROJECT.version, get_reproducible_date()))
     for command, (place, purpose) in COMMANDS.items():
         entry = PROJECT.entry_points[command]
         name, section = Path(place).name, section_of(place)
         pages = ctl_pages(parser_of(entry), purpose) if command == ctl.COMMAND else [(name, page(entry))]
         for path, text in (
-            (place, PROGRAM.format(entry)),
             *((f"share/man/man{section}/{title}.{section}", text) for title, text in pages),
             (f"share/bash-completion/completions/{name}", completion(entry)),
         ):
@@ -165,11 +152,11 @@ def main(root: Path) -> None:
 
 
 def write(root: Path, path: str, text: str) -> None:
-    """Write a file below the package's /usr."""
-    file = root / "usr" / path
+    """Write a file below the prefix."""
+    file = root / path
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text, "utf-8")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main()
