@@ -21,9 +21,12 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     if state.view is not None and state.channel.change is None:
         yield answers.statement_deadline(state)
     yield from (due for due in (crossing.statement_due(state), storage.keyless_deadline(state)) if due is not None)
+    if views.awaits_fence_effect(state):
+        yield state.channel.since + views.DEVICE_SECONDS
     yield from state.driver.deadlines(state)
     for fence in state.fences.values():
         yield fence.due
+    yield from state.fencing.calls.orphans.values()
     for since in state.away.values():
         yield since + grace
     yield from (out.due for out in state.evictions.values())

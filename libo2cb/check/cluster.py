@@ -126,7 +126,10 @@ def check_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
             "daemons", what, lines.get("do", "ocfs2_ctl status")
         )
     for peer in (peer for peer in (facts.ocfs2.nodes if facts.ocfs2 else ()) if peer.earlier_release):
-        what = f"{peer.name} runs an earlier release, so it is not safe to remove a failed node or to change fencing"
+        what = (
+            f"{peer.name} runs an earlier release: the new fencing rules hold only when all nodes are updated, and"
+            " until then it is not safe to remove a failed node or to change fencing"
+        )
         yield note("daemons", what, f"update ocfs2-controld on {peer.name}")
     if not found:
         yield passed("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

@@ -10,7 +10,10 @@ from libo2cb.fence.runner import execute
 from libo2cb.fence.secret_file import DeviceError
 
 MAX_OUTPUT_BYTES: Final = 16 * 1024 * 1024
-_STORAGE_AGENTS: Final = frozenset({"fence_scsi", "fence_mpath"})
+_STORAGE_AGENTS: Final = frozenset(
+    {"fence_scsi", "fence_mpath", "fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_sanbox2"}
+)
+"""The ClusterLabs agents that cut a node off and leave it running."""
 _ENABLED: Final = ("fencing-enabled", "stonith-enabled")
 """Pacemaker 3.0.2 has renamed the option, and prefers the new name."""
 

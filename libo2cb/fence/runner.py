@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Final
 
+from libo2cb.fence import call_lock
 from libo2cb.fence.proof import Proof
 from protocol.frozen import frozen
 
@@ -111,7 +112,13 @@ def execute(
                 theirs.callback(os.close, stdin)
                 os.pwrite(stdin, given, 0)
             process = subprocess.Popen(  # noqa: S603 (the operator's own command)
-                (*_EXEC, *command), stdin=stdin, stdout=writing, stderr=writing, env=environment, start_new_session=True
+                (*_EXEC, *command),
+                stdin=stdin,
+                stdout=writing,
+                stderr=writing,
+                env=environment,
+                start_new_session=True,
+                pass_fds=call_lock.INHERITED.get(),
             )
         except (OSError, ValueError) as error:
             return FenceResult(None, "", time.monotonic() - begun, f"{title} cannot be run: {error}")

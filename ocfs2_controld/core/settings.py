@@ -2,6 +2,7 @@
 
 from enum import Enum, auto
 
+from libo2cb.fence.proof import STOPS, FenceEffect
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from ocfs2_controld.core.driver import Driver
 from protocol.frozen import frozen
@@ -41,6 +42,8 @@ class Settings:
         fence_attempt: what messages call one run of the fence method.
         machine: a hash of the machine id; empty if there is none.
         fence_agents: the names of the agents in the configuration; None if this node fences nobody by itself.
+        fence_effect: what a fence may do to this node, until the fence method knows better.
+        fence_call_seconds: how long another node's fence call is taken to go on after its daemon has left.
     """
 
     boot: str
@@ -66,3 +69,5 @@ class Settings:
     fence_attempt: str = "fence command"
     machine: str = ""
     fence_agents: tuple[str, ...] | None = None
+    fence_effect: FenceEffect = STOPS
+    fence_call_seconds: float = 0.0

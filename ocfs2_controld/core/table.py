@@ -36,6 +36,7 @@ from protocol.group import (
     Join,
     Leave,
     Lost,
+    NotFenced,
     Phase,
     Refuse,
     Slow,
@@ -48,7 +49,17 @@ from protocol.group import (
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 
 TaggedMessage: TypeAlias = (
-    GroupMessage | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye | Watching | Slow
+    GroupMessage
+    | Fenced
+    | FenceBegun
+    | FenceFailed
+    | CanFence
+    | Lost
+    | Identify
+    | Goodbye
+    | Watching
+    | Slow
+    | NotFenced
 )
 """A message that is valid only in the membership change in which it was sent."""
 Rule: TypeAlias = Callable[[Group, Life, TaggedMessage], Group]
@@ -408,7 +419,7 @@ def apply(table: GroupTable, ring: Ring, sender: Life, message: TaggedMessage) -
     """
     before = table
     match message:
-        case Goodbye() | Identify() | CanFence() | Watching() | Slow():
+        case Goodbye() | Identify() | CanFence() | Watching() | Slow() | NotFenced():
             return table
         case Fenced():
             dead = [x for x in proven_dead(message) if x not in table.fenced]

@@ -10,7 +10,7 @@ from libo2cb.events import Event, log
 from libo2cb.wording import shown
 from ocfs2_controld.core import answers
 from ocfs2_controld.core.events import Call as KernelCall
-from ocfs2_controld.core.fencing import MACHINES_MINOR
+from ocfs2_controld.core.fencing import CALL, MACHINES_MINOR
 from ocfs2_controld.core.filesystem import Details, Local, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -135,6 +135,8 @@ def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
             ready = state.fencing.join_obstacle is None and not state.fencing.awaits_disk_test(local.since)
             if ready and Withdraw(fs) not in state.in_flight and s.send(Join(fs)):
                 s.do(log(Event.JOIN_ASKED, fs=fs))
+        case Usage.JOINING if waits and me not in g.members and CALL in state.fencing.unready:
+            s.send(Withdraw(fs))  # it asked before it knew of the call, and asks again afterwards
         case Usage.WITHDRAWING if waits or Join(fs) in state.in_flight:
             s.send(Withdraw(fs))
         case Usage.LEAVING if me in g.members:
@@ -181,6 +183,8 @@ def _may_start(state: State, g: Group) -> bool:
     that are down have done neither.
     """
     if not quorum.may_run(state, g) or state.table is None:
+        return False
+    if (awaited := state.fencing.self_check.awaited) and any(x.node in awaited for x in g.members):
         return False
     stopped = not g.away and not g.unstopped
     return g.phase is Phase.START or (stopped and set(g.lost) <= set(state.table.fenced))

@@ -6,27 +6,13 @@ back knowing nothing, and treat A as unfenced. So F runs on, and may START to dr
 and the recovery from a lost member still need quorum.
 """
 
-from typing import Final
-
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.votes import excused_by
 from ocfs2_controld.fence import storage
 from ocfs2_controld.group.stop import reset_node, stop_all, stop_group
 from protocol.frozen import replace
 from protocol.group import Group
-
-RUNS_WITHOUT_QUORUM: Final = 3
-"""The first minor version of the group protocol with this rule."""
-
-
-def excused_by(state: State) -> list[int]:
-    """The nodes that have shut down cleanly, if only their votes are missing for quorum; else none."""
-    engine = state.engine
-    if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or state.minor < RUNS_WITHOUT_QUORUM:
-        return []
-    configured = {n.number for n in engine.nodes}
-    gone = (state.clean & configured) - engine.members
-    return sorted(gone) if engine.votes.has_quorum(engine.members | gone, configured) else []
 
 
 def may_run(state: State, g: Group) -> bool:

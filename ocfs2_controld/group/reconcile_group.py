@@ -7,7 +7,7 @@ Statements: who is still a member, who is lost, whose claim is stale, and whethe
 from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
-from ocfs2_controld.core.fencing import MACHINES_MINOR
+from ocfs2_controld.core.fencing import MACHINES_MINOR, SELF_CHECK_MINOR
 from protocol.frozen import frozen, replace
 from protocol.group import Claim, Group, GroupTable, Inside, Phase, StartName, Statement
 from protocol.identity import UNKNOWN_BOOT, Life
@@ -270,6 +270,8 @@ def missed_nobody(winner: Statement, g: Group, fs: str, known: Facts) -> bool:
     could have missed a quorate partition. But nobody starts F without A's STOP or A's fence, and A is alive: F needs no
     second fence of D. A first mount still does, and so does a group that is known here only from a non-member.
     """
+    if winner.opaque and known.minor >= SELF_CHECK_MINOR:
+        return False  # it may be alive and fenced, and cannot ask
     claim = winner.claims.get(fs)
     member = claim is not None and claim.inside is Inside.MEMBER and winner.life in g.members
     return member and known.members_know_writers
@@ -286,6 +288,7 @@ def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tup
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))
     same_ring = any(known.statements[x].inheritance.settled is not None for x in members)
     sure = known.members_know_writers and (sole or (same_ring and known.minor >= MACHINES_MINOR))
+    sure = sure and not (known.minor >= SELF_CHECK_MINOR and any(known.statements[x].opaque for x in members))
     lost = tuple(sorted({*out, *known.linked_by(members, fs), *(() if sure else known.doubted)}))
     unstopped = members if known.minor >= RUNS_ON else ()
     return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=unstopped), out

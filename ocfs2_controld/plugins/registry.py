@@ -68,6 +68,12 @@ PLUGINS: Final = (
         "status does not show whether the quorum device votes",
     ),
     PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _tests_fencing, "fence devices are not tested"),
+    PluginSpec(
+        "own_devices",
+        "fence.own_devices:OwnDevicesWatch",
+        _tests_fencing,
+        "this node cannot find out whether it was fenced, so its volumes may stay stopped after a partition",
+    ),
     # After fence_monitor, to whose part of the report it adds.
     PluginSpec(
         "reservations", "plugins.reservations.plugin:Reservations", _has_fence_devices, "SCSI keys are not watched"

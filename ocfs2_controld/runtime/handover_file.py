@@ -12,13 +12,14 @@ from typing import Final
 
 from libo2cb.daemon.logs import Logger
 from libo2cb.events import Event, log
+from libo2cb.fence import call_lock
 from libo2cb.files import replace_file
 from libo2cb.threads import Worker
 from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import lost_lives
 from ocfs2_controld.fence import handover
-from protocol.frozen import FrozenMap
+from protocol.frozen import FrozenMap, replace
 from protocol.group.from_json import inheritance_from_json, lives_from_json, machines_from_json
 from protocol.group.to_json import inheritance_to_json, lives_to_json, machines_to_json
 from protocol.identity import Ring
@@ -46,7 +47,12 @@ def encode(notes: Handover, boot: str, epoch: float) -> str:
         "clean": sorted(notes.clean),
         "fenced_boots": lives_to_json(sorted(notes.fenced_boots)),
     }
-    return json.dumps(content)
+    optional = {
+        "orphans": [[*call, epoch + until] for call, until in notes.orphans.items()],
+        "unsure": notes.unsure,
+        "unfenced": lives_to_json(sorted(notes.unfenced)),
+    }
+    return json.dumps(content | {name: value for name, value in optional.items() if value})
 
 
 def decode(content: bytes, boot: str, epoch: float) -> Handover:
@@ -66,6 +72,9 @@ def decode(content: bytes, boot: str, epoch: float) -> Handover:
             without_quorum_since=None if since is None else since - epoch,
             clean=frozenset(map(int, data["clean"])),
             fenced_boots=frozenset(lives_from_json(data.get("fenced_boots", []))),
+            orphans=FrozenMap({(int(by), int(node)): until - epoch for by, node, until in data.get("orphans", [])}),
+            unsure=data.get("unsure", False) is not False,
+            unfenced=frozenset(lives_from_json(data.get("unfenced", []))),
         )
     except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return NO_HANDOVER
@@ -89,6 +98,9 @@ class HandoverFile:
         self._epoch = epoch
         with suppress(OSError):
             self._saved = decode(await self._worker.do(self._read), self._logger.origin.boot, epoch)
+        with suppress(OSError):
+            calls = await self._worker.do(partial(call_lock.targets, self._path.parent))
+            self._saved = replace(self._saved, calls=calls)
         return self._saved
 
     def _read(self) -> bytes:

@@ -6,11 +6,12 @@ from libo2cb.status.reason import FENCE_HELD, Reason, action, waiting
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.events import FencingReadiness
-from ocfs2_controld.core.fencing import Hold, HoldCause
+from ocfs2_controld.core.fencing import CALL, Hold, HoldCause
 from ocfs2_controld.core.machines import is_displaced, name_of
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
+from protocol.group import Group
 from protocol.identity import Life
 
 _JOIN_DELAYS = (HoldCause.QUORUM_REGAINED, HoldCause.UNOBSERVED)
@@ -25,7 +26,29 @@ def join_obstacle(state: State) -> Reason | None:
 def _unready(state: State, obstacle: FencingReadiness, why: str) -> Reason:
     if state.fencing.self_fenced:
         return action("self_fenced", why, obstacle.do)
+    if obstacle.method == CALL:
+        return waiting("fence_call_pending", why)
     return action("fencing_not_ready", why, obstacle.do) if obstacle.do else waiting("fencing_starting", why)
+
+
+def self_check_wait(state: State, g: Group, now: float) -> Reason | None:
+    """Return the wait for a member that has to ask its own ports and keys; None if there is none."""
+    check, me = state.fencing.self_check, state.engine.local
+    awaited = [x.node for x in g.members if x.node in check.awaited]
+    if not awaited:
+        return None
+    who = "this node" if me in awaited else state.engine.name(awaited[0])
+    why = f"an answer from the fence devices of {who}, which may have been fenced while it was away"
+    since = max(check.since, state.engine.quorate_since or 0.0)
+    if me in awaited and check.unsure and check.silence:
+        why = f"{why}: {check.silence}"
+    elif not state.has_quorum or now < since + state.settings.grace_seconds:
+        return waiting("own_fence_check", why)
+    if me not in awaited:
+        repair = f"see ocfs2_ctl status on {who}"
+    else:
+        repair = "run ocfs2_ctl fence unfence" if state.fencing.key_lost else "restore its access to those devices"
+    return action("own_fence_unknown", why, f"{repair}; or reset {who} with reboot -ff, and let it boot")
 
 
 def fence_delay(state: State, life: Life, now: float) -> Reason | None:

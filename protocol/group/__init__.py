@@ -43,6 +43,14 @@ table, are used only in a change in which all members support it. In 1.4:
 - `holds` reach the daemons that did not see their cause.
 - Of two nodes, a `patient` one waits for the other's fence call to end (ocfs2_controld/core/crossing.py).
 - Watching updates the sbd disks in the sender's machine. Slow gives the sender more time for a START.
+
+In version 1.5 an absent node counts as writing until that is disproved. Its message NotFenced, and what `opaque` does
+to the table, are used only in a change in which all members support it. In 1.5:
+
+- A Statement has `doubt` unless its sender can prove that nobody has mounted without it. That includes `minority`.
+- The target of a Statement's `calls` or `orphans` joins nothing. A FenceFailed for its present boot ends such a call.
+- The groups of an `unsure` member wait for its NotFenced, unless all other configured nodes list it as `unfenced`.
+- The groups of an `opaque` member wait for the fence of the absent nodes that nobody vouches for.
 """
 
 from protocol.group.codec import (
@@ -78,6 +86,8 @@ from protocol.group.messages import (
     Lost,
     Machine,
     Message,
+    NotFenced,
+    OrphanedCall,
     Refuse,
     Slow,
     Started,
@@ -123,6 +133,8 @@ __all__ = [
     "Lost",
     "Machine",
     "Message",
+    "NotFenced",
+    "OrphanedCall",
     "Phase",
     "Refuse",
     "Slow",

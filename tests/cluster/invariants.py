@@ -205,10 +205,8 @@ class InvariantCluster(SimulatedCluster):
         """Invariants 6 and 11: a fence needs quorum, and never hits a node's new boot."""
         if self._lacks_quorum(node):
             raise InvariantViolation(f"invariant 6: n{node.number} fences without quorum")
-        engine = self.engine.engines[node.number]
-        lowered = engine.ring == node.ocfs2.channel.ring and not self.engine._quorate(engine.members)
         # With two_node only a daemon that has seen the votes being lowered can know.
-        if lowered and not self.engine.two_node and not self._is_requested(node, life):
+        if self._has_lowered_votes(node) and not self.engine.two_node and not self._is_requested(node, life):
             raise InvariantViolation(
                 f"invariant 23: n{node.number} fences by itself, with quorum from lowered expected votes"
             )
@@ -217,6 +215,10 @@ class InvariantCluster(SimulatedCluster):
             raise InvariantViolation(
                 f"invariant 11: n{node.number} fences n{life.node} although it knows of its new boot"
             )
+
+    def _has_lowered_votes(self, node: SimNode) -> bool:
+        engine = self.engine.engines[node.number]
+        return engine.ring == node.ocfs2.channel.ring and not self.engine._quorate(engine.members)
 
     def _is_requested(self, node: SimNode, life: Life) -> bool:
         """Whether an operator has asked for this fence."""

@@ -91,6 +91,7 @@ class SimNode:
     ocfs2_inbox: list[ocev.Event] = field(default_factory=list)
     ocfs2_pid: int = 0
     handover: Handover = NO_HANDOVER
+    restarted: bool = False
     paused: set[str] = field(default_factory=set)
     o2cb_inbox: list[o2ev.ControllerEvent] = field(default_factory=list)
     connection: int = 0
@@ -181,6 +182,7 @@ class Machines:
         self.join_delay = 0.0
         self.restart = 0.0
         self.fence_delay = 0.0
+        self.call_seconds = 0.0
         self.mount_seconds = 300.0
         self.join_seconds = 10.0
         self.report_after = 5.0
@@ -272,6 +274,7 @@ class Machines:
             join_delay_seconds=self.join_delay,
             restart_seconds=self.restart,
             fence_delay_seconds=self.fence_delay,
+            fence_call_seconds=self.call_seconds,
             mount_seconds=self.mount_seconds,
             setup=self.setup,
             driver=DLM if self.driver == "dlm" else LINKS,
@@ -287,7 +290,19 @@ class Machines:
         self.engine.join(number, OCFS2, node.ocfs2_pid)
 
     def _begin(self, node: SimNode, settings: Settings) -> OcState:
-        return ocfs2_controller.begin(settings, node.handover)
+        return ocfs2_controller.begin(settings, replace(node.handover, calls=self._running_calls(node)))
+
+    def _running_calls(self, node: SimNode) -> frozenset[int]:
+        """The targets of this node's fence calls, as their locks show them to a daemon that has not begun them."""
+        return frozenset(target for actor, target in self.fences if actor == node.number and node.restarted)
+
+    def _report_ended_calls(self, number: int) -> None:
+        node = self.nodes[number]
+        if node.ocfs2 is not None and (ended := node.ocfs2.fencing.calls.inherited - self._running_calls(node)):
+            self.ocfs2(number, *map(ocev.InheritedCallEnded, sorted(ended)))
+
+    def _handover_of(self, node: SimNode) -> Handover:
+        return handover.leave(node.ocfs2)
 
     def _found(self, node: SimNode) -> list[ocev.Event]:
         """The kernel state that a starting daemon reads."""
@@ -323,7 +338,8 @@ class Machines:
         """SIGKILL: its descriptors are closed, including those still in its socket, and its clients see EOF."""
         node = self.nodes[number]
         if node.ocfs2 is not None:
-            node.handover = handover.leave(node.ocfs2) if self.hands_over else NO_HANDOVER
+            node.restarted = True
+            node.handover = self._handover_of(node) if self.hands_over else NO_HANDOVER
         node.ocfs2 = None
         self.fact(number, Process.KILLED, daemon=OCFS2)
         node.paused.discard(OCFS2)

@@ -110,9 +110,13 @@ class SimulatedCluster(Executors):
                 self.narrate(f"n{target} is switched off")
                 self.power_off(target)
             text = text or "verified off"
-        self.ocfs2(
+        self._report_fence(
             actor, ocev.FenceDone(target, ocev.Proof.OFF if ok else ocev.Proof.NOTHING, text or "connection timed out")
         )
+
+    def _report_fence(self, actor: int, result: ocev.FenceDone) -> None:
+        self.ocfs2(actor, result)
+        self._report_ended_calls(actor)
 
     def _o2cb_reads(self, node: SimNode) -> None:
         message = node.to_o2cb.popleft()

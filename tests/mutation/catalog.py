@@ -233,8 +233,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "start-without-quorum",
         "invariant 6, condition quorum",
         GROUPWORK,
-        "    if not quorum.may_run(state, g) or state.table is None:\n        return False\n    stopped",
-        "    if state.table is None:\n        return False\n    stopped",
+        "    if not quorum.may_run(state, g) or state.table is None:\n",
+        "    if state.table is None:\n",
     ),
     _m(
         "start-without-fencing",
@@ -261,8 +261,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "the-ring-is-known-after-a-death",
         "rule ring",
         VIEWS,
-        "ring = None if any(why is Reason.NODEDOWN for _, why in event.left) else state.channel.ring",
-        "ring = state.channel.ring",
+        "ring=None, witness=False",
+        "witness=False",
     ),
     _m(
         "an-old-start-is-answered-for-a-new-one",

@@ -35,7 +35,7 @@ OF_DLM = (
     Mutation(
         "keep-running-despite-missing-nodes",
         "invariant 6, rule last",
-        "ocfs2_controld/group/quorum.py",
+        "ocfs2_controld/core/votes.py",
         "gone = (state.clean & configured) - engine.members",
         "gone = configured - engine.members",
     ),

@@ -8,6 +8,7 @@ from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import votes_lowered
 from protocol.frozen import FrozenMap
+from tests.cluster.own_devices import FABRICS, SwitchPorts
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.simulated import Choice, SimNode
 from tests.search.checks import InvariantViolation
@@ -125,8 +126,44 @@ class ReservationsModel(Reservations, OperatorModel):
         return not self.san.calls and not self.choices() and super().at_rest()
 
 
+class PortsModel(SwitchPorts, OperatorModel):
+    """The same model, with fencing at switch ports."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        super().__init__(scenario)
+        for n in scenario.silent:
+            self.set_ports(n, silent=FABRICS)
+
+    @property
+    def beside(self):
+        return self.truth, self.through, self.switches
+
+    @beside.setter
+    def beside(self, saved):
+        self.truth, self.through, self.switches = saved
+
+    def _faults(self) -> Iterator[Option]:
+        """A silent switch is repaired, unless all nodes are in service: then the cluster must do without it."""
+        yield from super()._faults()
+        if self.scenario.prelude or self.scenario.budget._replace(stop=0, kill_c=0) != Budget():
+            yield from (Option(("repair", str(n))) for n in sorted({n for n, _ in self.switches.silent}))
+
+    def _take(self, choice: Choice) -> None:
+        match choice:
+            case ("repair", n):
+                self.set_ports(int(n), silent="")
+            case _:
+                super()._take(choice)
+        self._let_kernels_go_on()
+
+    def at_rest(self) -> bool:
+        return not self.choices() and super().at_rest()
+
+
 def model_of(scenario: Scenario) -> SearchModel:
     """Return the model of a scenario, in its initial state."""
+    if scenario.ports:
+        return PortsModel(scenario)
     if scenario.luns:
         return ReservationsModel(scenario)
     return OperatorModel(scenario) if scenario.dlm else SearchModel(scenario)

@@ -86,6 +86,8 @@ class Scenario:
         withdrawing: every unmount is a withdraw of GFS2.
         wanted: the filesystem that new mounts use.
         luns: the number of shared disks, fenced by reservations; 0 for fencing by power.
+        ports: a fence closes the switch ports of its target.
+        silent: the nodes whose own ports do not answer them, until some later time.
         one_log: the membership is that of the O2CB engine.
     """
 
@@ -112,6 +114,8 @@ class Scenario:
     wanted: str = "F"
     luns: int = 0
     withdrawing: bool = False
+    ports: bool = False
+    silent: tuple[int, ...] = ()
     one_log: bool = False
 
 

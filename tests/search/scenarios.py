@@ -360,6 +360,11 @@ def _duel(name: str, about: str, budget: Budget, luns: int = 1, **more: Any) -> 
     return _fencing(name, about, 2, budget, (1, 2), luns=luns, two_node=True, **_APART, **more)
 
 
+def _ports(name: str, about: str, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
+    """Three nodes fence at switch ports, and those of n1 do not answer it."""
+    return _fencing(name, about, 3, budget, mounted, ports=True, silent=(1,), fast_network=True, **more)
+
+
 _APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
 _N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
 # These scenarios cover the order of commands to the disks. `duel` covers all message orders, without a further fault.
@@ -394,6 +399,25 @@ FENCING = (
         (1, 2, 3),
         luns=1,
         **_FAST,
+    ),
+    _ports("ports", "one of three is cut off, and its ports are closed", Budget(cut=1), (1, 2)),
+    _ports(
+        "ports-hidden",
+        "n1 was fenced with its mount, n3 has mounted and is cut off, and n2 boots beside n1",
+        Budget(back=1, mount=1, kill_c=1),
+        (1,),
+        prelude=(("cut", "1", ""), ("mount", "3"), ("off", "2", ""), ("cut", "3", "")),
+        held=frozenset(("n1 ask",)),
+        victims=(2,),
+        killed=(1,),
+    ),
+    _ports("ports-restart", "corosync is restarted twice beside a switch that never answers", Budget(stop=2), (1, 2)),
+    _ports(
+        "ports-restart-absent",
+        "the same with n3 off, and the switch answers late",
+        Budget(stop=2),
+        (1, 2),
+        prelude=(("off", "3", ""),),
     ),
 )
 

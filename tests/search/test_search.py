@@ -101,7 +101,7 @@ def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
         return ring is not None and real(blind, g)
 
     monkeypatch.setattr(phases, "_may_start", may_start)
-    assert "invariant 6" in _first("group3-cut-one-side")
+    assert "invariant 6" in _first("dlm-group3-cut-one-side", mounted=(3,))
 
 
 def test_a_removal_that_ignores_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -171,9 +171,9 @@ def test_a_node_that_does_not_leave_in_time_is_evicted_by_the_engine(monkeypatch
     assert 3 in evicted
 
 
-def _first(name: str) -> str:
+def _first(name: str, **changes) -> str:
     """The trace of the first violation."""
-    scenario = SCENARIOS[name]
+    scenario = replace(SCENARIOS[name], **changes)
     result = search(scenario, 50_000, first_only=True)
     assert result.findings, f"no violation found in {result.states} states"
     return describe(scenario, result.findings[:1])

@@ -1,7 +1,8 @@
 """Seeded runs that mix failures with what administrators do, with every fence method and the default time-outs.
 
 A run has a few episodes. Each begins with a stable cluster, lets up to four events happen within seconds or even steps
-of each other, and then has an operator repair what is broken. The checks are in cluster/healthy_nodes.py.
+of each other, and then has an operator repair what is broken. maintenance.py has longer episodes.
+The checks are in cluster/healthy_nodes.py.
 """
 
 import random
@@ -10,12 +11,17 @@ from libo2cb.sandbox.engine.model import Activity
 from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
+from tests.cluster.own_devices import FABRICS
+from tests.cluster.previous_release import MixedReleases
 from tests.cluster.reservations import blank
-from tests.cluster.simulated import O2CB, OCFS2
+from tests.cluster.simulated import CLUSTER, O2CB, OCFS2
+from tests.cluster.votequorum import LastManStanding, QuorumDevice
 from tests.simulation.fencing import StorageFaults
+from tests.simulation.maintenance import Maintenance
 from tests.simulation.scheduler import STEPS, at_rest, begin, settle
 
 MOST_NODES = 5
+_CHANGEABLE = (Method.POWER, Method.SBD, Method.PORT, Method.MANUAL)
 RESTART_SECONDS = 10.0
 """How long a routine restart may last. Two in a row still end within the default time-outs."""
 
@@ -98,6 +104,35 @@ class Administration(StorageFaults):
         self._later(n, seconds, lambda: self.on_resume(n, singleton=True))
         return True
 
+    def on_suspend(self, n):
+        """A virtual machine is paused until `resume`, which may take it straight into the others' ring."""
+        if not self._up(n):
+            return False
+        self.cluster.harm(n, "paused")
+        self.cluster.engine.hang(n)
+        return True
+
+    def on_close_one_port(self, n):
+        """As after a bad cable. The node works on through its other port."""
+        host = self.cluster.hosts[n]
+        host.closed |= {FABRICS[0]}
+        return host.in_force is Method.PORT
+
+    def on_silent_ports(self, n, fabrics, seconds):
+        """These switches do not answer this node about its own ports."""
+        host = self.cluster.hosts[n]
+        host.silent = frozenset(fabrics)
+        self.cluster.after(seconds, lambda: setattr(host, "silent", frozenset()))
+        return host.in_force is Method.PORT
+
+    def on_device_times(self, longest, first_level_hangs):
+        """Until the next repair. Two nodes keep fast devices, since a fence that outlasts `delay` may cost both."""
+        w = self.cluster
+        if w.engine.two_node and len(w.configured) == 2:
+            return False
+        w.device_seconds, w.first_level_hangs = longest, first_level_hangs
+        return True
+
     def on_slow_disk(self, n, seconds):
         """The commands of this node's SCSI fences take long."""
         self.cluster.held.add(f"n{n} agent")
@@ -119,6 +154,25 @@ class Administration(StorageFaults):
         killed = [daemon for daemon in daemons if daemon not in self._node(n).paused and self.on_kill(n, daemon)]
         self._later(n, seconds, lambda: [self.on_start(n, daemon) for daemon in killed])
         return bool(killed)
+
+    def on_install(self, n):
+        """The node's next daemon is of this release."""
+        was_outdated = n in self.cluster.outdated
+        self.cluster.outdated -= {n}
+        return was_outdated
+
+    def on_shut_down(self, n):
+        if not self._up(n) or self._node(n).ocfs2 is None:
+            return False
+        for fs in "FG":
+            self.on_umount(n, fs, silent=False)
+        self.on_seconds(1.0)
+        self.on_signal(n, OCFS2, "SIGTERM")
+        self.on_seconds(1.0)
+        if self._up(n):
+            self.cluster.engine.stop_engine(n)
+        self.on_power_loss(n, connecting=False)
+        return True
 
     def on_restart_corosync(self, n, seconds):
         if not self._up(n):
@@ -175,6 +229,8 @@ class Administration(StorageFaults):
         if len(w.configured) == MOST_NODES or not self._is_whole():
             return False
         n = min(set(range(1, MOST_NODES + 1)) - set(w.configured))
+        if not w.hands_over and any(stray.life.node == n for stray in w.strays):
+            return False  # with all handovers lost, nothing tells the new machine from the old one
         name = w.hosts[n].name if same_name and n in w.hosts else f"n{n}.{len(w.addresses)}"
         w.add_host(n, name, w.hosts[w.configured[0]].method)
         self.on_steps(w.random.choice((0, 50)))
@@ -184,6 +240,8 @@ class Administration(StorageFaults):
     def on_repair(self):
         """The operator repairs the network, does what status asks for, and mounts again."""
         w = self.cluster
+        for n in w.configured:
+            self.on_resume(n, singleton=False)
         self.on_seconds(CALL_SECONDS)
         self.on_heal()
         for _ in range(4):
@@ -203,6 +261,7 @@ class Administration(StorageFaults):
                 break
         at_rest(w)
         w.came_to_rest()
+        self.on_device_times(8.0, 0.0)
         return True
 
     def _is_busy(self):
@@ -236,12 +295,27 @@ class AdministrationRun:
         drawn = r.choice((2, 2, 3, 3, 3, 4, 5))
         self.seed, self.size, self.steps = seed, size or drawn, steps
         self.trace, self.decisions = [], []
-        self.method = r.choice((*Method, Method.SCSI))
-        options = {"narrate": self.trace.append, "two_node": r.random() < 0.8, "recorded": recorded}
-        self.cluster = w = HealthyNodes(self.size, self.method, seed, **options)
+        # Two nodes that both have quorum cannot be fenced safely by a script that leaves its target running.
+        self.method = r.choice((*_CHANGEABLE, Method.PORT, Method.SCSI, Method.SCSI, Method.SCRIPT))
+        two_node = r.random() < 0.8 and self.method is not Method.SCRIPT
+        options = {"narrate": self.trace.append, "two_node": two_node, "recorded": recorded}
+        self.cluster = w = MixedReleases(self.size, self.method, seed, **options)
+        self._choose_quorum()
+        w.hands_over = r.random() < 0.8
+        self.beside_older = r.random() < 0.15
+        if self.beside_older:
+            w.outdated = frozenset(self._some_nodes())
+        w.spares_new_boots = w.fails_half_way = not self.beside_older
         w.san = blank(r.choice((1, 2)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
         self.faults = Administration(w, self.trace.append)
+
+    def _choose_quorum(self):
+        w = self.cluster
+        if self.size % 2 == 0 and self.random.random() < 0.35:
+            w.engine = QuorumDevice(w.configuration, name=CLUSTER)
+        elif self.size > 3 and self.random.random() < 0.4:
+            w.engine = LastManStanding(w.configuration, name=CLUSTER, clock=lambda: w.now)
 
     def fault(self, name, *args):
         self.decisions.append((name, *args))
@@ -251,7 +325,11 @@ class AdministrationRun:
         """Run. Raises InvariantViolation if an invariant is violated."""
         begin(self.cluster)
         for _ in range(self.random.choice((1, 2))):
-            self._episode()
+            # The previous release is known to fail the long episodes.
+            if self.random.random() < 0.5 and not self.beside_older:
+                self._maintenance()
+            else:
+                self._episode()
         self.conclude(self)
         return self.cluster.tally
 
@@ -260,6 +338,10 @@ class AdministrationRun:
         if run.decisions[-1:] != [("repair",)]:
             run.faults.apply("repair")
         run.cluster.finish()
+
+    def _maintenance(self):
+        self.fault("device times", *self.random.choice(((8.0, 0.0), (30.0, 0.0), (8.0, 40.0))))
+        Maintenance(self).play()
 
     def _episode(self):
         r, w = self.random, self.cluster
@@ -314,11 +396,13 @@ class AdministrationRun:
             if r.random() < corosync:
                 self.fault("restart corosync", n, self._pause())
             if r.random() < daemons:
+                if r.random() < 0.5:
+                    self.fault("install", n)
                 self.fault("replace", n, r.choice(((OCFS2,), (O2CB, OCFS2))), self._pause())
             self.fault("steps", r.choice((0, 10, 100)))
 
     def _change_method(self):
-        method = self.random.choice([str(x) for x in Method if x is not Method.SCSI])
+        method = self.random.choice([str(x) for x in _CHANGEABLE])
         for n in self.random.choice(((self.target,), self._some_nodes())):
             self.fault("change method", n, method)
 

@@ -40,6 +40,8 @@ from protocol.group import (
     Leave,
     Lost,
     Machine,
+    NotFenced,
+    OrphanedCall,
     Phase,
     Refuse,
     Slow,
@@ -188,6 +190,11 @@ statements = st.builds(
     inheritance=st.builds(Inheritance, many_lives, many_lives, st.none() | nodes),
     patient=st.booleans(),
     fenced=many_lives,
+    calls=nodes,
+    orphans=st.lists(st.builds(OrphanedCall, numbers, numbers, st.integers(0, 300)), max_size=3).map(tuple),
+    unsure=st.booleans(),
+    unfenced=many_lives,
+    opaque=st.booleans(),
 )
 words = st.one_of(
     statements,
@@ -208,5 +215,6 @@ words = st.one_of(
     st.builds(Lost, lives, texts),
     st.builds(Identify, identities),
     st.builds(Goodbye),
+    st.builds(NotFenced),
 )
 envelopes = st.builds(Envelope, st.none() | texts, st.lists(words, max_size=4).map(tuple))

@@ -5,15 +5,19 @@ from errno import ENOMEM
 from typing import Final
 
 from libo2cb.engine.port import ConfiguredNode
+from libo2cb.fence.proof import OPAQUE
 from o2cb_controld.events import Signal
+from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.events import ClientOpened, ClientRequest, Peer, SignalReceived
 from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.fence.calls import is_wanted
 from protocol.client import Fenced
 from protocol.handshake import Version
 from tests.cluster.reservations import blank
 from tests.cluster.simulated import O2CB, OCFS2, Choice, Client
 from tests.transcripts.cluster_output import (
     DlmTranscriptCluster,
+    PortsTranscriptCluster,
     ReservationsTranscriptCluster,
     TranscriptCluster,
     group,
@@ -86,6 +90,12 @@ class Interpreter:
                 self.settings["san"] = blank(int(count))
             case ["reservations"]:
                 self.kind = ReservationsTranscriptCluster
+            case ["ports"]:
+                self.kind = PortsTranscriptCluster
+            case ["ports", "by", "command"]:
+                self.kind, self.settings["effect"] = PortsTranscriptCluster, OPAQUE
+            case ["call", "seconds", seconds]:
+                self.settings["call_seconds"] = float(seconds)
             case ["mount", "seconds", seconds]:
                 self.settings["mount_seconds"] = float(seconds)
             case ["port", node, port]:
@@ -175,6 +185,16 @@ class Interpreter:
         else:
             self.cluster.ocfs2(number, SignalReceived(words[2]))
 
+    def _do_halt(self, words: list[str]) -> None:
+        for node in words:
+            for line in (f"signal {node} ocfs2 SIGTERM", f"engine {node} stop", f"fail {node}"):
+                self.command(line)
+
+    def _do_quietly(self, words: list[str]) -> None:
+        shown = len(self.cluster.lines)
+        self.command(" ".join(words))
+        del self.cluster.lines[shown:]
+
     def _do_shutdown(self, words: list[str]) -> None:
         self.cluster.engine.ask_shutdown(_number(words[0]))
 
@@ -204,6 +224,8 @@ class Interpreter:
                 e.hang(n)
             case "resume":
                 e.resume(n)
+            case "resume directly":
+                e.resume(n, singleton=False)
             case other:
                 raise TranscriptError(f"engine {other}")
 
@@ -284,7 +306,7 @@ class Interpreter:
         node.kernel = replace(node.kernel, pinned=node.kernel.pinned - {words[1]})
 
     def _do_refuse(self, words: list[str]) -> None:
-        self.cluster.nodes[_number(words[0])].refusals[words[1], words[2], ""] = ENOMEM
+        self.cluster.nodes[_number(words[0])].refusals[words[1], "".join(words[2:]), ""] = ENOMEM
 
     def _do_accept(self, words: list[str]) -> None:
         self.cluster.nodes[_number(words[0])].refusals.clear()
@@ -314,6 +336,18 @@ class Interpreter:
 
     def _do_timeout(self, words: list[str]) -> None:
         self.cluster.end_call([call.caller for call in self.cluster.san.calls].index(_number(words[0])))
+
+    def _do_ports(self, words: list[str]) -> None:
+        self.cluster.set_ports(_number(words[0]), **{words[1]: words[2:]})
+
+    def _do_level(self, words: list[str]) -> None:
+        w, caller, target = self.cluster, *map(_number, words)
+        state = w.nodes[caller].ocfs2
+        life = next(x for x, fence in state.fences.items() if x.node == target and fence.phase is FencePhase.RUNNING)
+        if is_wanted(state, life, w.now):
+            w.narrate(f"n{caller} ocfs2: tries the next level for n{target}")
+        else:
+            w.fence_done(w.fences.index((caller, target)), ok=False, text="the next level was not tried")
 
     def _do_wipe(self, _: list[str]) -> None:
         self.cluster.wipe()
@@ -385,7 +419,7 @@ def _choice(words: list[str]) -> Choice:
     daemon, _, stream = words[1].partition(".")
     if stream:
         return ("deliver", words[0][1:], {"o2cb": O2CB, "ocfs2": OCFS2}[daemon], stream)
-    one_word = words[1] in ("connect", "kernel", "uevent", "agent", "poll")
+    one_word = words[1] in ("connect", "kernel", "uevent", "agent", "poll", "ask")
     return (words[1] if one_word else " ".join(words[1:3]), words[0][1:])
 
 

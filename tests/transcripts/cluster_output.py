@@ -8,6 +8,7 @@ from ocfs2_controld.core.events import Event as ControllerEvent
 from protocol.group import GroupTable, Phase
 from tests.cluster.checked import CheckedCluster, InvariantViolation
 from tests.cluster.dlm.checked import DlmCheckedCluster
+from tests.cluster.own_devices import SwitchPorts
 from tests.cluster.reservations import Reservations
 from tests.cluster.simulated import SimNode, uuid
 from tests.transcripts.cluster_lines import own_line, plain, shared_line
@@ -98,6 +99,10 @@ class DlmTranscriptCluster(TranscriptCluster, DlmCheckedCluster):
                 del self.lines[-2]
         elif entry.event is Event.LOCKSPACE_ANSWERED and fields["errno"]:
             self._line(f"n{node.number} ocfs2: has refused {fields['fs']}: {fields['cause']}")
+
+
+class PortsTranscriptCluster(SwitchPorts, DlmTranscriptCluster):
+    """The same, with fencing at switch ports."""
 
 
 class ReservationsTranscriptCluster(Reservations, DlmTranscriptCluster):

@@ -4,7 +4,7 @@ A transcript is a text file of blocks: commands, a line "----", and the daemons'
 beginning with "#" are comments. The invariants are checked at each step, and once more at the end.
 
     set fencing none | manual          how failed nodes are fenced (by default by a command)
-    set grace | join delay | mount seconds | restart | fence delay | stagger SECONDS
+    set grace | join delay | mount seconds | restart | fence delay | call seconds | stagger SECONDS
     set two nodes | set locks          two_node quorum; also show the locks
     set no handover                    a daemon leaves nothing to its successor, as when /run is full
     set careful | set hasty            perform actions one by one; or a whole step at once (the default)
@@ -27,6 +27,8 @@ beginning with "#" are comments. The invariants are checked at each step, and on
     garble n1                          ocfs2_controld of n1 multicasts an undecodable message
     signal n1 ocfs2 SIGTERM | shutdown n1      ask a daemon or the engine to exit
     engine n1 crash | stop | begin stop | finish stop | start | start apart | merge | fast restart | hang | resume
+    engine n1 resume directly          into the others' ring, without one of its own
+    halt n2 n3                         a clean shutdown of idle nodes
     engine n1 start without waiting    as with two_node and wait_for_all: 0
     cut n1 n2 | n3 losing n2           the sides of the network; optionally the last messages of n2 are lost
     heal                               one network again
@@ -34,10 +36,12 @@ beginning with "#" are comments. The invariants are checked at each step, and on
     pin n1 n2 | unpin n1 n2            on n1, something besides links holds n2
     refuse n1 LINK n2 | accept n1      on n1, the kernel says ENOMEM
     fenced n2 | fence fails n2 | acknowledge n1 n2     the fencing device answers; an operator on n1 says n2 is off
+    level n1 n2                        a level of n1's fence of n2 fails, and it asks whether to try the next
     lower n1 | fence now n1 n2         an operator on n1 lowers the expected votes; asks for a fence of n2
     lie n1 n2                          the same acknowledgement while n2 is on; the checks excuse what n2 writes
     hold n1 ocfs2.channel | release ... | step ... [COUNT | until TEXT]
     wait SECONDS
+    quietly COMMAND                    its output is left out
     show F | show tree | show locks
 
 With `set driver dlm` all nodes have stock kernels. Then there are also:
@@ -53,6 +57,11 @@ With `set reservations` in its place they also fence by SCSI reservations, and f
     hold n1 agent | hold n1 poll       its fence calls get no further; its daemon does not read the disks
     timeout n1                         its fence call is cut short
     wipe | unfence n1                  the storage forgets all keys; an operator has n1 register again
+
+With `set ports` a fence closes a node's ports in the fabrics a and b; with `set ports by command` no daemon knows that:
+
+    ports n1 closed a | ports n1 silent a b    these of its ports are closed, or do not answer it; the others are not
+    hold n1 ask                        its own devices are slow to answer
 
 What can be held: ocfs2.channel, ocfs2.membership, o2cb.membership (the engine's events), "o2cb reads", "ocfs2 reads"
 (the socket between the two), "connect", and with `set careful` "o2cb acts" and "ocfs2 acts". What is held advances only

@@ -74,6 +74,7 @@ SHELLS = {
     "ocfs2_controld.core.plugin",
     "ocfs2_controld.runtime.plugin_host",
     "ocfs2_controld.fence.monitor",
+    "ocfs2_controld.fence.own_devices",
     "ocfs2_controld.fence.pacemaker_history",
     "ocfs2_controld.fence.readiness",
     "ocfs2_controld.plugins.grow.lvm",

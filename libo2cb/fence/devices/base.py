@@ -6,7 +6,8 @@ from collections.abc import Collection
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.method import FenceContext
-from libo2cb.fence.proof import Proof
+from libo2cb.fence.proof import OPAQUE, FenceEffect, Proof
+from libo2cb.fence.secret_file import DeviceError
 
 
 class Device(ABC):
@@ -49,6 +50,11 @@ class Device(ABC):
         """Whether its node keeps running when it is fenced, and must ask `is_cut_off` so as not to fence back."""
         return False
 
+    @property
+    def effect(self) -> FenceEffect:
+        """What a fence does to its node."""
+        return OPAQUE
+
     def unfence(self) -> None:
         """Switch the device on. Only called on the node itself."""
         self.agent.switch("on")
@@ -62,7 +68,7 @@ class Device(ABC):
 
     def is_cut_off(self) -> bool:
         """Whether the device says that it keeps its node from the storage. Only called on the node itself."""
-        return False
+        raise DeviceError(f"{self.agent.name} cannot be asked for its status", "use a fence agent that can")
 
     def fence_seconds(self) -> float | None:
         """How long a successful fence waits by design, not counting the agent's `delay`.

@@ -5,7 +5,7 @@ import time
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.evidence import Evidence, Trust
-from libo2cb.fence.proof import Proof
+from libo2cb.fence.proof import ASKABLE, OPAQUE, STOPS, FenceEffect, Proof
 from libo2cb.fence.secret_file import DeviceError
 
 _ALREADY_OFF = "Success: Already OFF"
@@ -39,6 +39,13 @@ class PowerDevice(Device):
     def is_switch_port(self) -> bool:
         """It is one if its node switches it on by itself, unless it is sbd."""
         return self.unfences and not self.agent.configured.is_sbd
+
+    @property
+    def effect(self) -> FenceEffect:
+        """Only a switch port leaves its node running."""
+        if not self.is_switch_port:
+            return STOPS
+        return ASKABLE if "status" in self.agent.metadata.actions else OPAQUE
 
     def fence(self) -> Proof:
         """Switch the node off, and verify it."""
@@ -74,6 +81,8 @@ class PowerDevice(Device):
 
     def is_cut_off(self) -> bool:
         """Only a switch port or the like can be off while its node runs."""
+        if self.effect == OPAQUE:
+            return super().is_cut_off()
         return self.is_switch_port and self.agent.status(quiet=True) == "off"
 
     def _is_on(self) -> bool:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Device
-from libo2cb.fence.proof import Proof
+from libo2cb.fence.proof import ASKABLE, FenceEffect, Proof
 from libo2cb.fence.scsi import record, rules
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, tool_of
 from libo2cb.fence.scsi.keys import Keys
@@ -40,6 +40,20 @@ class ReservationDevice(Device):
         if (found := record.load(self.context.run_dir)) is None:
             raise DeviceError("this node has not registered with the shared disks", "see ocfs2_ctl status")
         return found
+
+    @property
+    def effect(self) -> FenceEffect:
+        """The node keeps running, and can read the keys."""
+        return ASKABLE
+
+    def is_cut_off(self) -> bool:
+        """Read the disks afresh."""
+        own = self._record().own
+        readings = [disk.read() for disk in self._disks.values()]
+        answer = rules.is_cut_off(rules.observe(own, readings), readings)
+        if isinstance(answer, rules.Blocked):
+            raise DeviceError(answer.why, answer.do)
+        return answer
 
     def fence(self) -> Proof:
         """Remove keys, one at a time, until a reading of all disks proves the fence."""

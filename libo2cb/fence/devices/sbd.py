@@ -22,7 +22,7 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat
 from libo2cb.fence.devices.power import PowerDevice
 from libo2cb.fence.evidence import Trust
-from libo2cb.fence.proof import Proof
+from libo2cb.fence.proof import STOPS, FenceEffect, Proof
 from libo2cb.fence.secret_file import DeviceError
 
 _SET_UP: Final = "systemctl start sbd; if that does not help: ocfs2_ctl fence setup sbd DEVICE"
@@ -92,6 +92,11 @@ class SbdDevice(PowerDevice):
             lead = f"sbd needs {needed} of its {count} disks: " if count > 1 else ""
             raise DeviceError(lead + "; ".join(sorted(map(str, troubles))), troubles[0].do)
         return slots, troubles
+
+    @property
+    def effect(self) -> FenceEffect:
+        """The node is reset, although it has to clear its slot after each boot as it would open a port."""
+        return STOPS
 
     def fence(self) -> Proof:
         """Write "off" to each disk, read it back from a majority, and wait until the watchdog must have fired."""

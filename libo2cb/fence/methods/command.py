@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from libo2cb.daemon.program import why_not_runnable
 from libo2cb.fence.method import FenceMethod, Target
+from libo2cb.fence.proof import OPAQUE, STOPS, FenceEffect
 from libo2cb.fence.runner import FenceResult, execute
 from libo2cb.status import schema
 from libo2cb.status.check_line import CheckLine, failed, note
@@ -23,6 +24,11 @@ class CommandMethod(FenceMethod):
     description = schema.Fencing(
         kind="command", alone=True, title="command", sentence="a failed node is powered off by a command"
     )
+
+    @property
+    def assumed_effect(self) -> FenceEffect:
+        """A command may only close a port. The one that we know is the sandbox's own, which powers the node off."""
+        return STOPS if "libo2cb.sandbox.cli" in self.fencing.command else OPAQUE
 
     def fence(self, target: Target) -> FenceResult:
         """Run the command to its end. We cannot mask its secrets, so its output goes to the log alone."""

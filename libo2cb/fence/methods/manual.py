@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from libo2cb.engine.advice import UNSAFE
 from libo2cb.fence.method import USE_AGENTS, FenceMethod
+from libo2cb.fence.proof import STOPS, FenceEffect
 from libo2cb.status import schema
 from libo2cb.status.check_line import CheckLine, failed, note
 
@@ -17,6 +18,11 @@ class ManualMethod(FenceMethod):
         title="manual",
         sentence="an operator powers a failed node off and confirms that with ocfs2_ctl fence ack NODE",
     )
+
+    @property
+    def assumed_effect(self) -> FenceEffect:
+        """An acknowledgement means that the node is off."""
+        return STOPS
 
     def check_setup(self) -> Iterator[CheckLine]:
         """Say that recovery needs an operator."""
@@ -36,6 +42,11 @@ class NoFencing(FenceMethod):
         title="none (UNSAFE: a failed node may still write)",
         sentence="a failed node is assumed to be off without any check: UNSAFE, because it may still write",
     )
+
+    @property
+    def assumed_effect(self) -> FenceEffect:
+        """Nothing is done to the node, so there is nothing to ask or to wait for."""
+        return STOPS
 
     def check_setup(self) -> Iterator[CheckLine]:
         """Always fails."""

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.fence import pacemaker
 from libo2cb.fence.method import FenceMethod, Target
+from libo2cb.fence.proof import OPAQUE, STOPS, FenceEffect
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
@@ -69,6 +70,10 @@ class PacemakerMethod(FenceMethod):
     testable = True
     observes = True
 
+    def effect(self) -> FenceEffect:
+        """Pacemaker's storage devices leave the node running, and we cannot ask them."""
+        return OPAQUE if pacemaker.fence_setup(self.fencing.timeout).storage_devices else STOPS
+
     def fence(self, target: Target) -> FenceResult:
         """Look in the history, and else ask. Pacemaker merges our request with one of its own that is under way."""
         begun = time.monotonic()
@@ -76,6 +81,9 @@ class PacemakerMethod(FenceMethod):
             history = pacemaker.history(self.fencing.timeout).get(target.name.casefold(), pacemaker.History())
             if has_ended(self._baselines().get(target.name), target.boot, history):
                 return FenceResult(0, "already fenced by Pacemaker", time.monotonic() - begun)
+            if not self.context.is_wanted():
+                why = f"Pacemaker was not asked: {target.name} is back or fenced, or quorum is lost"
+                return FenceResult(None, why, time.monotonic() - begun, "not fenced")
             pacemaker.reboot(target.name, max(self.fencing.timeout, MIN_DEVICE_TIMEOUT))
         except DeviceError as trouble:
             return FenceResult(None, str(trouble), time.monotonic() - begun, "not fenced")

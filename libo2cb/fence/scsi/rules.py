@@ -188,6 +188,19 @@ def observe(own: Registration, readings: Sequence[Reading]) -> Registration:
     return replace(own, lost=own.lost | {each.disk for each in gone}, fenced=fenced)
 
 
+def is_cut_off(own: Registration, readings: Sequence[Reading]) -> bool | Blocked:
+    """Whether this node has been fenced, or why the disks do not tell. `own` is the result of `observe`.
+
+    A fence needs every disk, so one that still has the key, or has never been reserved, disproves it.
+    """
+    if own.fenced:
+        return True
+    readable = (each for each in readings if not each.error and each.disk not in own.lost)
+    if any(own.key in each.keys or not each.reserved for each in readable):
+        return False
+    return unreadable(readings) or Blocked(f"{readings[0].disk} does not have this node's key", UNFENCE)
+
+
 def registered(own: Registration, readings: Sequence[Reading]) -> Registration:
     """Note our key on the disks that show it, after a Register of these disks."""
     disks = {each.disk for each in readings if not each.error and own.key in each.keys}

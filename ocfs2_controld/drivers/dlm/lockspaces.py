@@ -19,7 +19,7 @@ from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone, PortTested
-from ocfs2_controld.core.filesystem import RefusedJoin, Usage
+from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -29,7 +29,7 @@ from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import check_limits
 from ocfs2_controld.mount.requests import set_usage
-from ocfs2_controld.status.reasons import fence_wait, mount_wait, unfenced
+from ocfs2_controld.status.reasons import engine_wait, fence_wait, mount_wait, unfenced
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Leave, Phase, Withdraw
@@ -75,8 +75,17 @@ def settle_join(s: Step) -> None:
     join = _note_progress(s, join)
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif state.local(join.fs).usage is Usage.IDLE and state.join_block is None and untested(state) is None:
+    elif _is_cleared(state.local(join.fs)) and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
+
+
+def _is_cleared(local: Local) -> bool:
+    """Whether nothing is left of an earlier lockspace of this name.
+
+    A's START fails, and the removal of its links is put off like any retry. Its program mounts again at once. The new
+    lockspace has no id yet, so it must not inherit the record that its setup is done.
+    """
+    return local.usage is Usage.IDLE and not local.region and not local.links
 
 
 def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
@@ -140,12 +149,17 @@ def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
     state, join = s.state, dlm_state(s.state).join
     if join is None or join.fs != fs:
         return
-    refused = RefusedJoin(fs, errno, why, do or mount_wait(state, fs, s.now).do, s.now)
+    refused = RefusedJoin(fs, errno, why, do or mount_wait(state, fs, s.now).do or _engine_advice(state), s.now)
     if state.local(fs).usage is Usage.JOINING:
         set_usage(s, fs, Usage.IDLE)
         kernel_calls.take_down(s, fs)
     _answer(s, fs, Waits.JOIN, errno, f"{why}; do: {refused.do}" if refused.do else why)
     update(state, refused_joins=(*dlm_state(state).refused_joins, refused)[-MAX_REFUSED:])
+
+
+def _engine_advice(state: State) -> str:
+    """The loss of quorum refuses a join before the membership change is complete, which has no remedy of its own."""
+    return reason.do if (reason := engine_wait(state)) else ""
 
 
 def takes_part(state: State, fs: str) -> bool:

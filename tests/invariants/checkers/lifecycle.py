@@ -238,6 +238,8 @@ class LongWaitsAreLogged(Rule):
         waits, key = self._of(fact), (what, fact.fs or fact.text("number"))
         if fact.mono is not None and key not in waits:
             waits[key] = _Wait(fact.order, fact.mono)
+            # A group that stops during its MOUNT is part of that wait, whose reason is not logged twice.
+            waits[key].named = (mount := waits.get(("MOUNT", key[1]))) is not None and mount.named
         return iter(())
 
     def end(self, fact: Fact) -> Iterator[Violation]:

@@ -3,8 +3,9 @@
 import pytest
 
 from tests.process.lab import O2CB, OCFS2, until
+from tests.real.corosync import cluster
 from tests.real.corosync.conftest import Shared, everywhere, runs_everywhere
-from tests.real.corosync.lab import Settings
+from tests.real.corosync.lab import RealLab, Settings
 
 pytestmark = pytest.mark.process
 
@@ -62,3 +63,33 @@ def test_the_majority_fences_the_minority_and_goes_on(shared: Shared) -> None:
         lab[name].ready()
         lab[name].mount(vm, "/fenced")
     runs_everywhere(lab, vm)
+
+
+@pytest.mark.apart
+def test_a_paused_node_does_not_vouch_for_what_happened_meanwhile():
+    """The paused n1 goes from its old ring with n2 straight into a new one with n2, which has rebooted."""
+    corosync = cluster.Settings(transport="knet", token=3000)
+    with RealLab.of(3, Settings(driver="dlm", join_delay=5.0, corosync=corosync)) as lab:
+        _, n2, n3 = lab.nodes.values()
+        volume = lab.volume("vm")
+        n2.mount(volume, "/vm")
+        lab.power_off("n3")
+        lab.rings(["n1", "n2"])
+        lab.rest()
+        lab.hang_engine("n1")
+        lab.cut(["n2"], ["n1"])  # a paused machine receives nothing, whereas a stopped process finds it queued
+        lab.rings(["n2"])
+        lab.power_on("n3")
+        n3.ready()
+        lab.rings(["n2", "n3"])
+        n3.mount(volume, "/vm")
+        lab.cut(["n2"], ["n3"], ["n1"])
+        lab.rings(["n2"], ["n3"])
+        lab.power_off("n2")
+        lab.power_on("n2")
+        n2.until_ocfs2("its daemon runs", lambda report: report.engine.up)
+        lab.cut(["n1", "n2"], ["n3"])
+        lab.resume_engine("n1")
+        lab.rings(["n1", "n2"])
+        n2.mount(volume, "/vm")
+        assert not lab.is_on("n3")

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from libo2cb.fence import call_lock
 from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
 from ocfs2_controld.fence import handover
 from ocfs2_controld.runtime.handover_file import FILE, HandoverFile, decode, encode
@@ -35,6 +36,23 @@ NOTES = Handover(
 def test_version_1_round_trips_unchanged():
     assert decode(VERSION_1, "b", 100.0) == NOTES
     assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1)
+
+
+def test_orphaned_calls_and_the_self_check_are_handed_over():
+    notes = replace(NOTES, orphans=FrozenMap({(2, 3): 40.0}), unsure=True, unfenced=frozenset({Life(2, "e")}))
+    assert decode(encode(notes, "b", 100.0).encode(), "b", 100.0) == notes
+
+
+def test_a_running_call_is_handed_over_even_without_the_file(tmp_path):
+    async def inherited_calls():
+        file = HandoverFile(tmp_path, SimpleNamespace(origin=SimpleNamespace(boot="b")))
+        inherited = await file.read(0.0)
+        await file.close()
+        return inherited.calls
+
+    with call_lock.held(tmp_path, 3):
+        assert asyncio.run(inherited_calls()) == {3}
+    assert asyncio.run(inherited_calls()) == set()
 
 
 def test_the_list_of_fenced_boots_is_optional():

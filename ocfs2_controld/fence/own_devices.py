@@ -1,0 +1,73 @@
+"""Asks the fence method about this node: what a fence does to it, and whether it is fenced (self_check.py)."""
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from libo2cb.fence.method import FenceContext, FenceMethod
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.proof import Verdict
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.threads import in_thread
+from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.core.events import FenceEffectFound, OwnDevicesAsked
+from ocfs2_controld.core.plugin import Plugin, PluginContext
+from ocfs2_controld.core.state import State
+from ocfs2_controld.fence import self_check
+
+FIRST_RETRY: Final = 1.0
+MAX_RETRY: Final = 30.0
+"""The pause after a failure doubles up to this many seconds. Volumes may be frozen meanwhile."""
+REFRESH_SECONDS: Final = 300.0
+"""Pacemaker's devices can change without any event here."""
+
+
+class OwnDevicesWatch(Plugin):
+    """Answers the controller's questions, and repeats those that found no answer."""
+
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._engine = Engine()
+        self._question: str | None = None
+        self._wakeup = asyncio.Event()
+
+    async def start(self) -> None:
+        """Start as soon as corosync has named this node."""
+        self.context.spawn(self._watch())
+
+    def update(self, state: State) -> None:
+        """Follow the nodelist and the open question."""
+        if state.engine.nodes is not self._engine.nodes and state.engine.node(state.engine.local):
+            self._engine = state.engine
+            self._wakeup.set()
+        if (question := self_check.question(state)) != self._question:
+            self._question = question
+            self._wakeup.set()
+
+    async def _watch(self) -> None:
+        await self._wakeup.wait()
+        retry = FIRST_RETRY
+        while True:
+            self._wakeup.clear()
+            config, engine = self.context.config, self._engine
+            method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
+            if await self._ask(method, self._question):
+                pause, retry = REFRESH_SECONDS, FIRST_RETRY
+            else:
+                pause, retry = retry, min(2 * retry, MAX_RETRY)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._wakeup.wait()
+
+    async def _ask(self, method: FenceMethod, question: str | None) -> bool:
+        """Return whether everything is known now."""
+        try:
+            self.context.post(FenceEffectFound(await in_thread(method.effect, "own fence devices")))
+            if question is None:
+                return True
+            verdict, why = await in_thread(method.is_self_fenced, "own fence devices")
+        except (DeviceError, OSError) as trouble:
+            verdict, why = Verdict.UNKNOWN, str(trouble)
+        if question is not None:
+            self.context.post(OwnDevicesAsked(question, verdict, why))
+        return verdict is not Verdict.UNKNOWN

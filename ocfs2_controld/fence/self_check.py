@@ -1,0 +1,114 @@
+"""A node with a mount that may have been fenced asks its own ports and keys before any START. Pure.
+
+Only A has F mounted. It is cut off, and its switch port is closed. C mounts F, and is cut off in turn. B reboots and
+meets A. Neither knows of the fence, so A would restart F, and B would join it beside C.
+
+So a daemon that cannot vouch (core/vouching.py) is *unsure*, and says so in its Statements. Its groups wait on all
+members until it sends NotFenced. If the devices say that it is fenced, it resets. If they do not answer, it waits.
+
+A restart of corosync must not depend on those devices. Every fence is reported to some daemon, so nothing is asked if
+all other configured nodes are present and *attest*: each once knew this boot to be unfenced, and has heard of no fence
+since. A node that has rebooted or lost its handover attests for nobody.
+"""
+
+from collections.abc import Sequence
+
+from libo2cb.fence.proof import Verdict
+from ocfs2_controld.core.events import OwnDevicesAsked
+from ocfs2_controld.core.fencing import SELF_CHECK_MINOR, SelfCheck
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.votes import excused_by
+from ocfs2_controld.fence import storage
+from protocol.frozen import replace
+from protocol.group import NotFenced, Statement
+from protocol.identity import Life
+
+
+def is_unsure(state: State, *, vouches: bool) -> bool:
+    """Whether this daemon's next Statement has to say that it is unsure."""
+    return (state.fencing.self_check.unsure or not vouches) and _has_to_know(state)
+
+
+def _has_to_know(state: State) -> bool:
+    unused = (Usage.IDLE, Usage.LEAVING)
+    return state.fencing.effect.askable and any(x.region and x.usage not in unused for x in state.locals.values())
+
+
+def change_completed(s: Step, statements: Sequence[Statement]) -> None:
+    """Find out whose answer is awaited, and attest for the other members from now on."""
+    state, me = s.state, s.state.engine.local
+    awaited = frozenset(x.life.node for x in statements if x.unsure and not _is_attested(state, x.life, statements))
+    # Only a node with fence agents ever needs an attestation.
+    sure = {x.life for x in statements if x.life.node not in awaited and _has_agents(x)}
+    earlier = {x for x in state.fencing.self_check.unfenced if x in state.fencing.machines}
+    if state.minor < SELF_CHECK_MINOR:  # the others could not send NotFenced
+        awaited &= {me}
+    _store(s, SelfCheck(unsure=me in awaited, awaited=awaited, since=s.now, unfenced=frozenset(sure | earlier)))
+
+
+def _has_agents(statement: Statement) -> bool:
+    return (machine := statement.machines.get(statement.life)) is not None and bool(machine.agents)
+
+
+def _is_attested(state: State, life: Life, statements: Sequence[Statement]) -> bool:
+    """An older daemon cannot attest. It is taken at its presence, so that an update needs no device."""
+    if any(node not in state.present for x in statements for node in x.configured):
+        return False
+    others = (x for x in statements if x.life != life and state.present[x.life.node].minor >= SELF_CHECK_MINOR)
+    return all(life in x.unfenced for x in others)
+
+
+def question(state: State) -> str | None:
+    """The membership change for which the devices have to be asked now; None if they need not be.
+
+    They are asked last. An answer would not hold while another partition may be fencing this node, which it may as
+    long as this one has no quorum, or has not fenced the other of two nodes.
+    """
+    table = state.table
+    if not state.fencing.self_check.unsure or not state.complete or table is None:
+        return None
+    if not state.has_quorum and not excused_by(state):
+        return None
+    own = (g for g in map(state.group, state.locals) if state.me in g.members)
+    return state.channel.change if any(set(g.lost) <= set(table.fenced) for g in own) else None
+
+
+def devices_answered(s: Step, answer: OwnDevicesAsked) -> None:
+    """Handle the devices' answer. That this node is not fenced counts only for the change in which it was asked."""
+    check = s.state.fencing.self_check
+    if answer.verdict is Verdict.YES:
+        storage.self_fenced(s, answer.why)
+    elif answer.change == question(s.state):
+        _store(s, replace(check, unsure=answer.verdict is not Verdict.NO, silence=answer.why))
+
+
+def settle(s: Step) -> None:
+    """Tell the members once they need not wait for this node any more."""
+    state, check = s.state, s.state.fencing.self_check
+    if state.engine.local not in check.awaited or not state.complete or is_unsure(state, vouches=True):
+        return
+    _store(s, replace(check, unsure=False))
+    if state.minor >= SELF_CHECK_MINOR:
+        s.send(NotFenced())
+    else:
+        answer_delivered(s, state.me)
+
+
+def answer_delivered(s: Step, life: Life) -> None:
+    """Handle a member's NotFenced."""
+    check = s.state.fencing.self_check
+    _store(s, replace(check, awaited=check.awaited - {life.node}, unfenced=check.unfenced | {life}))
+    s.dirty.update(s.state.locals)
+
+
+def fence_delivered(s: Step, node: int) -> None:
+    """Attest no more for any boot of this node, since a device acts on all of them."""
+    check = s.state.fencing.self_check
+    _store(s, replace(check, since=s.now, unfenced=frozenset(x for x in check.unfenced if x.node != node)))
+
+
+def _store(s: Step, check: SelfCheck) -> None:
+    if check != s.state.fencing.self_check:
+        s.state.fencing = replace(s.state.fencing, self_check=check)

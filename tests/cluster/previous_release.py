@@ -1,0 +1,109 @@
+"""Nodes whose ocfs2_controld runs the real controller of the previous release, from the repository's history.
+
+Only the types that cross its boundary are today's: events, actions, settings and messages. The old code ignores their
+new fields, as it does on the wire; tests/simulation/older.py covers the encoding.
+"""
+
+import importlib
+import sys
+import tempfile
+from functools import cache
+from pathlib import Path
+from types import SimpleNamespace
+
+from ocfs2_controld.core.fencing import NO_HANDOVER
+from ocfs2_controld.core.state import State
+from ocfs2_controld.runtime import handover_file
+from protocol.frozen import replace
+from protocol.handshake import Version
+from tests.cluster.healthy_nodes import HealthyNodes
+from tests.simulation.older import unpack
+
+COMMIT, VERSION = "f932867", Version(1, 4)
+_PACKAGE = "ocfs2_controld"
+_SHARED = ("core.actions", "core.events", "core.filesystem", "core.settings", "drivers.dlm.state")
+_USED = (
+    *("controller", "timers", "core.fencing", "drivers.dlm.driver", "fence.handover"),
+    *("plugins.reservations.view", "runtime.handover_file"),
+)
+
+
+@cache
+def released():
+    """The modules of that release, by the last part of their names. Raises NoHistory."""
+
+    def loaded():
+        return {name: module for name, module in sys.modules.items() if name.partition(".")[0] == _PACKAGE}
+
+    today = loaded()
+    with tempfile.TemporaryDirectory() as tree:
+        unpack(Path(tree), COMMIT)
+        for name in today.keys() - {f"{_PACKAGE}.{x}" for x in _SHARED}:
+            del sys.modules[name]
+        sys.path.insert(0, tree)
+        try:
+            return SimpleNamespace(**{x.rpartition(".")[2]: importlib.import_module(f"{_PACKAGE}.{x}") for x in _USED})
+        finally:
+            sys.path.remove(tree)
+            for name in loaded():
+                del sys.modules[name]
+            sys.modules.update(today)
+
+
+def _is_old(state):
+    return state is not None and not isinstance(state, State)
+
+
+class MixedReleases(HealthyNodes):
+    """The cluster. `outdated` has the nodes that start the previous release."""
+
+    outdated = frozenset()
+
+    def start_ocfs2(self, number):
+        if number in self.outdated:
+            self.versions[number] = VERSION
+        else:
+            self.versions.pop(number, None)
+        super().start_ocfs2(number)
+
+    def _begin(self, node, settings):
+        if node.number not in self.outdated:
+            if type(node.handover) is not type(NO_HANDOVER):
+                written = released().handover_file.encode(node.handover, node.boot, 0.0)
+                node.handover = handover_file.decode(written.encode(), node.boot, 0.0)
+            return super()._begin(node, settings)
+        old = released()
+        inherited = old.fencing.NO_HANDOVER if node.handover is NO_HANDOVER else node.handover
+        return old.controller.begin(replace(self._settings(node, settings), driver=old.driver.DLM), inherited)
+
+    def _ocfs2_step(self, state, taken):
+        if not _is_old(state):
+            return super()._ocfs2_step(state, taken)
+        self._stepped_at[self._number_of(state)] = self.now
+        return released().controller.step(state, self.now, taken)
+
+    def _next_wake(self, state, now):
+        return released().timers.next_wake(state, now) if _is_old(state) else super()._next_wake(state, now)
+
+    def _handover_of(self, node):
+        return released().handover.leave(node.ocfs2) if _is_old(node.ocfs2) else super()._handover_of(node)
+
+    def _cluster_view(self, state, *keys, now):
+        return (released().view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
+
+    # What that release does outside its controller.
+
+    def _has_answer(self, node):
+        return not _is_old(node.ocfs2) and super()._has_answer(node)
+
+    def _report_ended_calls(self, number):
+        if not _is_old(self.nodes[number].ocfs2):
+            super()._report_ended_calls(number)
+
+    def _is_wanted(self, call):
+        return _is_old(self.nodes[call.caller.node].ocfs2) or super()._is_wanted(call)
+
+    def _is_cut_off(self, number):
+        """It takes any closed port for its own fence."""
+        host = self.hosts[number]
+        return bool(host.closed - host.silent) if _is_old(self.nodes[number].ocfs2) else super()._is_cut_off(number)
