@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
-from ocfs2_controld.core.fencing import MACHINES_MINOR
 from ocfs2_controld.core.state import State
 from protocol.frozen import replace
 from protocol.group import Inside, Machine, Statement
+from protocol.group.features import Features
 from protocol.identity import Life
 
 
@@ -54,13 +54,13 @@ def is_replaced(state: State, life: Life) -> bool:
     return machine is not None and node is not None and (machine.displaced or machine.name != node.name)
 
 
-def returned_after_fence(statements: Sequence[Statement], minor: int) -> set[Life]:
+def returned_after_fence(statements: Sequence[Statement], features: Features) -> set[Life]:
     """The members that still have a mount although another member knows that they were fenced.
 
     A is fenced at its switch port and recovered. The daemons of B and C are replaced while they have no quorum, so A's
     is the newest table when the network heals. If two nodes have declared each other fenced, the tables decide.
     """
-    if minor < MACHINES_MINOR:
+    if not features.inheritance:
         return set()
     listed = {life for x in statements for life in x.fenced}
     suspects = (x for x in statements if x.life in listed)

@@ -15,6 +15,7 @@ from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.table import is_bound
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import Group, GroupTable, Message, View, ViewMember
+from protocol.group.features import Features, features_of
 from protocol.identity import Life, NodeIdentity, Ring, life
 
 _NO_GROUP = Group()
@@ -95,6 +96,11 @@ class State:
     def driver(self) -> Driver:
         """The kernel driver."""
         return self.settings.driver
+
+    @property
+    def features(self) -> Features:
+        """What all members of the last complete change support."""
+        return features_of(self.minor)
 
     @property
     def me(self) -> Life:

@@ -1,7 +1,6 @@
 """What depends on the votes: whether quorum is a real majority, and which nodes can be evicted. Pure."""
 
 from collections.abc import Iterable
-from typing import Final
 
 from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from ocfs2_controld.core.cluster import Engine
@@ -9,14 +8,11 @@ from ocfs2_controld.core.state import State
 from protocol.group import Phase
 from protocol.identity import Life
 
-RUNS_WITHOUT_QUORUM: Final = 3
-"""The first minor version of the group protocol in which groups run on after clean shutdowns."""
-
 
 def excused_by(state: State) -> list[int]:
     """The nodes that have shut down cleanly, if only their votes are missing for quorum; else none."""
     engine = state.engine
-    if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or state.minor < RUNS_WITHOUT_QUORUM:
+    if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or not state.features.clean_shutdowns:
         return []
     configured = {n.number for n in engine.nodes}
     gone = (state.clean & configured) - engine.members

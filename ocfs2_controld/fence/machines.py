@@ -9,7 +9,6 @@ Each daemon records the members of its changes, under the names in its own nodel
 
 from collections.abc import Sequence
 
-from ocfs2_controld.core.fencing import MACHINES_MINOR
 from ocfs2_controld.core.machines import common_disks, is_replaced, returned_after_fence
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -39,7 +38,7 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
     """Record the members, and merge what they know of other boots."""
     state = s.state
     members = {x.life: _listed(state, x.identity, x.machines.get(x.life)) for x in statements}
-    if state.minor < MACHINES_MINOR:  # nobody could announce that its disks have changed
+    if not state.features.machines:  # nobody could announce that its disks have changed
         members = {life: replace(machine, watches=None) for life, machine in members.items()}
     others = {life: machine for life, machine in state.fencing.machines.items() if life not in members}
     for statement in statements:
@@ -50,7 +49,7 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
         if machine.name in taken or machine.address in taken:
             others[life] = replace(machine, displaced=True)
     absent = {life for x in statements for life in x.fenced} - members.keys()
-    _store(state, others | members, absent | returned_after_fence(statements, state.minor))
+    _store(state, others | members, absent | returned_after_fence(statements, state.features))
 
 
 def _merged(ours: Machine | None, theirs: Machine) -> Machine:
@@ -87,7 +86,7 @@ def announce_disks(s: Step) -> None:
     """Tell the others when this node's sbd has started or stopped. This precedes any Join of the same step."""
     state = s.state
     own = state.fencing.machines.get(state.me)
-    if own is not None and own.watches != state.fencing.watches and state.complete and state.minor >= MACHINES_MINOR:
+    if own is not None and own.watches != state.fencing.watches and state.complete and state.features.machines:
         s.send(Watching(state.fencing.watches))
 
 
@@ -115,4 +114,4 @@ def fence_delivered(s: Step, message: Fenced) -> None:
 
 def fenced_message(state: State, life: Life, how: str) -> Fenced:
     """The message that this boot has ended."""
-    return Fenced(life, how, replaced=state.minor >= MACHINES_MINOR and is_replaced(state, life))
+    return Fenced(life, how, replaced=state.features.machines and is_replaced(state, life))

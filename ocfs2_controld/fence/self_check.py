@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from libo2cb.fence.proof import Verdict
 from ocfs2_controld.core.events import OwnDevicesAsked
-from ocfs2_controld.core.fencing import SELF_CHECK_MINOR, SelfCheck
+from ocfs2_controld.core.fencing import SelfCheck
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -23,6 +23,7 @@ from ocfs2_controld.core.votes import excused_by
 from ocfs2_controld.fence import storage
 from protocol.frozen import replace
 from protocol.group import NotFenced, Statement
+from protocol.group.features import features_of
 from protocol.identity import Life
 
 
@@ -43,7 +44,7 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
     # Only a node with fence agents ever needs an attestation.
     sure = {x.life for x in statements if x.life.node not in awaited and _has_agents(x)}
     earlier = {x for x in state.fencing.self_check.unfenced if x in state.fencing.machines}
-    if state.minor < SELF_CHECK_MINOR:  # the others could not send NotFenced
+    if not state.features.self_check:  # the others could not send NotFenced
         awaited &= {me}
     _store(s, SelfCheck(unsure=me in awaited, awaited=awaited, since=s.now, unfenced=frozenset(sure | earlier)))
 
@@ -56,7 +57,7 @@ def _is_attested(state: State, life: Life, statements: Sequence[Statement]) -> b
     """An older daemon cannot attest. It is taken at its presence, so that an update needs no device."""
     if any(node not in state.present for x in statements for node in x.configured):
         return False
-    others = (x for x in statements if x.life != life and state.present[x.life.node].minor >= SELF_CHECK_MINOR)
+    others = (x for x in statements if x.life != life and features_of(state.present[x.life.node].minor).self_check)
     return all(life in x.unfenced for x in others)
 
 
@@ -90,7 +91,7 @@ def settle(s: Step) -> None:
     if state.engine.local not in check.awaited or not state.complete or is_unsure(state, vouches=True):
         return
     _store(s, replace(check, unsure=False))
-    if state.minor >= SELF_CHECK_MINOR:
+    if state.features.self_check:
         s.send(NotFenced())
     else:
         answer_delivered(s, state.me)

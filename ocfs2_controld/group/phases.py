@@ -10,7 +10,7 @@ from libo2cb.events import Event, log
 from libo2cb.wording import shown
 from ocfs2_controld.core import answers
 from ocfs2_controld.core.events import Call as KernelCall
-from ocfs2_controld.core.fencing import CALL, MACHINES_MINOR
+from ocfs2_controld.core.fencing import CALL
 from ocfs2_controld.core.filesystem import Details, Local, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -255,7 +255,7 @@ def _start(s: Step, fs: str, g: Group) -> None:
 def _report_slow_call(s: Step, fs: str, local: Local, g: Group) -> None:
     """Tell the other members that this node's START waits for its kernel, so that they give it more time."""
     state, since = s.state, local.awaited_since
-    if since is None or s.now < since + answers.slow_after(state) or state.minor < MACHINES_MINOR:
+    if since is None or s.now < since + answers.slow_after(state) or not state.features.slow_calls:
         return
     owes = state.me in answers.missing_answers(g) and not answers.slow_report(state, fs, state.engine.local)
     if owes and (call := state.driver.slow_call(state)):

@@ -13,11 +13,9 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
-from ocfs2_controld.core.fencing import FENCING_MINOR, MACHINES_MINOR
 from ocfs2_controld.core.machines import returned_after_fence
 from ocfs2_controld.core.table import advance, pruned
 from ocfs2_controld.group.reconcile_group import (
-    RUNS_ON,
     Facts,
     missed_nobody,
     missing_group,
@@ -27,6 +25,7 @@ from ocfs2_controld.group.reconcile_group import (
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import NO_START, NOBODY, Claim, Group, GroupTable, Phase, StartName, Statement, View, ViewMember
+from protocol.group.features import Features, features_of
 from protocol.handshake import Handshake
 from protocol.identity import UNKNOWN_BOOT, Life
 
@@ -123,7 +122,10 @@ def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tup
 
 
 def _unseen(
-    tables: Sequence[tuple[Statement, GroupTable]], knows: Mapping[Life, StartName], absent: set[int], minor: int
+    tables: Sequence[tuple[Statement, GroupTable]],
+    knows: Mapping[Life, StartName],
+    absent: set[int],
+    features: Features,
 ) -> set[Life]:
     """Return the unknown boots of absent nodes that may be members of a group that no node here knows.
 
@@ -135,11 +137,11 @@ def _unseen(
     newest = max(knows.values())
     best = [(s, t) for s, t in tables if knows[s.life] == newest]
     sets = [set(t.unseen) | (_unknown(absent) if s.doubt else set()) for s, t in best]
-    return {x for x in set.intersection(*sets) if x.node in absent and (x.unknown or minor < MACHINES_MINOR)}
+    return {x for x in set.intersection(*sets) if x.node in absent and (x.unknown or not features.machines)}
 
 
 def _doubts(
-    statements: Sequence[Statement], unseen: set[Life], before: GroupTable, absent: set[int], minor: int
+    statements: Sequence[Statement], unseen: set[Life], before: GroupTable, absent: set[int], features: Features
 ) -> tuple[set[Life], set[Life]]:
     """Return the unknown boots whose fence every group must wait for, and those that a first mount must wait for.
 
@@ -148,7 +150,7 @@ def _doubts(
     that member. So a group may not be waiting for a node that is already unseen, and a new doubt lists all unseen nodes
     again.
     """
-    if minor < FENCING_MINOR:
+    if not features.members_know_writers:
         return unseen - set(before.unseen), set()
     doubted = unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)
     return doubted, _unknown(absent) if any(s.minority for s in statements) else doubted
@@ -160,7 +162,7 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
     Only C has F mounted. It is cut off and removed from the nodelist, and the daemons of A and B are replaced. Tables
     that have made a START since then know better than the notes of a predecessor.
     """
-    if known.minor < MACHINES_MINOR:
+    if not known.features.inheritance:
         return set()
     newest = max(map(_newest, statements))
     best = (s for s in statements if _newest(s) == newest)
@@ -168,13 +170,13 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
     return {x for x in owed - known.fenced if x not in known.statements and not known.has_rebooted(x)}
 
 
-def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap[Life, ViewMember]:
+def _begun(view: View, statements: Sequence[Statement], features: Features) -> FrozenMap[Life, ViewMember]:
     """Return the fences in progress on any side, each with the lowest daemon that began it and is in the view.
 
     Rule `keyless`: a fence is left out if its target reports that it has its reservation key and the fencer has none.
     """
     by: dict[Life, set[ViewMember]] = {}
-    keyless = {s.life.node: s.keyless for s in statements if minor >= FENCING_MINOR}
+    keyless = {s.life.node: s.keyless for s in statements if features.storage_fences}
     for s in statements:
         for life, member in s.table.begun.items() if s.table else ():
             if member.node not in keyless.get(life.node, ()):
@@ -218,23 +220,24 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     absent = configured - set(at)
     claims = _claims(statements)
     minor = lowest_minor(statements)
-    returned = returned_after_fence(statements, minor)
+    features = features_of(minor)
+    returned = returned_after_fence(statements, features)
     current = [s for s in statements if s.life not in returned] or statements
     tables = [(s, s.table) for s in current if s.table is not None]
-    if minor < RUNS_ON:
+    if not features.runs_without_daemon:
         read = {id(t): _as_version_1_0(t) for _, t in tables}
         tables = [(s, read[id(t)]) for s, t in tables]
     with_table = {s.life: (s, t) for s, t in tables}
     distinct = _distinct_tables(tables)
-    inherited = [s.inheritance for s in current if minor >= MACHINES_MINOR]
+    inherited = [s.inheritance for s in current if features.inheritance]
     settled = frozenset(n for each in inherited for n in each.settled or ()) - at.keys()
     if tables:
         knows = {s.life: _newest(s) for s, _ in tables}
-        unseen = _unseen(tables, knows, absent, minor)
+        unseen = _unseen(tables, knows, absent, features)
         base = max(tables, key=lambda item: (knows[item[0].life], -item[0].life.node))
         fenced = {x for _, t in distinct for x in t.fenced}
-        begun = _begun(view, statements, minor)
-        doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], absent, minor)
+        begun = _begun(view, statements, features)
+        doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], absent, features)
         unseen = unseen | before_first_mount
         away = frozenset(base[0].away)
         named = max(t.named for _, t in distinct)
@@ -252,7 +255,7 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         doubted,
         before_first_mount,
         away,
-        minor,
+        features,
         rules,
         settled,
     )

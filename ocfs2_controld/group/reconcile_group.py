@@ -7,17 +7,10 @@ Statements: who is still a member, who is lost, whose claim is stale, and whethe
 from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
-from ocfs2_controld.core.fencing import MACHINES_MINOR, SELF_CHECK_MINOR
 from protocol.frozen import frozen, replace
 from protocol.group import Claim, Group, GroupTable, Inside, Phase, StartName, Statement
+from protocol.group.features import Features
 from protocol.identity import UNKNOWN_BOOT, Life
-
-RUNS_ON = 1
-"""The first minor version in which a daemon that is down does not stop its groups."""
-UNSEEN_MEMBERS = 2
-"""The first minor version in which the rules `doomed` and `unseen` apply to every driver."""
-MEMBERS_KNOW = 3
-"""The first minor version with the rules `member` and `sole`."""
 
 
 @frozen
@@ -32,21 +25,21 @@ class Facts:
     doubted: set[Life]
     before_first_mount: set[Life]
     away: frozenset[int]
-    minor: int
+    features: Features
     rules: Rules
     settled: frozenset[int] = frozenset()
 
     @property
     def members_know_writers(self) -> bool:
         """Whether the rules `member` and `sole` hold."""
-        return self.rules.members_know_writers and self.minor >= MEMBERS_KNOW
+        return self.rules.members_know_writers and self.features.members_know_writers
 
     def runs(self, life: Life, fs: str) -> bool:
         """Whether a node's kernel may be running the group. A restarted daemon has not stopped it yet."""
         statement = self.statements.get(life)
         if statement is None or fs not in statement.claims:
             return False
-        return statement.claims[fs].running or (self.minor >= RUNS_ON and statement.table is None)
+        return statement.claims[fs].running or (self.features.runs_without_daemon and statement.table is None)
 
     def has_rebooted(self, life: Life) -> bool:
         """Whether a member is a newer boot of this boot's machine (rule `machine`).
@@ -58,7 +51,7 @@ class Facts:
             return False
         now = self.statements[newer].machines.get(newer)
         records = [s.machines[life] for s in self.statements.values() if life in s.machines]
-        if self.minor < MACHINES_MINOR or now is None or not records:
+        if not self.features.machines or now is None or not records:
             return True
         same_id = all(x.id == now.id for x in records if x.id and now.id)
         return same_id and any(x.name == now.name for x in records)
@@ -70,7 +63,7 @@ class Facts:
         A node that is in the ring is only unseen so far: its daemon is probably being replaced as well.
         """
         found: set[Life] = set()
-        for claimant in claimants if self.minor >= MACHINES_MINOR else ():
+        for claimant in claimants if self.features.inheritance else ():
             if not (nodes := set(self.claims[fs][claimant].links)):
                 continue
             found |= {Life(n, UNKNOWN_BOOT) for n in nodes - self.boots.keys() - self.settled}
@@ -84,7 +77,7 @@ class Facts:
 
     def is_out(self, life: Life) -> bool:
         """Whether a boot must not be a member, whatever it claims: its fence has begun or has succeeded."""
-        return self.doomed(life) or (self.minor >= MACHINES_MINOR and life in self.fenced)
+        return self.doomed(life) or (self.features.inheritance and life in self.fenced)
 
     def doomed(self, life: Life) -> bool:
         """Whether a fence of this boot is in progress, and cannot be cancelled, or it has returned after one.
@@ -158,7 +151,7 @@ def _still_writing(g: Group, stale: Sequence[Life], known: Facts) -> set[Life]:
     Rule `doomed`: F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen
     node. A returns and must reset. Until then it still writes, so B must not start without it.
     """
-    if known.minor < UNSEEN_MEMBERS:
+    if not known.features.unseen_members:
         return set()
     return {x for x in stale if Life(x.node, UNKNOWN_BOOT) in g.lost}
 
@@ -171,7 +164,7 @@ def _runs_on(g: Group, after: Group, known: Facts) -> bool:
     If B was in the middle of a STOP or START, nobody knows how far it got.
     """
     rests = g.phase in (Phase.RUN, Phase.LOCK) and after.members == g.members and not after.lost
-    return known.minor >= RUNS_ON and rests
+    return known.features.runs_without_daemon and rests
 
 
 def _stopping(g: Group, after: Group, fs: str, known: Facts) -> Group:
@@ -183,7 +176,7 @@ def _stopping(g: Group, after: Group, fs: str, known: Facts) -> Group:
     still running (invariant 6).
     """
     runs = tuple(x for x in after.members if known.runs(x, fs))
-    if known.minor >= RUNS_ON:
+    if known.features.runs_without_daemon:
         return replace(after, unstopped=runs)
     # Version 1.0 assumes that all have stopped if a node is lost or a daemon is down. Otherwise it uses a STOP phase.
     stops = runs and not after.away and set(after.lost) <= known.fenced & {*g.lost}
@@ -259,7 +252,7 @@ def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
     and lists A as unseen. Nobody has recovered A, so A continues. Older releases reset it, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
-    holds = known.rules.keeps_unseen_members or known.minor >= UNSEEN_MEMBERS
+    holds = known.rules.keeps_unseen_members or known.features.unseen_members
     return Group(lost=table.unseen, phase=Phase.RECOVER) if holds and unseen else Group()
 
 
@@ -270,7 +263,7 @@ def missed_nobody(winner: Statement, g: Group, fs: str, known: Facts) -> bool:
     could have missed a quorate partition. But nobody starts F without A's STOP or A's fence, and A is alive: F needs no
     second fence of D. A first mount still does, and so does a group that is known here only from a non-member.
     """
-    if winner.opaque and known.minor >= SELF_CHECK_MINOR:
+    if winner.opaque and known.features.self_check:
         return False  # it may be alive and fenced, and cannot ask
     claim = winner.claims.get(fs)
     member = claim is not None and claim.inside is Inside.MEMBER and winner.life in g.members
@@ -287,8 +280,8 @@ def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tup
     claimants = sorted(known.claims.get(fs, ()))
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))
     same_ring = any(known.statements[x].inheritance.settled is not None for x in members)
-    sure = known.members_know_writers and (sole or (same_ring and known.minor >= MACHINES_MINOR))
-    sure = sure and not (known.minor >= SELF_CHECK_MINOR and any(known.statements[x].opaque for x in members))
+    sure = known.members_know_writers and (sole or (same_ring and known.features.inheritance))
+    sure = sure and not (known.features.self_check and any(known.statements[x].opaque for x in members))
     lost = tuple(sorted({*out, *known.linked_by(members, fs), *(() if sure else known.doubted)}))
-    unstopped = members if known.minor >= RUNS_ON else ()
+    unstopped = members if known.features.runs_without_daemon else ()
     return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=unstopped), out

@@ -62,7 +62,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-fence-covers-the-next-machine",
         "invariant 11",
         MACHINES,
-        "replaced=state.minor >= MACHINES_MINOR and is_replaced(state, life)",
+        "replaced=state.features.machines and is_replaced(state, life)",
         "replaced=False",
     ),
     Mutation("sbd-counts-unannounced", "invariant 23", SBD, "return watches is None or 2 *", "return True or 2 *"),
@@ -77,7 +77,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "an-earlier-release-must-announce-sbd",
         "invariant 24",
         MACHINES,
-        "    if state.minor < MACHINES_MINOR:",
+        "    if not state.features.machines:",
         "    if False:",
     ),
     Mutation(
@@ -145,7 +145,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-fenced-boot-is-a-member-again",
         "invariant 9",
         RECONCILE_GROUP,
-        "(self.minor >= MACHINES_MINOR and life in self.fenced)",
+        "(self.features.inheritance and life in self.fenced)",
         "False",
     ),
     Mutation(
@@ -208,7 +208,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-restart-makes-a-mounted-volume-wait-for-the-unseen",
         "invariant 24",
         RECONCILE_GROUP,
-        "(same_ring and known.minor >= MACHINES_MINOR)",
+        "(same_ring and known.features.inheritance)",
         "False",
     ),
     Mutation(

@@ -419,7 +419,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "an-absent-daemon-stops-its-groups",
         "rule away",
         VIEWS,
-        "            if state.table is not None and state.minor < RUNS_ON:\n",
+        "            if state.table is not None and not state.features.runs_without_daemon:\n",
         "            if state.table is not None:\n",
     ),
     _m(
@@ -447,21 +447,21 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-restarted-daemon-counts-as-stopped",
         "invariant 6",
         RECONCILE_GROUP,
-        " or (self.minor >= RUNS_ON and statement.table is None)",
+        " or (self.features.runs_without_daemon and statement.table is None)",
         "",
     ),
     _m(
         "a-new-rule-among-old-daemons",
         "rule away",
         RECONCILE_GROUP,
-        "    return known.minor >= RUNS_ON and rests",
+        "    return known.features.runs_without_daemon and rests",
         "    return rests",
     ),
     _m(
         "an-old-daemon-reads-a-new-table",
         "rule away",
         CHANGE,
-        "    if minor < RUNS_ON:\n",
+        "    if not features.runs_without_daemon:\n",
         "    if False:\n",
     ),
     _m(

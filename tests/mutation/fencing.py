@@ -77,7 +77,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "        pass",
     ),
     Mutation(
-        "older-peers-are-sent-can-fence", "invariant 13", COORDINATOR, "state.minor >= FENCING_MINOR and able", "able"
+        "older-peers-are-sent-can-fence", "invariant 13", COORDINATOR, "state.features.storage_fences and able", "able"
     ),
     Mutation(
         "an-announcement-is-not-taken-back",

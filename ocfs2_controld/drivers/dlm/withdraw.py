@@ -10,7 +10,6 @@ recover a journal that is clean only costs GFS2 a look at it.
 """
 
 from collections.abc import Iterator
-from typing import Final
 
 from libo2cb.status.lockspaces import owner
 from ocfs2_controld.core.filesystem import Usage
@@ -20,9 +19,6 @@ from ocfs2_controld.drivers.dlm.state import since_start
 from ocfs2_controld.status.reasons import title
 from protocol.frozen import replace
 from protocol.group import Leave, Withdraw
-
-PASSED_ON: Final = 3
-"""The first minor version of the group protocol in which daemons set `release_recover`."""
 
 
 def leave_message(state: State, fs: str) -> Leave:
@@ -47,7 +43,7 @@ def needs_recovery(state: State, fs: str, node: int) -> bool:
 
 def warnings(state: State) -> Iterator[str]:
     """Warn while an older daemon may share a GFS2 volume. No join is refused for it."""
-    if state.table is None or state.minor >= PASSED_ON:
+    if state.table is None or state.features.clean_leaves:
         return
     shared = (fs for fs in sorted(state.locals) if len(state.group(fs).members) > 1)
     if names := [title(state, fs) for fs in shared if owner(fs) == "unknown"]:
