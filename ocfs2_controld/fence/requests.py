@@ -13,7 +13,7 @@ from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
-from ocfs2_controld.fence import coordinator
+from ocfs2_controld.fence import coordinator, guards
 from protocol.identity import UNKNOWN_BOOT, Life
 
 
@@ -58,7 +58,7 @@ def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | Non
         return ENOTCONN, f"This node has no quorum, so {name} may be running with the majority"
     if (obstacle := state.fencing.fence_obstacle) is not None:
         return EPERM, f"This node cannot fence: {obstacle.why}"
-    if node in coordinator.busy_nodes(state):
+    if node in guards.busy_nodes(state):
         return EBUSY, f"{name} is being fenced already; see ocfs2_ctl status"
     return None
 

@@ -177,17 +177,21 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _may_start(state: State, g: Group) -> bool:
-    """Check the conditions of a START: ring, quorum, fencing, and that all survivors have stopped (invariant 6).
+    """May this volume start? These are the conditions that concern the cluster (invariant 6).
 
-    A survivor has either sent its Statement after its STOP, or is in `unstopped` until it sends Stopped. Only daemons
-    that are down have done neither.
+    `_start` then brings this node's kernel into line, and waits for what only that needs.
     """
     if not quorum.may_run(state, g) or state.table is None:
-        return False
+        return False  # another partition may be running it, or the quorum that we know is that of another ring
     if (awaited := state.fencing.self_check.awaited) and any(x.node in awaited for x in g.members):
-        return False
-    stopped = not g.away and not g.unstopped
-    return g.phase is Phase.START or (stopped and set(g.lost) <= set(state.table.fenced))
+        return False  # a member may have been fenced and recovered, and has yet to ask its devices
+    if g.phase is Phase.START:
+        return True  # a join or a leave: nobody is lost, and all members have answered the STOP
+    if g.away:
+        return False  # a member's daemon is down, so its kernel may still be running
+    if g.unstopped:
+        return False  # a member was running when it sent its Statement, and has not sent Stopped
+    return set(g.lost) <= set(state.table.fenced)  # a lost node writes until it is fenced
 
 
 def _identities(state: State, lives: tuple[Life, ...]) -> frozenset[NodeIdentity]:

@@ -10,14 +10,15 @@ the new rules apply from the first change without an old daemon.
 """
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.core.machines import returned_after_fence
 from ocfs2_controld.core.table import advance, pruned
+from ocfs2_controld.group.absent_nodes import Evidence, may_be_writing
 from ocfs2_controld.group.reconcile_group import (
     Facts,
-    missed_nobody,
+    as_member,
     missing_group,
     reconcile_group,
     without_tables,
@@ -121,39 +122,43 @@ def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tup
     return list({id(t): (s, t) for s, t in reversed(tables)}.values())
 
 
-def _unseen(
-    tables: Sequence[tuple[Statement, GroupTable]],
-    knows: Mapping[Life, StartName],
-    absent: set[int],
-    features: Features,
-) -> set[Life]:
-    """Return the unknown boots of absent nodes that may be members of a group that no node here knows.
+def _evidence(
+    statements: Sequence[Statement], current: Sequence[Statement], features: Features, rules: Rules
+) -> Evidence:
+    """Collect what is known of the absent nodes. `current` leaves out the senders that have returned after a fence."""
+    present = {s.life.node for s in statements}
+    knows = [(s, _newest(s)) for s in current if s.table is not None]
+    newest = max((start for _, start in knows), default=NO_START)
+    return Evidence(
+        features,
+        absent=frozenset(n for s in statements for n in s.configured) - present,
+        newest=tuple(s for s, start in knows if start == newest),
+        settled=frozenset(n for s in current if features.inheritance for n in s.inheritance.settled or ()) - present,
+        minority=features.members_know_writers and any(s.minority for s, _ in knows),
+        members_know_writers=rules.members_know_writers,
+    )
 
-    A, B and C have nothing mounted. A is partitioned; B and C have quorum and mount. B loses power and returns, while C
-    is partitioned and keeps writing. A and B now have quorum and a table without that group, yet no START may be made
-    before C is fenced. So once the others could have had quorum without A, A treats every absent node as needing a
-    fence.
-    """
-    newest = max(knows.values())
-    best = [(s, t) for s, t in tables if knows[s.life] == newest]
-    sets = [set(t.unseen) | (_unknown(absent) if s.doubt else set()) for s, t in best]
-    return {x for x in set.intersection(*sets) if x.node in absent and (x.unknown or not features.machines)}
+
+def _unseen(evidence: Evidence) -> set[Life]:
+    """Return the boots that a first mount waits for, apart from those of `_owed`."""
+    candidates = _unknown(evidence.absent)
+    if not evidence.features.inheritance:  # such a version treats an owed boot in a newer table like an unknown one
+        candidates.update(x for s in evidence.newest if s.table for x in s.table.unseen)
+    return {x for x in candidates if may_be_writing(x, evidence)}
 
 
 def _doubts(
-    statements: Sequence[Statement], unseen: set[Life], before: GroupTable, absent: set[int], features: Features
+    statements: Sequence[Statement], unseen: set[Life], before: GroupTable, evidence: Evidence
 ) -> tuple[set[Life], set[Life]]:
-    """Return the unknown boots whose fence every group must wait for, and those that a first mount must wait for.
+    """Return the unseen boots that this change adds to existing groups, and to first mounts that are under way.
 
-    Rule `minority`: A and B are partitioned, and neither has quorum. An operator lowers the expected votes on each, and
-    both would mount F as its first member. A group that has a member here need not wait, since the others must fence
-    that member. So a group may not be waiting for a node that is already unseen, and a new doubt lists all unseen nodes
-    again.
+    A group with a member may not be waiting for a node that is already unseen, so a new doubt lists them all again.
     """
-    if not features.members_know_writers:
+    unseen = {x for x in unseen if may_be_writing(x, evidence, members=())}
+    if not evidence.features.members_know_writers:
         return unseen - set(before.unseen), set()
     doubted = unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)
-    return doubted, _unknown(absent) if any(s.minority for s in statements) else doubted
+    return doubted, _unknown(evidence.absent) if evidence.minority else doubted
 
 
 def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
@@ -216,8 +221,6 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     """
     statements = sorted(statements, key=lambda s: s.life)
     at = {s.life.node: s.life for s in statements}
-    configured = {n for s in statements for n in s.configured}
-    absent = configured - set(at)
     claims = _claims(statements)
     minor = lowest_minor(statements)
     features = features_of(minor)
@@ -230,20 +233,17 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     with_table = {s.life: (s, t) for s, t in tables}
     distinct = _distinct_tables(tables)
     inherited = [s.inheritance for s in current if features.inheritance]
-    settled = frozenset(n for each in inherited for n in each.settled or ()) - at.keys()
+    evidence = _evidence(statements, current, features, rules)
+    unseen = _unseen(evidence)
     if tables:
-        knows = {s.life: _newest(s) for s, _ in tables}
-        unseen = _unseen(tables, knows, absent, features)
-        base = max(tables, key=lambda item: (knows[item[0].life], -item[0].life.node))
+        base = with_table[evidence.newest[0].life]
         fenced = {x for _, t in distinct for x in t.fenced}
         begun = _begun(view, statements, features)
-        doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], absent, features)
-        unseen = unseen | before_first_mount
+        doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], evidence)
         away = frozenset(base[0].away)
         named = max(t.named for _, t in distinct)
     else:
-        # Startup fencing: no daemon has a table, so each absent configured node may be writing (invariant 11).
-        unseen = doubted = _unknown(absent - settled)
+        doubted = unseen
         fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
         begun = EMPTY
     known = Facts(
@@ -257,7 +257,7 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         away,
         features,
         rules,
-        settled,
+        evidence,
     )
     unseen = unseen | _owed(current, known)
     names = sorted({*claims, *(fs for _, t in distinct for fs in t.groups)})
@@ -269,8 +269,8 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
             asked = [*distinct, *(with_table[x] for x in claims.get(fs, ()) if x in with_table)]
             winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _involvement(x[0], fs), -x[0].life.node))
             old = winner[1].groups.get(fs) or missing_group(winner[1], fs, known)
-            sure = not alone.contested and missed_nobody(winner[0], old, fs, known)
-            seen = replace(known, away=frozenset(winner[0].away), doubted=set() if sure else doubted)
+            members = () if alone.contested else as_member(winner[0], old, fs)
+            seen = replace(known, away=frozenset(winner[0].away), doubted=known.doubted_despite(members))
             g, out = reconcile_group(old, fs, seen, named.following(view.ring))
         else:
             g, out = without_tables(fs, known, named.following(view.ring), sole=fs in alone.sole)

@@ -7,6 +7,7 @@ Statements: who is still a member, who is lost, whose claim is stale, and whethe
 from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
+from ocfs2_controld.group.absent_nodes import Evidence, may_be_writing
 from protocol.frozen import frozen, replace
 from protocol.group import Claim, Group, GroupTable, Inside, Phase, StartName, Statement
 from protocol.group.features import Features
@@ -27,12 +28,11 @@ class Facts:
     away: frozenset[int]
     features: Features
     rules: Rules
-    settled: frozenset[int] = frozenset()
+    evidence: Evidence
 
-    @property
-    def members_know_writers(self) -> bool:
-        """Whether the rules `member` and `sole` hold."""
-        return self.rules.members_know_writers and self.features.members_know_writers
+    def doubted_despite(self, members: Sequence[Statement]) -> set[Life]:
+        """The doubted boots that a volume waits for, if these of its members know who else has joined it."""
+        return {x for x in self.doubted if may_be_writing(x, self.evidence, members)}
 
     def runs(self, life: Life, fs: str) -> bool:
         """Whether a node's kernel may be running the group. A restarted daemon has not stopped it yet."""
@@ -66,10 +66,10 @@ class Facts:
         for claimant in claimants if self.features.inheritance else ():
             if not (nodes := set(self.claims[fs][claimant].links)):
                 continue
-            found |= {Life(n, UNKNOWN_BOOT) for n in nodes - self.boots.keys() - self.settled}
+            found |= {Life(n, UNKNOWN_BOOT) for n in nodes - self.boots.keys() - self.evidence.settled}
             statement = self.statements[claimant]
             known = (x for x in statement.machines if x.node in nodes and x not in self.statements)
-            harmless = self.settled.union(statement.silent)
+            harmless = self.evidence.settled.union(statement.silent)
             found |= {x for x in known if x.node not in harmless and not self.has_rebooted(x)}
             # Their links may be gone already. The table keeps a fence on record only while a group has lost that boot.
             found |= {x for x in statement.inheritance.fenced if x.node not in self.boots}
@@ -256,32 +256,25 @@ def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
     return Group(lost=table.unseen, phase=Phase.RECOVER) if holds and unseen else Group()
 
 
-def missed_nobody(winner: Statement, g: Group, fs: str, known: Facts) -> bool:
-    """Whether a group's winning Statement is a member's own, so that no absent node can have joined unnoticed.
-
-    Rule `member`: F runs on A, B and C. D is off, and was fenced long ago. The switch restarts, so each of the three
-    could have missed a quorate partition. But nobody starts F without A's STOP or A's fence, and A is alive: F needs no
-    second fence of D. A first mount still does, and so does a group that is known here only from a non-member.
-    """
-    if winner.opaque and known.features.self_check:
-        return False  # it may be alive and fenced, and cannot ask
+def as_member(winner: Statement, g: Group, fs: str) -> tuple[Statement, ...]:
+    """Return a group's winning Statement if it is a member's own. A non-member's table can have missed a join."""
     claim = winner.claims.get(fs)
     member = claim is not None and claim.inside is Inside.MEMBER and winner.life in g.members
-    return member and known.members_know_writers
+    return (winner,) if member else ()
 
 
 def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tuple[Group, tuple[Life, ...]]:
     """Build a group when no daemon has a table: its claimants are its members, and every absent node may be one too.
 
-    Rule `sole` is the exception: the only claimant is alone and links no other node. A link is removed only after a
+    The exception is `sole`: the only claimant is alone and links no other node. A link is removed only after a
     fence or a leave, and a joiner writes only once every member has linked it. For the same reason the links are
     enough if a claimant's predecessor was a member in this very ring.
     """
     claimants = sorted(known.claims.get(fs, ()))
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))
     same_ring = any(known.statements[x].inheritance.settled is not None for x in members)
-    sure = known.members_know_writers and (sole or (same_ring and known.features.inheritance))
-    sure = sure and not (known.features.self_check and any(known.statements[x].opaque for x in members))
-    lost = tuple(sorted({*out, *known.linked_by(members, fs), *(() if sure else known.doubted)}))
+    sure = sole or (same_ring and known.features.inheritance)
+    doubted = known.doubted_despite([known.statements[x] for x in members or claimants] if sure else ())
+    lost = tuple(sorted({*out, *known.linked_by(members, fs), *doubted}))
     unstopped = members if known.features.runs_without_daemon else ()
     return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=unstopped), out

@@ -54,7 +54,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
     Mutation(
         "a-machine-that-took-the-name-is-fenced",
         "invariant 24",
-        COORDINATOR,
+        "ocfs2_controld/fence/guards.py",
         "and is_displaced(state, life):",
         "and False:",
     ),
@@ -193,9 +193,9 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
     Mutation(
         "a-fenced-node-is-fenced-again-after-a-restart",
         "invariant 24",
-        RECONCILE,
-        "_unknown(absent - settled)",
-        "_unknown(absent)",
+        "ocfs2_controld/group/absent_nodes.py",
+        "return life.node not in evidence.settled",
+        "return True",
     ),
     Mutation(
         "a-remembered-fence-outlasts-its-ring",
@@ -240,8 +240,8 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "the-table-of-a-recovered-boot-counts",
         "invariant 24",
         RECONCILE,
-        "for s in current if s.table",
-        "for s in statements if s.table",
+        "[s for s in statements if s.life not in returned] or statements",
+        "statements",
     ),
     Mutation(
         "a-new-daemon-takes-a-recovered-boot-back", "invariant 9", HANDOVER, "fenced_boots=inherited.fenced_boots, ", ""
@@ -271,7 +271,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "an-outdated-announcement-starts-a-fence",
         "invariant 24",
         COORDINATOR,
-        "timing.is_outdated(state, fence.due, s.now)",
+        "timing.is_outdated(s.state, fence.due, s.now)",
         "False",
     ),
     Mutation(

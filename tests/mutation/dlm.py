@@ -22,8 +22,8 @@ OF_DLM = (
         "any-table-has-missed-nobody",
         "invariant 11, rule member",
         RECONCILE_GROUP,
-        "return member and known.members_know_writers",
-        "return known.members_know_writers",
+        "return (winner,) if member else ()",
+        "return (winner,)",
     ),
     Mutation(
         "alone-despite-linked-nodes",
@@ -141,8 +141,8 @@ OF_DLM = (
         "control-1-before-all-have-stopped",
         "invariant 19, rule all",
         GROUPWORK,
-        "stopped = not g.away and not g.unstopped",
-        "stopped = not g.away",
+        "    if g.unstopped:\n",
+        "    if False:\n",
     ),
     Mutation(
         "start-on-the-old-entry",

@@ -16,9 +16,9 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "lowered-votes-replace-a-fence",
         "invariant 11, rule minority",
-        RECONCILE,
-        "_unknown(absent) if any(s.minority for s in statements) else doubted",
-        "doubted",
+        "ocfs2_controld/group/absent_nodes.py",
+        "members is None and evidence.minority and life.unknown",
+        "False",
     ),
     Mutation(
         "a-first-joiner-waits-for-nobody",
@@ -34,7 +34,13 @@ OF_FENCING: tuple[Mutation, ...] = (
         "unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)",
         "unseen - set(before.unseen)",
     ),
-    Mutation("lowered-votes-start-a-fence", "invariant 23", COORDINATOR, " and not votes.votes_lowered(state)", ""),
+    Mutation(
+        "lowered-votes-start-a-fence",
+        "invariant 23",
+        "ocfs2_controld/fence/guards.py",
+        "if votes.votes_lowered(state):",
+        "if False:",
+    ),
     Mutation(
         "two-nodes-are-never-lowered", "invariant 23", VOTES, "engine.quorate and state.fencing.forced_quorum", "False"
     ),
@@ -46,7 +52,11 @@ OF_FENCING: tuple[Mutation, ...] = (
         "frozenset(state.present)",
     ),
     Mutation(
-        "a-fenced-node-fences", "invariant 23", COORDINATOR, "state.fencing.fence_obstacle is None and not", "not"
+        "a-fenced-node-fences",
+        "invariant 23",
+        "ocfs2_controld/fence/guards.py",
+        "if state.fencing.fence_obstacle is not None:",
+        "if False:",
     ),
     Mutation(
         "a-fenced-node-keeps-its-mount",
@@ -80,11 +90,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "older-peers-are-sent-can-fence", "invariant 13", COORDINATOR, "state.features.storage_fences and able", "able"
     ),
     Mutation(
-        "an-announcement-is-not-taken-back",
-        "invariant 23",
-        COORDINATOR,
-        "if delivered and not _may_fence(state):",
-        "if False:",
+        "an-announcement-is-not-taken-back", "invariant 23", COORDINATOR, "permission is Permission.UNABLE or ", ""
     ),
     Mutation(
         "a-keyless-node-dooms-the-survivor",
