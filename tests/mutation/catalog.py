@@ -1,5 +1,6 @@
 """The catalog of mutations: each is one text replacement in a controller that breaks an invariant or a design rule."""
 
+from tests.mutation.absent_nodes import OF_ABSENT_NODES
 from tests.mutation.administration import OF_ADMINISTRATION
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
@@ -759,6 +760,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "        s.do(LeaveChannel(), Exit(1, cause))\n",
     ),
     *OF_DLM,
+    *OF_ABSENT_NODES,
     *OF_FENCING,
     *OF_ADMINISTRATION,
 )

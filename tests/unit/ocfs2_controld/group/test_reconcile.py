@@ -12,6 +12,7 @@ from protocol.frozen import replace
 from protocol.group import Statement, View
 from tests.cluster.checked import CheckedCluster
 from tests.cluster.simulated import uuid
+from tests.transcripts.cluster_commands import Interpreter
 
 F = uuid("F")
 
@@ -108,3 +109,11 @@ def test_daemon_returning_during_a_failure_must_stop_first(
     cluster.settle()
     assert {2} in owing
     assert set(cluster.nodes[2].linked(F)) == {1, 2}
+
+
+def test_a_first_mount_waits_if_an_earlier_release_states_a_minority_instead_of_doubt(monkeypatch):
+    monkeypatch.setattr(views, "Statement", lambda doubt, **rest: Statement(doubt=False, minority=doubt, **rest))
+    interpreter = Interpreter()
+    for line in ("set driver dlm", "running 2", "cut n1 | n2", "lower n1", "mount n1 F"):
+        interpreter.command(line)
+    assert not interpreter.cluster.nodes[1].mounts
