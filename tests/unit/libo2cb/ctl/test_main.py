@@ -6,8 +6,8 @@ import re
 import shlex
 import subprocess
 import sys
-import tomllib
 from importlib import import_module
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -126,7 +126,7 @@ def test_the_manual_lists_every_subcommand():
 
 
 def test_version_names_the_release_and_the_protocols(capsys):
-    release = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    release = version("ocfs2-controld")
     assert main(["--version"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == f"ocfs2_ctl {release}"
