@@ -75,6 +75,7 @@ class Event(StrEnum):
     LIFE_LOST = "life_lost"  # fs, life, cause
     LIFE_FENCED = "life_fenced"  # life, cause
     SELF_FENCED = "self_fenced"  # cause: another node has removed this one's reservation key
+    FENCE_STUCK = "fence_stuck"  # life, kind, cause: some node begins to fence a member that hangs the others
     FENCE_REQUESTED = "fence_requested"  # life, uid: an operator asks for a fence
     FENCE_BEGUN = "fence_begun"  # life, attempt
     FENCE_FAILED = "fence_failed"  # life, attempt, cause, retry (seconds)

@@ -3,7 +3,7 @@
 from libo2cb.client import messages
 from libo2cb.daemon.cli import VERSION
 from libo2cb.status.schema import SCHEMA
-from protocol import dlm_tool, group, grow, handshake, health, plocks, reservations
+from protocol import dlm_tool, group, grow, handshake, health, plocks, reservations, stuck
 
 
 def protocols() -> dict[str, str]:
@@ -16,6 +16,7 @@ def protocols() -> dict[str, str]:
         "health": str(health.VERSION),
         "peer check": str(messages.VERSION),
         "reservation keys": str(reservations.VERSION),
+        "stuck nodes": str(stuck.VERSION),
         "dlm_tool": f"{dlm_tool.VERSION >> 16}.{dlm_tool.VERSION & 0xFFFF}",
     }
 

@@ -35,6 +35,10 @@ class Kind(StrEnum):
     REPLAY_STUCK = "replay_stuck"
 
 
+PATH_FAULTS: Final = frozenset({Kind.DISK_FAILED, Kind.DISK_STALLED, Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
+"""Those for which timeouts.stuck can have a node fenced."""
+
+
 @frozen
 class Problem:
     """A problem of the node that reports it.

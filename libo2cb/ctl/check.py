@@ -12,6 +12,7 @@ from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
+from libo2cb.check.stuck import check_stuck
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError, find_config
 from libo2cb.ctl import fence_test
@@ -98,6 +99,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         local = names.get(engine.local if engine else 0) or socket.gethostname()
         yield from check_fence_disks(config.fencing, local, config.sockets.run)
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
+    yield from check_stuck(config)
     yield from _check_volumes(config, engine)
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.stacks import o2cb_defaults
+from libo2cb.check.stuck import advised_here
 from libo2cb.check.volumes import FSTAB_OPTIONS
 from libo2cb.cluster_conf import MAX_BYTES, OldCluster, parse_cluster_conf
 from libo2cb.config import Config, Engine, Kernel, system_files
@@ -20,6 +21,7 @@ from libo2cb.ctl.usage.convert import DEFAULTS
 from libo2cb.dlm_conf import is_dlm_conf, parse_dlm_conf
 from libo2cb.engine.advice import TWO
 from libo2cb.engine.corosync.nodelist import MAX_RING_MEMBERS
+from libo2cb.fence.stuck import MAX_SECONDS
 from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
@@ -111,6 +113,10 @@ driver = "dlm"
 [fencing]
 kind = "manual"
 
+# With fencing, a node that alone loses the storage is fenced after this many seconds.
+[timeouts]
+stuck = {min(MAX_SECONDS, max(_heartbeat_seconds(), advised_here()))}
+
 ### Steps
 # 1. On all nodes, before step 2 on any:
 umount -a -t ocfs2
@@ -130,6 +136,12 @@ ocfs2_ctl check
 systemctl start MOUNTPOINT"""
 
 
+def _heartbeat_seconds() -> int:
+    """After how long O2CB resets a node that cannot write its heartbeat."""
+    threshold = o2cb_defaults().get("O2CB_HEARTBEAT_THRESHOLD", "")[:9]
+    return 2 * ((int(threshold) if threshold.isdecimal() else 31) - 1)
+
+
 def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:
     if any(node.number == 0 for node in cluster.nodes):
         yield "corosync has no node 0, so the first numbers move up by one. Volumes do not store them."
@@ -142,7 +154,10 @@ def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:
         f"O2CB waited {idle if idle.isdecimal() else 30000} ms for a silent node, and corosync waits about 3000. If"
         " your network can stall for longer, set totem.token."
     )
-    yield "There is no disk heartbeat any more: a node that loses the storage gets I/O errors, and is not reset for it."
+    yield (
+        f"There is no disk heartbeat any more, which reset a node after {_heartbeat_seconds()} s without its storage."
+        " timeouts.stuck replaces it, once fencing is set up."
+    )
     if len(cluster.nodes) == TWO:
         yield "With two_node, a cold start needs both nodes."
     if cluster.global_heartbeat:

@@ -14,6 +14,7 @@ from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, sbd
 from libo2cb.ctl.setup.restart import with_restart
+from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.fence import pacemaker
 from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
@@ -42,7 +43,7 @@ def run(options: argparse.Namespace) -> int:
             )
     path = find_config(options.config)
     plan = sbd.plan(path, config.fencing, _node_name(config), disks, watchdog=options.watchdog, seconds=seconds)
-    plan, then = with_restart(plan, config, path)
+    plan, then = with_restart(with_stuck(plan, config, path, disks), config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
         words = [*(("--watchdog-timeout", str(seconds)) if seconds else ()), *disks]
         common.print_result(

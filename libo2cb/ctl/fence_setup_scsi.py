@@ -9,6 +9,7 @@ from libo2cb.config import find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, scsi
 from libo2cb.ctl.setup.restart import with_restart
+from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
@@ -27,7 +28,8 @@ def run(options: argparse.Namespace) -> int:
     except DeviceError as trouble:
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
-    steps, then = with_restart(plan.changes, config, find_config(options.config))
+    path = find_config(options.config)
+    steps, then = with_restart(with_stuck(plan.changes, config, path, plan.disks), config, path)
     if changes.apply(steps, yes=options.yes, dry_run=options.dry_run):
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup scsi {shlex.join(plan.disks)}\n"

@@ -57,7 +57,7 @@ class Lane:
         ended: False if its log does not show the end of the last phase.
         failed: when it failed, if it did.
         fenced: when it was fenced, if it was.
-        requested: an operator asked for its fence, so it may have been healthy until then.
+        requested: it was still a member when an operator or timeouts.stuck asked for its fence.
     """
 
     node: str
@@ -166,7 +166,7 @@ def _incident(seen: list[Outage]) -> Incident:
         lanes[outage.node] = Lane(outage.node, (*earlier, *_phases(outage)), outage.ended)
     start = min(phase.start for lane in lanes.values() for phase in lane.phases)
     for name in lost:
-        requested = any(name in outage.requested for outage in seen)
+        requested = any(name in outage.requested or name in outage.stuck for outage in seen)
         lanes[name] = replace(_of_failed_node(lanes[name], start, fenced.get(name)), requested=requested)
     end = max(phase.end for lane in lanes.values() for phase in lane.phases)
     ended = all(lane.ended for lane in lanes.values())
@@ -191,12 +191,13 @@ def _of_failed_node(lane: Lane, start: float, fenced: float | None) -> Lane:
 
 def _summary(seen: list[Outage], lost: set[str], fenced: set[str], *, ended: bool) -> str:
     requested = {name for outage in seen for name in outage.requested}
-    parts = [
-        f"{name} {'was fenced on request' if name in requested else 'failed and was fenced'}" for name in sorted(fenced)
-    ]
+    stuck = {name: cause for outage in seen for name, cause in outage.stuck.items() if name not in requested}
+    how = dict.fromkeys(requested, "was fenced on request") | {x: f"was fenced because {stuck[x]}" for x in stuck}
+    parts = [f"{name} {how.get(name, 'failed and was fenced')}" for name in sorted(fenced)]
+    parts += [f"the fence of {name} did not complete; {stuck[name]}" for name in sorted(stuck.keys() - fenced)]
     parts += [f"the requested fence of {name} did not complete" for name in sorted(requested - fenced)]
     outcome = "was unreachable and came back" if ended else "failed and was not fenced"
-    parts += [f"{name} {outcome}" for name in sorted(lost - fenced - requested)]
+    parts += [f"{name} {outcome}" for name in sorted(lost - fenced - how.keys())]
     parts = parts or sorted({f"{outage.node} {outage.isolation}" for outage in seen if outage.isolation})
     return "; ".join(parts) or f"I/O was stopped: {seen[0].cause}"
 

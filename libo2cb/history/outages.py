@@ -26,7 +26,7 @@ EVENTS: Final = _OPENING | {
     *(Event.STARTING, Event.ADOPTED, Event.ENGINE_UP, Event.ENGINE_DOWN, Event.MEMBERS, Event.CONFIGURED, Event.AWAY),
     *(Event.CHANGE_COMPLETE, Event.LINKED, Event.FENCE_FAILED, Event.LIFE_FENCED, Event.ACKNOWLEDGED),
     *(Event.GROUP_STARTED, Event.GROUP_FINISHED, Event.GROUP_RAN_ON, Event.REGION_REMOVED),
-    *(TOKEN_LOST, LOCKS_RECOVERED, JOURNAL_REPLAYED),
+    *(TOKEN_LOST, LOCKS_RECOVERED, JOURNAL_REPLAYED, Event.FENCE_STUCK),
 }
 """All that is needed of a log."""
 
@@ -53,6 +53,7 @@ class Outage:
         fenced: when each was fenced.
         acknowledged: those that an operator confirmed to be off.
         requested: those that an operator asked this node to fence.
+        stuck: those that were to be fenced because they hung the others, each with the cause.
         attempts: how often this node started a fence.
         errors: why attempts failed, each reason once.
     """
@@ -74,6 +75,7 @@ class Outage:
     fenced: dict[str, float] = field(default_factory=dict)
     acknowledged: set[str] = field(default_factory=set)
     requested: set[str] = field(default_factory=set)
+    stuck: dict[str, str] = field(default_factory=dict)
     attempts: int = 0
     errors: dict[str, None] = field(default_factory=dict)
 
@@ -100,6 +102,7 @@ class _Reader:
         self._token: Entry | None = None
         self._left: float | None = None
         self._fenced: dict[str, float] = {}
+        self._stuck: dict[str, Entry] = {}
 
     def feed(self, entry: Entry) -> None:
         self._note_names(entry)
@@ -156,6 +159,8 @@ class _Reader:
             case Event.MEMBERS:
                 self._isolation = "" if entry.get("quorate") == "yes" else "lost quorum"
                 self._left = entry.time if entry.get("left") else self._left
+            case Event.FENCE_STUCK:
+                self._stuck[entry.get("life")] = entry
             case Event.AWAY:
                 self._away.setdefault(_nodeid(entry), entry.time)
             case Event.LIFE_FENCED if not entry.get("life").endswith("/unknown"):  # that names no particular boot
@@ -202,6 +207,7 @@ class _Reader:
     def _note_fencing(self, outage: Outage, entry: Entry) -> bool:
         nodeid, life = _nodeid(entry), entry.get("life")
         name = self._names.get(nodeid) or f"node {nodeid}"
+        outage.stuck |= self._why_stuck(name, entry)
         match entry.event:
             case Event.LIFE_LOST | Event.FENCE_BEGUN:
                 outage.lost.add(name)
@@ -218,7 +224,7 @@ class _Reader:
                 self._unfenced.add(nodeid)
             case Event.FENCE_FAILED:
                 outage.errors[entry.get("cause")] = None
-                if name in outage.requested:  # it is not retried
+                if self._stuck.pop(life, None) is not None or name in outage.requested:  # it is not retried
                     self._unfenced.discard(nodeid)
             case Event.ACKNOWLEDGED:
                 outage.acknowledged.add(name)
@@ -230,6 +236,10 @@ class _Reader:
             case _:
                 return False
         return True
+
+    def _why_stuck(self, name: str, entry: Entry) -> dict[str, str]:
+        stuck = self._stuck.get(entry.get("life"))
+        return {name: stuck.get("cause")} if stuck and entry.time - stuck.time <= MAX_FOLLOW_UP else {}
 
     def _note_members(self, entry: Entry) -> bool:
         if entry.event == Event.CHANGE_COMPLETE:

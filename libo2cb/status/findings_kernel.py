@@ -1,6 +1,7 @@
 """Findings from the kernels: disks, the DLM's connections, lock recovery and journals. Pure."""
 
 import math
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
@@ -10,8 +11,8 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict, finding_for
 from libo2cb.status.human import clean, since, some, took
 from libo2cb.status.older_daemons import problem_reason, problem_summary
-from libo2cb.status.reason import waiting
-from libo2cb.status.schema import JournalReplay, KernelProblem
+from libo2cb.status.reason import action, waiting
+from libo2cb.status.schema import JournalReplay, KernelProblem, StuckNode
 from protocol.health import Kind
 
 _NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
@@ -30,6 +31,7 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
         # A link that corosync reports as down has a finding of its own, and no firewall is to blame.
         if not (problem.kind in _NETWORK and cut & {problem.node, problem.peer}):
             yield _problem(facts, problem)
+    yield from (_stuck(facts, node) for node in (facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ()))
     for replay in facts.ocfs2.journal_replays:
         failing = any(x.kind in _REPLAY and replay.lockspace in x.lockspaces for x in facts.ocfs2.kernel_problems)
         if not replay.done and not failing:
@@ -60,6 +62,18 @@ def _problem(facts: Facts, problem: KernelProblem) -> Finding:
     found = finding_for(problem_reason(problem), problem_summary(problem), problem.seconds)
     found = found.about(tuple(map(facts.fs_name, problem.lockspaces)), *problem.lockspaces)
     return replace(found, head=problem.what, verdict=Verdict.FROZEN if problem.kind in _FREEZING else found.verdict)
+
+
+def _stuck(facts: Facts, node: StuckNode) -> Finding:
+    if node.obstacle:
+        do = f"repair the fault; or if the others can work without it: ocfs2_ctl fence now {shlex.quote(node.name)}"
+        found = finding_for(action("stuck_not_fenced", node.obstacle, do), f"{node.name} is not fenced automatically")
+    elif node.fence_in:
+        reason = waiting("stuck_fence", node.why, "nothing; a repair before then prevents the fence")
+        found = finding_for(reason, f"{node.name} will be fenced by {node.fencer} in {math.ceil(node.fence_in)} s")
+    else:
+        found = finding_for(waiting("stuck_fence", node.why), f"{node.name} is being fenced by {node.fencer}")
+    return found.about(tuple(map(facts.fs_name, node.lockspaces)), *node.lockspaces)
 
 
 def _journal(replay: JournalReplay) -> str:

@@ -95,6 +95,10 @@ def _fencing(report: Ocfs2Report) -> Iterator[Metric]:
     # Of two devices with the same agent, the one that failed comes last and so counts.
     tests = {(it.node, it.agent): it.ok for it in sorted(report.fencing.tests, key=lambda test: not test.ok)}
     yield _metric("fence_device_ok", "Whether the fence device passed its last test.", tests, "node agent")
+    if stuck := report.stuck:
+        due = {(node.name, node.cause): node.fence_in for node in stuck.nodes}
+        yield _metric("stuck_fence_seconds", "Time until a node that hangs the others is fenced.", due, "node cause")
+        yield _metric("stuck_fences_total", "Fences of such nodes started by this node.", stuck.attempts)
     if counters := report.counters:
         yield _metric("fence_attempts_total", "Fences started by this node.", counters.fence_attempts)
         yield _metric("fence_failures_total", "Fences started by this node that failed.", counters.fence_failures)

@@ -35,7 +35,7 @@ from libo2cb.status.schema_groups import (
     Member,
     PeerDaemon,
 )
-from libo2cb.status.schema_health import JournalReplay, KernelProblem, ListedNode, QuorumDevice
+from libo2cb.status.schema_health import JournalReplay, KernelProblem, ListedNode, QuorumDevice, StuckFencing, StuckNode
 from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.status.schema_parts import Part, Seconds, Text
 
@@ -70,6 +70,8 @@ __all__ = [
     "QuorumDevice",
     "RefusedJoin",
     "ReportError",
+    "StuckFencing",
+    "StuckNode",
     "TreeNode",
     "Wait",
     "dump",
@@ -336,6 +338,7 @@ class Ocfs2Report(_Report):
         counters: running totals; None from a daemon of release 0.1.
         failed_plugins: the plugins that have failed.
         quorum_device: None if there is none, or its state is not known.
+        stuck: the fencing of members that hang the others; None where it is off.
         kernel_problems: what blocks I/O on this node, found here or on a node that shares a lockspace with it.
         journal_replays: those that run, and the last ones that have finished.
     """
@@ -359,6 +362,7 @@ class Ocfs2Report(_Report):
     counters: Counters | None = None
     failed_plugins: tuple[FailedPlugin, ...] = ()
     quorum_device: QuorumDevice | None = None
+    stuck: StuckFencing | None = None
     kernel_problems: tuple[KernelProblem, ...] = ()
     journal_replays: tuple[JournalReplay, ...] = ()
 

@@ -57,6 +57,40 @@ class KernelProblem(Part):
     summary: Text | None = None
 
 
+class StuckNode(Part):
+    """A member whose fault hangs the other nodes.
+
+    Attributes:
+        name: node name.
+        cause: disk, writes, network or connection. Later releases may add causes.
+        why: the same in a sentence.
+        lockspaces: those that it blocks.
+        fence_in: seconds until it is fenced, and 0 during the fence; None if there is an obstacle.
+        fencer: name of the node that fences it.
+        obstacle: why it is not fenced.
+    """
+
+    name: Text
+    cause: Text
+    why: Text
+    lockspaces: tuple[Text, ...] = ()
+    fence_in: Seconds | None = None
+    fencer: Text | None = None
+    obstacle: Text | None = None
+
+
+class StuckFencing(Part):
+    """What timeouts.stuck does.
+
+    Attributes:
+        nodes: those with a fault for which a node is fenced.
+        attempts: how many such fences this daemon has started.
+    """
+
+    nodes: tuple[StuckNode, ...] = ()
+    attempts: int = 0
+
+
 class JournalReplay(Part):
     """The replay of a failed node's journal, on this node or on another.
 

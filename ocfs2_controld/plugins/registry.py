@@ -8,11 +8,20 @@ from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.methods import method_for
+from libo2cb.fence.stuck import fences_members
 from ocfs2_controld.core.plugin import PluginSpec
 
 
 def _real_dlm(config: Config) -> bool:
     return traits(config.kernel.driver).lockspaces and not choose.in_sandbox(config)
+
+
+def _fences_stuck_nodes(config: Config) -> bool:
+    return _real_dlm(config) and config.timeouts.stuck is not None and fences_members(config.fencing)
+
+
+def _leaves_stuck_nodes(config: Config) -> bool:
+    return _real_dlm(config) and not _fences_stuck_nodes(config)
 
 
 def _dlm_on_corosync(config: Config) -> bool:
@@ -61,6 +70,11 @@ PLUGINS: Final = (
         _real_dlm,
         "status does not see lost disks, blocked ports or stuck recovery, and joins are not tested",
     ),
+    # After health, to whose part of the report they add.
+    PluginSpec(
+        "stuck", "plugins.stuck.plugin:StuckNodes", _fences_stuck_nodes, "a node that hangs this one is not fenced"
+    ),
+    PluginSpec("stuck_advice", "plugins.stuck.advice:StuckAdvice", _leaves_stuck_nodes, "status omits some advice"),
     PluginSpec(
         "quorum_device",
         "plugins.quorum_device:QuorumDeviceWatch",

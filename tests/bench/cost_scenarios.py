@@ -201,8 +201,12 @@ async def idle():
     root, tasks, started, samples = Path(counts, "kernel"), [], [], []
     names = _kernel_files(root)
     monitor.device_node = lambda name: str(root / name)
-    context = SimpleNamespace(spawn=lambda work: tasks.append(asyncio.create_task(work)))
-    watcher = monitor.Monitor(context, KernelReader(root), None, lambda *_: samples.append(calls(os.getpid())))
+    context = SimpleNamespace(spawn=lambda work: tasks.append(asyncio.create_task(work)), now=time.monotonic)
+    watcher = monitor.Monitor(
+        context, KernelReader(root), monitor.PortTester(print), lambda *_: samples.append(calls(os.getpid()))
+    )
+    if hasattr(watcher, "listener"):  # as with timeouts.stuck
+        watcher.listener = import_module("ocfs2_controld.plugins.stuck.machine").Machine(60).observe
     watcher.update(state_of(ChannelMember(1, 1), **dict.fromkeys(names, (1,))))
     sys.addaudithook(lambda event, _: event == "subprocess.Popen" and started.append(len(samples)))
     os.environ["COST_COUNTS"] = counts

@@ -37,7 +37,7 @@ class Plan:
         agents: the release of Debian whose fence_scsi and fence_mpath run.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
-        timeouts: the same. A plan that is drawn has neither, because a longer time-out can hide a fault.
+        timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
     """
 
     seed: int
@@ -93,4 +93,5 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         paths={"scsi": 1, "mpath": 2}.get(method, paths),
         label=chance.choice(("pcmk", "cman")),
         agents=chance.choice((12, 13)),
+        timeouts="stuck = 30",  # the shortest, which is the most likely to cost a healthy node
     )

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from tests.failures.checker import STATUS_SECONDS, Checker
+from tests.failures.checker import Checker
 from tests.failures.cluster import Boot, Cluster
 from tests.failures.plan import Plan
 from tests.real.vm.lab import cache
@@ -240,20 +240,6 @@ def pause_beyond_the_fence(context: RoundContext) -> None:
 # Storage.
 
 
-@_round(lambda plan: plan.paths, weight=2)
-def loss_of_the_disks(context: RoundContext) -> None:
-    """Without sbd nothing ends such a node. Status must not say OK, and the operator then fences it."""
-    boot, other = context.nodes[:2]
-    context.harm([boot])
-    context.cluster.target.cut([boot.number])
-    if not context.plan.sbd_disks:
-        time.sleep(context.plan.detection + STATUS_SECONDS + 10)
-        context.cluster.run(other.number, f"ours ocfs2_ctl fence now n{boot.number} --yes-i-am-sure").check()
-        context.checker.await_writes(context.nodes[1:])
-        context.power_off(boot)
-    context.until_down()
-
-
 @_round(lambda plan: plan.paths > 1, weight=2)
 def loss_of_a_path(context: RoundContext) -> None:
     """All nodes lose it, and one is then fenced over the other path."""
@@ -433,8 +419,11 @@ def update_from_the_last_release(context: RoundContext) -> None:
     cluster.shut_down(old)
     (boot,) = cluster.boot_up([old.number])
     boot.release = cache.entry(f"release-{LAST_RELEASE}", lambda new: older.unpack(new, LAST_RELEASE))
+    config = "/etc/ocfs2/controld.toml"
+    cluster.run(boot.number, f"sed -i.new '/^stuck =/d' {config}").check()  # that release does not know the key
     cluster.in_background(boot, cluster.join)
     context.checker.await_writes([boot])
+    cluster.run(boot.number, f"mv {config}.new {config}").check()
     if context.plan.nodes > 2:
         _during_a_failure(context)
     _replace_daemons(context, boot)

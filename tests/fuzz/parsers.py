@@ -49,7 +49,19 @@ from libo2cb.tools import mount_options
 from libo2cb.tools.common import Failure
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
-from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, health, ordering, plocks, reservations
+from protocol import (
+    client,
+    dlm_controld,
+    dlm_tool,
+    group,
+    grow,
+    handshake,
+    health,
+    ordering,
+    plocks,
+    reservations,
+    stuck,
+)
 from protocol.framing import BadMessage, Decoder
 from tests.fuzz.system_parsers import SYSTEM_PARSERS
 from tests.fuzz.target import Parser, as_text, in_file
@@ -162,6 +174,7 @@ def parsers() -> dict[str, Parser]:
     toml = [body.encode() for page in sorted(DOCS.glob("*.md")) for info, body in blocks(page) if info == "toml"]
     refresh = grow.Refresh("LVM-" + "a" * 64, 1 << 30, "F", "vg")
     problems = health.Problems((health.Problem(health.Kind.WITHDRAWN, ("F",)),))
+    evidence = stuck.Evidence("a", 60.0, {"F": stuck.Path(stuck.Span(-9.0, -1.0))}, {2: stuck.Path()})
     probes = (problems, health.Joining("F"), health.Ping(1), health.ProbeMe(2, 1), health.Probed(2, 1, blocked=True))
     ours, size = handshake.standard(7777, dlm="tcp"), dlm_tool.HEADER.size
     request = dlm_tool.HEADER.pack(dlm_tool.MAGIC, dlm_tool.VERSION, 4, 0, size, 0, 0, 0, b"F")
@@ -257,6 +270,7 @@ def parsers() -> dict[str, Parser]:
             bad_message,
         ),
         "check": Parser(CheckMessage.decode, [CheckMessage("look!", "1/2", nodes={"1": "n1"}).encode()]),
+        "stuck": Parser(stuck.decode, [*map(stuck.encode, (evidence, stuck.Fencing(2, "b", stuck.Cause.DISK)))]),
         "health": Parser(health.decode, [*map(health.encode, probes)]),
         "dlm_tool": Parser(lambda data: dlm_tool.parse(data[:size].ljust(size, b"\0")), [request], bad_message),
         "dlm_controld": Parser(dlm_controld.running_version, [dlm_controld.handshake(1)]),

@@ -5,6 +5,7 @@ from tests.mutation.administration import OF_ADMINISTRATION
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import OF_FENCING
+from tests.mutation.stuck import OF_STUCK_NODES
 
 KERNEL_CALLS = "ocfs2_controld/group/kernel_calls.py"
 DRIVER = "ocfs2_controld/drivers/links/driver.py"
@@ -762,5 +763,6 @@ MUTATIONS: tuple[Mutation, ...] = (
     *OF_DLM,
     *OF_ABSENT_NODES,
     *OF_FENCING,
+    *OF_STUCK_NODES,
     *OF_ADMINISTRATION,
 )

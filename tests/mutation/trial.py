@@ -33,6 +33,7 @@ UNITS = (
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
     "test_ancestor_bugs",
+    "ocfs2_controld/plugins/stuck/test_rule",
 )
 """Unit tests of the controllers that take a second or two each."""
 

@@ -12,13 +12,14 @@ from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
 from tests.cluster.own_devices import FABRICS
-from tests.cluster.previous_release import MixedReleases
 from tests.cluster.reservations import blank
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2
+from tests.cluster.stuck import StuckNodes
 from tests.cluster.votequorum import LastManStanding, QuorumDevice
 from tests.simulation.fencing import StorageFaults
 from tests.simulation.maintenance import Maintenance
 from tests.simulation.scheduler import STEPS, at_rest, begin, settle
+from tests.simulation.stuck import StuckFaults, stuck_episode
 
 MOST_NODES = 5
 _CHANGEABLE = (Method.POWER, Method.SBD, Method.PORT, Method.MANUAL)
@@ -26,7 +27,7 @@ RESTART_SECONDS = 10.0
 """How long a routine restart may last. Two in a row still end within the default time-outs."""
 
 
-class Administration(StorageFaults):
+class Administration(StuckFaults, StorageFaults):
     """The events of an episode. Each ends by itself or by `repair`, so any subset of a run's events is a valid run."""
 
     cluster: HealthyNodes
@@ -290,6 +291,8 @@ CALL_SECONDS = 200.0
 class AdministrationRun:
     """One seeded run. The arguments are those of `scheduler.Run`; `steps` is not used."""
 
+    stuck_share = 0.25
+
     def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
         self.random = r = random.Random(seed)  # noqa: S311 (the seed determines the run)
         drawn = r.choice((2, 2, 3, 3, 3, 4, 5))
@@ -299,7 +302,7 @@ class AdministrationRun:
         self.method = r.choice((*_CHANGEABLE, Method.PORT, Method.SCSI, Method.SCSI, Method.SCRIPT))
         two_node = r.random() < 0.8 and self.method is not Method.SCRIPT
         options = {"narrate": self.trace.append, "two_node": two_node, "recorded": recorded}
-        self.cluster = w = MixedReleases(self.size, self.method, seed, **options)
+        self.cluster = w = StuckNodes(self.size, self.method, seed, **options)
         self._choose_quorum()
         w.hands_over = r.random() < 0.8
         self.beside_older = r.random() < 0.15
@@ -330,6 +333,8 @@ class AdministrationRun:
                 self._maintenance()
             else:
                 self._episode()
+        if self.random.random() < self.stuck_share:
+            self._episode(stuck_episode)
         self.conclude(self)
         return self.cluster.tally
 
@@ -343,7 +348,7 @@ class AdministrationRun:
         self.fault("device times", *self.random.choice(((8.0, 0.0), (30.0, 0.0), (8.0, 40.0))))
         Maintenance(self).play()
 
-    def _episode(self):
+    def _episode(self, opening=lambda _: None):
         r, w = self.random, self.cluster
         for n in w.configured:
             for fs, share in (("F", 0.85), ("G", 0.15)):
@@ -351,6 +356,7 @@ class AdministrationRun:
                     self.fault("mount", n, fs, False)
                     self.fault("seconds", 1.0)
         self.target = self._some_node()
+        opening(self)
         for _ in range(r.choice((1, 2, 2, 3, 3, 4))):
             r.choice((self._failure, self._administration))()
             self.fault(*r.choice((("steps", r.choice((0, 5, 20, 60))), ("seconds", r.choice((0.1, 2.0, 6.0, 50.0))))))

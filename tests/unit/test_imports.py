@@ -91,6 +91,10 @@ SHELLS = {
     "ocfs2_controld.plugins.health.plugin",
     "ocfs2_controld.plugins.health.ports",
     "ocfs2_controld.plugins.health.probe_helper",
+    "ocfs2_controld.plugins.stuck.advice",
+    "ocfs2_controld.plugins.stuck.kernel",
+    "ocfs2_controld.plugins.stuck.plugin",
+    "ocfs2_controld.plugins.stuck.report",
     "ocfs2_controld.plugins.peer_check",
     "ocfs2_controld.plugins.quorum_device",
 }

@@ -1,4 +1,4 @@
-"""Puts a fence device into the text of a controld.toml. Pure.
+"""Puts a fence device or a time-out into the text of a controld.toml. Pure.
 
 Nothing is deleted: what is superseded becomes a comment, and all other lines stay as they are.
 """
@@ -15,6 +15,7 @@ from libo2cb.tools.common import Failure
 Table: TypeAlias = Mapping[str, Any]
 MAX_LEVEL: Final = 9
 _FENCING: Final = ("fencing",)
+_TIMEOUTS: Final = ("timeouts",)
 
 
 def with_device(text: str, device: Table, replaces: Callable[[Table], bool], settings: Table | None = None) -> str:
@@ -54,6 +55,24 @@ def with_device(text: str, device: Table, replaces: Callable[[Table], bool], set
     result = "\n".join(lines) + "\n"
     if tomllib.loads(result) != data | {"fencing": wanted}:
         raise Failure(f"cannot edit [fencing] in this file; add by hand: {' '.join(_device(device)).strip()}")
+    return result
+
+
+def with_timeout(text: str, name: str, seconds: int, comment: str) -> str:
+    """The text with a key that its table [timeouts] does not have yet.
+
+    Raises:
+        Failure: the text cannot be edited.
+    """
+    data, parts, new = tomllib.loads(text), list(_parts(text)), [f"# {comment}", f"{name} = {seconds}"]
+    old = data.get("timeouts", {})
+    if any(key == _TIMEOUTS and _is_header(part) for key, part in parts):
+        lines = [line for key, part in parts for line in (part, *(new if key == _TIMEOUTS else ()))]
+    else:  # there is no such table, or it is written with dotted keys or inline
+        lines = [*_edit(parts, [_TIMEOUTS], {}), "", "[timeouts]", *new, *toml_pairs(old)]
+    result = "\n".join(lines) + "\n"
+    if tomllib.loads(result) != data | {"timeouts": old | {name: seconds}}:
+        raise Failure(f"cannot edit [timeouts] in this file; add by hand: {new[-1]}")
     return result
 
 

@@ -37,6 +37,8 @@ class _Disk:
     serial: int = 0  # of the read that has not returned
     thread: int = 0  # which makes that read, once it has begun
     started: float = -float("inf")
+    succeeded: int = 0
+    failed: int = 0
 
 
 class DiskProber:
@@ -57,7 +59,7 @@ class DiskProber:
             pass
         except OSError:
             self.close()
-        return {device: DiskProbe(disk.thread, disk.error) for device, disk in self._disks.items()}
+        return {device: DiskProbe(x.thread, x.error, x.succeeded, x.failed) for device, x in self._disks.items()}
 
     def probe(self, paths: Mapping[str, str], now: float, interval: float) -> None:
         """Start the reads that are due: after `interval`, or at once after an error. `paths` has all disks."""
@@ -92,6 +94,8 @@ class DiskProber:
         disk.serial = disk.thread = 0
         if errno not in _INCONCLUSIVE:
             disk.error = os.strerror(errno) if errno else ""
+            disk.succeeded += errno == 0
+            disk.failed += errno != 0
 
     def _start_helper(self) -> socket.socket:
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -16,7 +16,14 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.health.disks import DiskProber
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.ports import PortTester
-from ocfs2_controld.plugins.health.problems import Lockspace, PortProbe, ProblemFinder, Reach, running_peers
+from ocfs2_controld.plugins.health.problems import (
+    Lockspace,
+    Observation,
+    PortProbe,
+    ProblemFinder,
+    Reach,
+    running_peers,
+)
 from ocfs2_controld.plugins.health.replays import Replay, ReplayTracker
 from ocfs2_controld.plugins.health.sample import Sample
 from protocol.health import Problem
@@ -41,6 +48,7 @@ class Monitor:
 
     Attributes:
         replays: of journals.
+        listener: gets each sample.
     """
 
     def __init__(
@@ -51,6 +59,7 @@ class Monitor:
         judged: Callable[[tuple[Problem, ...], list[Replay]], None],
     ) -> None:
         self.replays = ReplayTracker()
+        self.listener: Callable[[Observation], None] | None = None
         self._context, self._reader, self._ports, self._judged = context, reader, ports, judged
         self._finder = ProblemFinder()
         self._local = 0
@@ -127,6 +136,9 @@ class Monitor:
         self._probe_ports()
         problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_states(now))
         self._judged(problems, self.replays.update(now, self._lockspaces, self._sample))
+        if self.listener:
+            reached = frozenset(filter(self._ports.has_reached, self._probing))
+            self.listener(Observation(self._context.now(), self._sample, disks, reached, problems))
 
     def _probe_ports(self) -> None:
         peers = running_peers(self._lockspaces).keys()

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -19,7 +19,7 @@ from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.messages import describe
 from ocfs2_controld.plugins.health.monitor import Monitor
 from ocfs2_controld.plugins.health.ports import PortTester
-from ocfs2_controld.plugins.health.problems import Reach
+from ocfs2_controld.plugins.health.problems import Observation, Reach
 from ocfs2_controld.plugins.health.replays import Replay
 from ocfs2_controld.status.reasons import title
 from protocol import health
@@ -79,6 +79,10 @@ class KernelHealth(Plugin):
         now, replays = time.monotonic(), self._monitor.replays
         shown = tuple(self._shown(replay, now) for replay in (*replays.running, *reversed(replays.finished)))
         return report.model_copy(update={"kernel_problems": tuple(self._problems(now)), "journal_replays": shown})
+
+    def listen(self, listener: Callable[[Observation], None]) -> None:
+        """Pass each sample on to another plugin."""
+        self._monitor.listener = listener
 
     async def on_failure(self) -> None:
         """Let joins go ahead untested."""

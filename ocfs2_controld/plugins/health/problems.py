@@ -7,7 +7,7 @@ A problem is something that keeps the holder from ever giving it back, or the re
 import os
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import field, replace
 from enum import Enum
 from typing import Final
 
@@ -57,10 +57,30 @@ class DiskProbe:
     Attributes:
         pending: the thread id of the read that has not returned; 0 if there is none.
         error: why the last read that returned has failed; empty if it succeeded.
+        succeeded: how many have.
+        failed: how many have not.
     """
 
     pending: int = 0
     error: str = ""
+    succeeded: int = field(default=0, compare=False)
+    failed: int = field(default=0, compare=False)
+
+
+@frozen
+class Observation:
+    """A sample and its judgement, for plugins/stuck.
+
+    Attributes:
+        at: by the controller's clock.
+        reached: the peers whose port a fresh probe has found open.
+    """
+
+    at: float
+    sample: Sample
+    probes: Mapping[str, DiskProbe]
+    reached: frozenset[int]
+    problems: tuple[Problem, ...]
 
 
 @frozen

@@ -72,12 +72,18 @@ class Disk:
         title: the name that an administrator knows, such as "/dev/mapper/mpatha".
         writes_done: how many writes, discards and flushes have completed.
         writes_pending: how many are in flight.
+        sectors_written: without discards.
+        read_ms: the total time of the reads that have ended.
+        write_ms: likewise of writes, discards and flushes.
     """
 
     name: str
     title: str
     writes_done: int = 0
     writes_pending: int = 0
+    sectors_written: int = 0
+    read_ms: int = 0
+    write_ms: int = 0
 
 
 @frozen
@@ -136,12 +142,12 @@ def parse_retransmits(table: str, port: int) -> dict[str, int]:
         if f"{suffix} " in line:
             _, _, remote, state, _, _, count, *_ = line.split()
             if state in {_TCP_ESTABLISHED, _TCP_SYN_SENT} and int(count, 16):
-                address = _address(remote.partition(":")[0])
+                address = parse_address(remote.partition(":")[0])
                 found[address] = max(found.get(address, 0), int(count, 16))
     return found
 
 
-def _address(text: str) -> str:
+def parse_address(text: str) -> str:
     """The kernel prints an address as 32-bit words in the machine's byte order."""
     words = (struct.pack("=I", int(text[at : at + 8], 16)) for at in range(0, len(text), 8))
     address = ip_address(b"".join(words))

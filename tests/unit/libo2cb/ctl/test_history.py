@@ -240,6 +240,19 @@ def test_each_kind_of_incident_is_recognized(history, records, summary, ended, s
     assert (incident["summary"], incident["ended"], list(phases(incident))) == (summary, ended, steps)
 
 
+def test_the_fence_of_a_stuck_node_shows_its_cause_on_every_node(history):
+    stuck = [record(0, "linked", number=3, name="n3"), record(0, "fence_stuck", life="3/a", cause="its disk failed")]
+    begun = record(0, "fence_begun", life="3/a")
+    for start in (stuck, [*stuck, begun]):
+        [incident] = history(records=[*start, *loses_n3(7), *recovers(8)])
+        assert incident["summary"] == "n3 was fenced because its disk failed"
+    failed, later = history(
+        records=[*stuck, begun, record(1, "fence_failed", life="3/a"), *loses_n3(90), *recovers(91)]
+    )
+    assert failed["summary"] == "the fence of n3 did not complete; its disk failed"
+    assert later["summary"] == "n3 failed and was fenced"
+
+
 def test_a_requested_fence_is_an_incident(history):
     asked = [
         record(0, "linked", number=3, name="n3"),

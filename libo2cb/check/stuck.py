@@ -1,0 +1,44 @@
+"""Whether timeouts.stuck takes effect, and outlasts a failover of the disks' paths."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from libo2cb.check import volumes
+from libo2cb.check.fstab import CLUSTER_TYPES
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config, ConfigError
+from libo2cb.drivers import traits
+from libo2cb.fence.scsi.disk import named_disks
+from libo2cb.fence.stuck import advised_seconds, fences_members
+from libo2cb.kernel.mounts import parse_mountinfo
+from libo2cb.status.check_line import CheckLine, note, passed
+
+
+def advised_here(disks: Iterable[str] = ()) -> int:
+    """The least timeouts.stuck for these disks, and for the volumes that are mounted or in fstab. It reads no disk."""
+    devices = list(disks)
+    with suppress(OSError):
+        devices += (x.source for x in parse_mountinfo(Path("/proc/self/mountinfo").read_bytes(), CLUSTER_TYPES))
+    with suppress(ConfigError):
+        devices += volumes.fstab_devices(line for line in volumes.read_fstab() if line.fstype in CLUSTER_TYPES)
+    return advised_seconds(devices)
+
+
+def check_stuck(config: Config) -> Iterator[CheckLine]:
+    """One line, if the key is set."""
+    seconds = config.timeouts.stuck
+    if seconds is None:
+        return
+    least = advised_here(disk for table in config.fencing.device for disk in named_disks(dict(table.options)))
+    if not traits(config.kernel.driver).lockspaces:
+        yield note("fencing", f"timeouts.stuck has no effect with the driver {config.kernel.driver}", "remove it")
+    elif not fences_members(config.fencing):
+        yield note("fencing", "timeouts.stuck has no effect without a fence device", "ocfs2_ctl fence setup --help")
+    elif seconds < least:
+        what = f"timeouts.stuck is {seconds:g} s, so a node may be fenced while its storage paths fail over"
+        yield note("fencing", what, f"set it to at least {least} on all nodes, then: ocfs2_ctl replace")
+    elif in_sandbox(config):
+        yield note("fencing", "timeouts.stuck has no effect in a sandbox, which watches no disks")
+    else:
+        yield passed("fencing", f"a node that alone loses its disks or the DLM's network is fenced after {seconds:g} s")

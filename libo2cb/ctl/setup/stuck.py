@@ -1,0 +1,27 @@
+"""Adds timeouts.stuck to the plan of a node's first fence setup."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from libo2cb.check.stuck import advised_here
+from libo2cb.config import Config
+from libo2cb.config.text import plain
+from libo2cb.ctl.setup.changes import Change, FileChange
+from libo2cb.ctl.setup.config_edit import with_timeout
+from libo2cb.drivers import traits
+from libo2cb.fence.stuck import fences_members
+
+
+def with_stuck(plan: Sequence[Change], config: Config, path: Path, disks: Iterable[str]) -> list[Change]:
+    """Extend the plan's change of controld.toml. A node that already fences keeps its choice."""
+    is_new = config.timeouts.stuck is None and not fences_members(config.fencing)
+    if not is_new or not traits(config.kernel.driver).lockspaces:
+        return list(plan)
+
+    def extended(change: FileChange) -> FileChange:
+        comment = "Fence a node that alone has been without its disks or the DLM's network for this many seconds."
+        text = with_timeout(plain(change.text), "stuck", advised_here(disks), comment)
+        return replace(change, text=text.replace("\n", "\r\n" if "\r\n" in change.text else "\n"))
+
+    return [extended(each) if isinstance(each, FileChange) and each.path == path else each for each in plan]

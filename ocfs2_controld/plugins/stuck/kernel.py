@@ -1,0 +1,70 @@
+"""Reads what tells a fault from things that look like one. It may block, so it never runs on the event loop."""
+
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.kernel import block
+from ocfs2_controld.plugins.health.problems import MIN_RETRANSMITS
+from ocfs2_controld.plugins.health.sample import Sample, parse_address
+from ocfs2_controld.plugins.stuck.paths import Details
+
+_DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkdev_fallocate")
+"""Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
+_SPECTATOR: Final = re.compile(rb"^\d+ \d+ (\d+:\d+) .* - gfs2 \S+ \S*,spectator\b", re.MULTILINE)
+_PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
+_ESTABLISHED: Final = "01"
+
+
+def read_details(sample: Sample, root: Path = Path("/")) -> Details:
+    """Read the details for a sample, below the directory that has /sys and /proc.
+
+    Raises:
+        OSError: they cannot be read.
+    """
+    devices = {number: (root / "sys/dev/block" / number).resolve() for number in sample.disks}
+    busy = frozenset(x for x, disk in sample.disks.items() if disk.writes_pending and _supports_discard(devices[x]))
+    table = "tcp6" if any(":" in address for address in sample.endpoints.addresses.values()) else "tcp"
+    return Details(
+        discarding=busy if busy and _may_wait_for_discard(root / "proc") else frozenset(),
+        pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
+        spectator=frozenset(map(bytes.decode, _SPECTATOR.findall((root / "proc/self/mountinfo").read_bytes()))),
+        flowing=_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
+    )
+
+
+def _supports_discard(device: Path) -> bool:
+    whole = device.parent if (device / "partition").exists() else device
+    return block.attribute(whole, "queue/discard_max_bytes") != "0"
+
+
+def _may_wait_for_discard(proc: Path) -> bool:
+    """The block layer counts a discard in flight as a write. OCFS2 and GFS2 wait for theirs, so a stack shows it."""
+    if not (proc / "self/stack").exists():
+        return True
+    for process in proc.iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            for task in (process / "task").iterdir() if process.name.isdecimal() else ():
+                is_waiting = block.attribute(task, "stat").rpartition(")")[2].startswith(" D")
+                if is_waiting and _DISCARD.search(block.attribute(task, "stack")):
+                    return True
+    return False
+
+
+def _is_pathless(device: Path) -> bool:
+    return all(block.attribute(leaf, "device/state") in _PATH_DOWN for leaf in block.leaves(device))
+
+
+def _flowing(table: str, port: int) -> frozenset[str]:
+    """From /proc/net/tcp. Data that cannot even be sent, as without a route, is counted in probes instead."""
+    connected, jammed = set(), set()
+    for line in table.splitlines():
+        if f":{port:04X} " in line:
+            _, _, remote, state, _, _, retransmits, _, probes, *_ = line.split()
+            address = parse_address(remote.partition(":")[0])
+            if state == _ESTABLISHED:
+                connected.add(address)
+            if max(int(retransmits, 16), int(probes)) >= MIN_RETRANSMITS:
+                jammed.add(address)
+    return frozenset(connected - jammed)

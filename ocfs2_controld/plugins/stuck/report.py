@@ -1,0 +1,41 @@
+"""The countdown in status."""
+
+from collections.abc import Iterator
+
+from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, StuckNode
+from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.stuck.machine import Machine
+from ocfs2_controld.plugins.stuck.rule import FAULTS
+from protocol.health import PATH_FAULTS
+
+
+def with_countdown(report: Ocfs2Report, machine: Machine, state: State, now: float) -> Ocfs2Report:
+    """Add the nodes that are singled out. A problem that a fence is going to end needs no operator."""
+    nodes = tuple(_nodes(machine, state, now))
+    doomed = {node.name for node in nodes if node.obstacle is None}
+
+    def shown(problem: KernelProblem) -> KernelProblem:
+        ends = problem.kind in PATH_FAULTS and doomed & {problem.node, problem.peer}
+        return problem.model_copy(update={"needs_operator": False}) if ends else problem
+
+    stuck = StuckFencing(nodes=nodes, attempts=machine.attempts)
+    return report.model_copy(update={"stuck": stuck, "kernel_problems": tuple(map(shown, report.kernel_problems))})
+
+
+def _nodes(machine: Machine, state: State, now: float) -> Iterator[StuckNode]:
+    evidence, name = machine.evidence(state, now), state.engine.name
+    running = {each.fencing: node for node, each in evidence.items()}
+    for verdict in machine.verdicts(state, now):
+        fencer = running.get(verdict.node, verdict.fencer)
+        obstacle = "" if fencer else verdict.obstacle
+        if fencer and evidence[fencer].failures:
+            obstacle = f"the fence has failed, and {name(fencer)} keeps trying; see the log there"
+        yield StuckNode(
+            name=name(verdict.node),
+            cause=verdict.cause.value,
+            why=FAULTS[verdict.cause],
+            lockspaces=verdict.lockspaces,
+            fence_in=None if obstacle else round(verdict.remaining, 1),
+            fencer=name(fencer) if fencer else None,
+            obstacle=obstacle or None,
+        )

@@ -1,0 +1,198 @@
+"""The messages by which the daemons agree that one node hangs the others, on a CPG group of their own.
+
+Each is one JSON object with "version" and "type". Other versions, types and fields are ignored. Only daemons with
+timeouts.stuck and automatic fencing are in the group, and they send no evidence until one of them has a fault.
+"""
+
+import json
+from dataclasses import asdict, replace
+from enum import StrEnum
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+
+from protocol.frozen import frozen
+
+CHANNEL: Final = "ocfs2_controld.stuck"
+VERSION: Final = 1
+MAX_BYTES: Final = 60_000
+MAX_SECONDS: Final = 1e10
+
+T = TypeVar("T")
+
+
+class Cause(StrEnum):
+    """A fault for which a node can be fenced."""
+
+    DISK = "disk"  # not even reads complete
+    WRITES = "writes"  # reads do
+    NETWORK = "network"  # the DLM's port cannot be reached
+    CONNECTION = "connection"  # it can, but the DLM's packets are lost
+
+
+class Span(NamedTuple):
+    """A time throughout which something was observed. In a message, both ends count from the moment of sending."""
+
+    since: float
+    until: float
+
+
+class Path(NamedTuple):
+    """What the sender has observed of its path to a disk or to another node.
+
+    Attributes:
+        works: test reads have completed, or probes were answered.
+        writes: writes have completed.
+        cause: its fault, if it has one.
+        fails: the time of that fault.
+    """
+
+    works: Span | None = None
+    writes: Span | None = None
+    cause: Cause | None = None
+    fails: Span | None = None
+
+
+@frozen
+class Evidence:
+    """What the sender sees now.
+
+    Attributes:
+        incarnation: the run of its daemon.
+        limit: its timeouts.stuck.
+        disks: by lockspace, for each mounted filesystem.
+        links: by nodeid, for each node that shares a lockspace.
+        troubled: lockspaces with any problem other than those of the network and of lock recovery.
+        recovering: lockspaces whose lock recovery has not finished.
+        spectator: lockspaces in which it cannot replay a journal.
+        unreached: nodes to which it reports a network problem.
+        jammed: nodes to which the DLM has no connection, or has data that is not acknowledged.
+        able: it can fence.
+        unrest: what must end before any member is fenced.
+        fencing: the stuck node that it is fencing, or 0.
+        failures: how many of its attempts to fence a stuck node have failed in a row.
+        answers: the last proposal that was delivered before it looked.
+    """
+
+    incarnation: str
+    limit: float
+    disks: dict[str, Path]
+    links: dict[int, Path]
+    troubled: tuple[str, ...] = ()
+    recovering: tuple[str, ...] = ()
+    spectator: tuple[str, ...] = ()
+    unreached: tuple[int, ...] = ()
+    jammed: tuple[int, ...] = ()
+    able: bool = False
+    unrest: str = ""
+    fencing: int = 0
+    failures: int = 0
+    answers: str = ""
+
+    @property
+    def has_fault(self) -> bool:
+        """Whether the sender reports a fault for which some node might be fenced."""
+        return any(path.cause for path in (*self.disks.values(), *self.links.values()))
+
+
+@frozen
+class Proposal:
+    """The sender is about to fence a node, and asks everybody to look once more."""
+
+    name: str
+
+
+@frozen
+class Fencing:
+    """The sender begins to fence this boot."""
+
+    node: int
+    boot: str
+    cause: Cause
+
+
+@frozen
+class Barred:
+    """This run of a daemon must join no lockspace, because its node keeps being fenced."""
+
+    incarnation: str
+    cause: Cause
+
+
+Message: TypeAlias = Evidence | Proposal | Fencing | Barred
+
+
+def encode(message: Message) -> bytes:
+    """Encode a message. Evidence that does not fit is replaced by one that forbids a fence."""
+    fields = {"version": VERSION, "type": type(message).__name__, **asdict(message)}
+    payload = json.dumps(fields, separators=(",", ":")).encode()
+    if len(payload) > MAX_BYTES and isinstance(message, Evidence):
+        faults = dict([(name, path) for name, path in message.disks.items() if path.cause][:1])
+        short = replace(message, disks=faults, troubled=(), recovering=(), spectator=())
+        return encode(replace(short, unrest="a node has too many volumes to report on all of them"))
+    return payload
+
+
+def decode(payload: bytes) -> Message | None:
+    """Parse a payload. Return None if this version does not understand it."""
+    try:
+        fields = json.loads(payload)
+        return _message(fields) if fields["version"] == VERSION else None
+    except (ValueError, TypeError, KeyError, RecursionError):
+        return None
+
+
+def _message(fields: dict[str, Any]) -> Message | None:
+    match fields["type"]:
+        case "Evidence":
+            return _evidence(fields)
+        case "Proposal":
+            return Proposal(_typed(fields["name"], str)[:100])
+        case "Fencing":
+            return Fencing(_typed(fields["node"], int), _typed(fields["boot"], str), Cause(fields["cause"]))
+        case "Barred":
+            return Barred(_typed(fields["incarnation"], str), Cause(fields["cause"]))
+        case _:
+            return None
+
+
+def _evidence(fields: dict[str, Any]) -> Evidence:
+    def each(key: str, kind: type[T]) -> tuple[T, ...]:
+        return tuple(_typed(value, kind) for value in _typed(fields[key], list))
+
+    if not 0 < fields["limit"] < MAX_SECONDS:
+        raise ValueError("not a time-out")
+    return Evidence(
+        incarnation=_typed(fields["incarnation"], str),
+        limit=float(fields["limit"]),
+        disks={name: _path(path) for name, path in _typed(fields["disks"], dict).items()},
+        links={int(node): _path(path) for node, path in _typed(fields["links"], dict).items()},
+        troubled=each("troubled", str),
+        recovering=each("recovering", str),
+        spectator=each("spectator", str),
+        unreached=each("unreached", int),
+        jammed=each("jammed", int),
+        able=_typed(fields["able"], bool),
+        unrest="".join(filter(str.isprintable, _typed(fields["unrest"], str)[:200])),
+        fencing=_typed(fields["fencing"], int),
+        failures=_typed(fields["failures"], int),
+        answers=_typed(fields["answers"], str),
+    )
+
+
+def _path(values: list[Any]) -> Path:
+    works, writes, cause, fails, *_ = values
+    return Path(_span(works), _span(writes), None if fails is None else Cause(cause), _span(fails))
+
+
+def _span(values: list[float] | None) -> Span | None:
+    if values is None:
+        return None
+    since, until = values
+    if not -MAX_SECONDS < since <= until <= 0:
+        raise ValueError("not a time in the past")
+    return Span(since, until)
+
+
+def _typed(value: object, kind: type[T]) -> T:
+    if not isinstance(value, kind):
+        raise TypeError(f"expected {kind.__name__}")
+    return value

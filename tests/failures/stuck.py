@@ -1,0 +1,77 @@
+"""Rounds in which nodes lose their disks or the DLM's network, and stay in corosync. No operator helps."""
+
+import time
+import tomllib
+from typing import Final
+
+from tests.failures.cluster import Boot
+from tests.failures.rounds import RoundContext, _round
+from tests.real.vm.lab.corosync import OCFS2
+
+MARGIN: Final = 30
+"""Seconds beyond timeouts.stuck and the fence, within which the healthy nodes must write again."""
+DROP_DLM: Final = """
+set -e; modprobe dummy; ip link add void up type dummy; ip route add default dev void table 9
+ip rule add ipproto 6 dport 7777 table 9; ip rule add ipproto 6 sport 7777 table 9; ip route flush cache
+"""
+_QUEUE: Final = """
+grep -q no_path_retry /etc/multipath.conf || printf 'overrides {\\nno_path_retry queue\\n}\\n' >>/etc/multipath.conf
+multipathd reconfigure; until multipathd show maps raw format %Q | grep -qx on; do sleep 0.5; done
+"""
+
+
+def _limit(context: RoundContext) -> float:
+    text = context.cluster.run(context.nodes[-1].number, "cat /etc/ocfs2/controld.toml").check()
+    return tomllib.loads(text)["timeouts"]["stuck"]
+
+
+def _queue_without_paths(context: RoundContext) -> None:
+    if context.plan.paths > 1:
+        context.cluster.each(lambda boot: context.cluster.run(boot.number, _QUEUE).check(), context.nodes)
+
+
+def _await_the_fence(context: RoundContext, others: list[Boot]) -> None:
+    """The stuck node must also go down, although it may be unable to read that it is fenced."""
+    cluster, began = context.cluster, time.monotonic()
+    context.until_down()
+    context.until_logged("life_fenced", others)
+    marks = {job: job.progress() for boot in others for job in boot.jobs[:1]}
+    cluster.until("the others write", lambda: all(job.progress() != mark for job, mark in marks.items()))
+    took = time.monotonic() - began
+    lines = (line for boot in others for line in cluster.lines(boot.number, OCFS2))
+    fence = max(line["seconds"] for line in lines if line["event"] == "fence_answered")
+    text = f"the others wrote {took:.0f} s after the fault, with a fence of {fence:.0f} s"
+    cluster.notes.append(text)
+    if took > _limit(context) + fence + MARGIN and not context.plan.sbd_disks:  # sbd may act first, by its own times
+        context.checker.find("no recovery", text)
+
+
+@_round(lambda plan: plan.paths, weight=2)
+def loss_of_the_disks(context: RoundContext) -> None:
+    boot, *others = context.nodes
+    _queue_without_paths(context)
+    context.harm([boot])
+    context.cluster.target.cut([boot.number])
+    _await_the_fence(context, others)
+
+
+@_round(lambda plan: plan.nodes > 2, weight=2)
+def loss_of_the_dlm_network(context: RoundContext) -> None:
+    boot, *others = context.nodes
+    context.harm([boot])
+    context.cluster.run(boot.number, DROP_DLM).check()
+    _await_the_fence(context, others)
+
+
+@_round(lambda plan: plan.paths and not plan.sbd_disks)
+def array_returns_node_by_node(context: RoundContext) -> None:
+    """The last node has then stalled for twice timeouts.stuck, but only briefly while the others could work."""
+    target, (last, *others) = context.cluster.target, [boot.number for boot in context.nodes]
+    _queue_without_paths(context)
+    target.cut([last, *others])
+    time.sleep(60)
+    target.repair(others)
+    time.sleep(12)
+    target.repair([last])
+    context.checker.await_writes(context.nodes)
+    time.sleep(20)

@@ -1,0 +1,29 @@
+"""Mutations that each remove one part of the rule by which a stuck node is fenced."""
+
+from tests.mutation.edit import Mutation
+
+FENCE = "ocfs2_controld/fence/stuck.py"
+MACHINE = "ocfs2_controld/plugins/stuck/machine.py"
+PATHS = "ocfs2_controld/plugins/stuck/paths.py"
+RULE = "ocfs2_controld/plugins/stuck/rule.py"
+
+OF_STUCK_NODES = tuple(
+    Mutation(f"stuck-{name}", "invariant 26", *edit)
+    for name, *edit in (
+        ("fence-costs-quorum", RULE, "            self._require_quorum()\n", ""),
+        ("time-counts-from-the-fault", RULE, "Span(max(span.since", "Span(min(span.since"),
+        ("old-reads-count", RULE, "min(span.until for", "max(span.until for"),
+        ("reads-count-against-writes", RULE, ".writes if cause", ".works if cause"),
+        ("survivor-has-a-fault", RULE, "if name in evidence.troubled:", "if False:"),
+        ("survivors-are-cut", RULE, "if peer in self._evidence[node].unreached:", "if False:"),
+        ("fencer-has-a-fault", RULE, " and not evidence.troubled", ""),
+        ("hub-is-singled-out", RULE, "if of_network and (alone", "if False and (alone"),
+        ("gfs2-recovery-is-interrupted", RULE, "is_gfs2 or not", "not"),
+        ("discard-is-a-fault", PATHS, "if self.device in details.discarding and not is_gone:", "if False:"),
+        ("slow-disk-is-a-fault", PATHS, " or (has_completed and not probe.error)", ""),
+        ("full-queue-is-a-lost-disk", PATHS, " and (is_gone or not self._reads_passed)", ""),
+        ("late-answers-count", MACHINE, " if evidence.answers == proposed.name", " if evidence"),
+        ("node-is-fenced-for-ever", MACHINE, "if last.repeated and", "if False and"),
+        ("fence-during-a-restart", FENCE, "hold.until > now", "False"),
+    )
+)

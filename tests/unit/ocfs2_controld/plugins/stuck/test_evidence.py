@@ -1,0 +1,101 @@
+"""From the kernel's files to a message: what looks like a fault, and is none."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from ocfs2_controld.plugins.health.problems import DiskProbe, Observation
+from ocfs2_controld.plugins.health.sample import Disk, Endpoints, Filesystem, Sample
+from ocfs2_controld.plugins.stuck.kernel import read_details
+from ocfs2_controld.plugins.stuck.paths import Details, Paths
+from protocol.health import Kind, Problem
+from protocol.stuck import MAX_BYTES, Cause, Evidence, Path, Span, decode, encode
+
+DISK = Disk("sda", "/dev/sda", writes_pending=1)
+SAMPLE = Sample(
+    filesystems={"vm": Filesystem("8:0")},
+    disks={"8:0": DISK},
+    endpoints=Endpoints(7777, {2: "10.0.0.2"}),
+    waiting=frozenset({1}),
+)
+EVIDENCE = Evidence("a", 60.0, {"v\udcff": Path(Span(-9.0, -1.0))}, {2: Path(None, None, Cause.NETWORK, Span(-5, 0))})
+
+
+def stalled(times, disk=lambda _: DISK):
+    paths, problem = Paths(), Problem(Kind.DISK_STALLED, ("vm",))
+    for at in times:
+        sample = replace(SAMPLE, disks={"8:0": disk(at)})
+        paths.observe(Observation(at, sample, {"8:0": DiskProbe(1)}, frozenset(), (problem,)))
+    return paths
+
+
+def test_the_time_of_a_pause_of_this_machine_does_not_count():
+    assert stalled((0, 2, 60, 62)).disks(62, Details())["vm"].fails == (-2, 0)
+
+
+def test_writes_that_are_counted_when_they_begin_are_no_progress():
+    paths = stalled(range(0, 11, 2), lambda at: replace(DISK, writes_done=at, sectors_written=at))
+    assert paths.disks(10, Details())["vm"] == Path(cause=Cause.DISK, fails=(-10, 0))
+
+
+@pytest.mark.parametrize(("pathless", "cause"), [((), None), (("8:0",), Cause.DISK)])
+def test_a_discard_explains_a_stall_unless_all_paths_are_down(pathless, cause):
+    assert stalled((0, 2, 4)).disks(4, Details(("8:0",), pathless))["vm"].cause is cause
+
+
+def test_a_connection_is_dead_only_if_it_fails_again_after_the_port_is_back():
+    paths, causes = Paths(), []
+    steps = [(Kind.PORT_BLOCKED, 7), (None, 8), (Kind.CONNECTION_DEAD, 8), (Kind.CONNECTION_DEAD, 9), (None, 0)]
+    for at, (kind, count) in enumerate(steps):
+        reached, problems = () if kind is Kind.PORT_BLOCKED else (2,), [Problem(kind, ("vm",), 2)] if kind else []
+        paths.observe(Observation(at, replace(SAMPLE, retransmits={"10.0.0.2": count}), {}, reached, problems))
+        causes.append(paths.links(at).get(2, Path()).cause)
+    assert causes == [Cause.NETWORK, None, None, Cause.CONNECTION, None]
+
+
+def tcp(state="01", retransmits=0, probes=0):
+    return f" 1: 0100000A:1E61 0200000A:9C40 {state} 00000000:00000000 00:00000000 {retransmits:08X} 0 {probes} 77 1\n"
+
+
+TRIM = {"proc/7/task/8/stack": "[<0>] submit_bio_wait+0x5b/0xc0\n[<0>] ocfs2_trim_fs+0x1e5/0x2b0 [ocfs2]"}
+
+
+@pytest.mark.parametrize(
+    ("files", "found"),
+    [
+        ({}, {}),
+        (TRIM, {"discarding": {"8:0"}}),
+        (TRIM | {"sys/dev/block/8:0/queue/discard_max_bytes": "0"}, {}),
+        ({"proc/self/stack": None}, {"discarding": {"8:0"}}),
+        ({"sys/dev/block/8:0/device/state": "blocked"}, {"pathless": {"8:0"}}),
+        ({"proc/self/mountinfo": "40 1 8:0 / /vm ro - gfs2 /dev/sda ro,spectator,rgrplvb\n"}, {"spectator": {"8:0"}}),
+        ({"proc/net/tcp": tcp(retransmits=1)}, {"flowing": {"10.0.0.2"}}),
+        ({"proc/net/tcp": tcp() + tcp(retransmits=10)}, {}),
+        ({"proc/net/tcp": tcp(probes=4)}, {}),
+        ({"proc/net/tcp": tcp("02")}, {}),
+    ],
+)
+def test_the_details_are_read_from_sys_and_proc(tmp_path, files, found):
+    usual = dict.fromkeys(("proc/self/mountinfo", "proc/self/stack", "proc/net/tcp"), "")
+    usual |= {"proc/7/task/8/stat": "8 (a) b) D 1", "proc/7/task/8/stack": "[<0>] jbd2_log_wait_commit+0xaf/0x120"}
+    for name, text in (usual | files).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        if text is not None:
+            (tmp_path / name).write_text(text)
+    assert read_details(SAMPLE, tmp_path) == Details(**found)
+
+
+def test_a_message_survives_the_wire_and_a_damaged_one_is_ignored():
+    fields = json.loads(encode(EVIDENCE))
+    assert decode(json.dumps(fields | {"later": 1}).encode()) == EVIDENCE
+    spans = ([1, 2], [-1, -2], [float("nan"), 0], "ab")
+    damage = [{key: value} for key in fields for value in (None, [[]])]
+    damage += [{"version": 2}, *({"disks": {"vm": [span, None, None, None]}} for span in spans)]
+    assert [each for each in damage if decode(json.dumps(fields | each).encode())] == []
+
+
+def test_evidence_that_does_not_fit_forbids_the_fence():
+    payload = encode(replace(EVIDENCE, disks={f"{n:032}": Path(Span(-9, -1)) for n in range(2048)}))
+    assert len(payload) < MAX_BYTES
+    assert "too many volumes" in decode(payload).unrest
