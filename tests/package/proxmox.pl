@@ -1,7 +1,8 @@
 # proxmox.pl HOME SOCKET PATH API CALLER METHOD: calls the storage plugin among stand-ins for Proxmox VE's modules, and
 # prints the result as JSON on the last line. They are our own, and have only what the plugin uses.
 #
-# The mount table is HOME/mounts. The volume is frozen while HOME/frozen is locked.
+# The mount table is HOME/mounts. The volume is frozen while HOME/frozen is locked. If HOME/slow exists, the next access
+# takes so long that the base class gives up. SETTINGS in the environment is the input of `read_section` and `update`.
 
 use strict;
 use warnings;
@@ -32,9 +33,30 @@ sub touch_volume {
     die "no space for a content directory\n" if -e "$HOME/full";
 }
 
-sub PVE::Storage::DirPlugin::options { +{ path => { fixed => 1 }, is_mountpoint => {}, mkdir => {} } }
-sub PVE::Storage::DirPlugin::activate_storage { touch_volume() }
+sub gives_up { unlink "$HOME/slow" and sleep 2 }
+
+sub PVE::Storage::DirPlugin::options { +{ path => { fixed => 1 }, is_mountpoint => {}, mkdir => {}, shared => {} } }
+sub PVE::Storage::DirPlugin::activate_storage { touch_volume(); die "it is unreachable\n" if gives_up() }
 sub PVE::Storage::DirPlugin::status { touch_volume(); (1000, 600, 400, 1) }
+
+sub PVE::Storage::DirPlugin::check_value {
+    my ($class, $type, $key, $value) = @_;
+    return $key eq 'preallocation' || $class->options()->{$key} ? $value : die "unexpected property '$key'\n";
+}
+
+sub PVE::Storage::DirPlugin::check_config {
+    my ($class, $id, $settings, $create, $checked) = @_;
+    return { map { $_ => $class->check_value('ocfs2', $_, $settings->{$_}, $id, $checked) } keys %$settings };
+}
+
+# The calls that Proxmox VE makes for a section of storage.cfg, and for `pvesm set`.
+sub PVE::Storage::DirPlugin::read_section {
+    my ($class, $id) = @_;
+    my $lines = decode_json($ENV{SETTINGS});
+    return $class->check_config($id, { map { $_ => $class->check_value('ocfs2', $_, $lines->{$_}, $id) } keys %$lines }, 1, 1);
+}
+
+sub PVE::Storage::DirPlugin::update { $_[0]->check_config($_[1], decode_json($ENV{SETTINGS}), 0, 1) }
 
 require OCFS2Plugin;
 

@@ -34,11 +34,11 @@ class Host:
         for name in ("frozen", "touched"):
             (home / name).touch()
 
-    def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=15, seconds=PATIENT):
+    def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=15, seconds=PATIENT, **settings):
         """Proxmox VE's services run in taint mode."""
         perl = ("perl", "-T", "-I", SOURCE / "libo2cb/system/proxmox", Path(__file__).with_name("proxmox.pl"))
         command = (*perl, self.home, self.socket, path, str(api), caller, method)
-        environ = {"PATH": "/usr/bin", "ANSWER_SECONDS": str(seconds)}
+        environ = {"PATH": "/usr/bin", "ANSWER_SECONDS": str(seconds), "SETTINGS": json.dumps(settings)}
         return subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def call(self, *arguments, **options):
@@ -86,6 +86,26 @@ def test_a_mounted_volume_is_active_while_the_daemon_restarts(host, path):
 def test_a_path_outside_a_volume_is_refused_at_once_even_in_a_task(host, path):
     assert "is not on a mounted OCFS2 or GFS2 volume" in host.call("activate_storage", "task", path=path)
     assert host.touched_by() == []
+
+
+def test_images_are_not_preallocated_unless_the_storage_asks_for_it(host):
+    assert host.call("read_section") == [{"preallocation": "off"}]
+    assert host.call("read_section", preallocation="metadata") == [{"preallocation": "metadata"}]
+    assert host.call("update") == [{}]
+
+
+def test_the_storage_cannot_be_made_local_and_an_older_section_is_still_read(host):
+    assert host.call("update", shared=0) == "unexpected property 'shared'\n"
+    assert host.call("update", shared=1) == [{}]
+    for written in (0, 1):
+        assert host.call("read_section", shared=written) == host.call("read_section")
+
+
+def test_an_answer_for_which_the_base_class_has_not_waited_fails_no_task(host):
+    (host.home / "slow").touch()
+    task = host.begin("activate_storage", "task")
+    assert "/srv/vm does not answer" in task.stdout.readline()
+    assert result(task) == []
 
 
 def test_an_error_of_the_base_class_reaches_the_caller(host):

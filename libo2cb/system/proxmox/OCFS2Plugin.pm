@@ -29,6 +29,7 @@ use constant {
     DEFAULT_SOCKET => '@ocfs2_controld_sock',
     RECORD_BYTES => 256,
     BRIEF_STOP_SECONDS => 1,    # every mount and unmount stops the volume for a moment
+    BASE_CLASS_SECONDS => 2,    # after which the type "dir" takes a path for missing
 };
 
 our $ANSWER_SECONDS = 3;    # for the daemon, and for the volume
@@ -57,9 +58,27 @@ sub properties {
 
 sub options {
     my %options = (PVE::Storage::DirPlugin->options()->%*, 'ocfs2-socket' => { optional => 1 });
-    # The path always has to be on a mounted volume, and mkdir is deprecated.
-    delete @options{qw(is_mountpoint mkdir)};
+    # The path always has to be on a mounted volume, which is always shared, and mkdir is deprecated.
+    delete @options{qw(is_mountpoint mkdir shared)};
     return \%options;
+}
+
+# With earlier releases Proxmox VE wrote "shared" into storage.cfg. Such a line must not cause a warning at each reading.
+sub check_value {
+    my ($class, $type, $key, $value, $storeid, $checked) = @_;
+    return 1 if $key eq 'shared' && !$checked;    # only the file's lines come unchecked
+    return $class->SUPER::check_value($type, $key, $value, $storeid, $checked);
+}
+
+# $whole is set for a new storage and for a section of storage.cfg, and not for a change.
+sub check_config {
+    my ($class, $storeid, $given, $whole, @rest) = @_;
+    my %settings = %$given;
+    delete $settings{shared} if $settings{shared};
+    # OCFS2 zeroes a whole cluster for each table of a qcow2 image. Preallocating those of a large disk would outlast the
+    # minute for which Proxmox VE holds its storage lock.
+    $settings{preallocation} //= 'off' if $whole;
+    return $class->SUPER::check_config($storeid, \%settings, $whole, @rest);
 }
 
 # Finding out whether the volume can be used
@@ -143,6 +162,7 @@ sub run_detached {
 
 sub answer {
     my ($storeid, $code, $writer) = @_;
+    my $began;
     my @results = eval {
         # A process that hangs must hold none of the caller's locks, pipes and sockets.
         open my $null, '+<', '/dev/null' or die "cannot open /dev/null: $!\n";
@@ -156,8 +176,11 @@ sub answer {
         alarm POSIX::ceil($ANSWER_SECONDS);
         flock $lock, LOCK_EX or die "cannot lock $file: $!\n";
         alarm 0;
+        $began = now();
         $code->();
     };
+    # So late an error only means that the volume was frozen meanwhile, and must not fail a task.
+    return if $@ && defined $began && now() - $began >= BASE_CLASS_SECONDS;
     syswrite $writer, $JSON->encode({ results => \@results, error => "$@" }) . "\n";
     return;
 }
