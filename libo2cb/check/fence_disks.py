@@ -113,7 +113,9 @@ def _check_multipathd(disk: Disk, device: Path, run_dir: Path | None) -> Iterato
         yield failed("fencing", what, "set it to file in /etc/multipath.conf or its conf.d; multipathd reconfigure")
     elif key in disk.read().keys and (stored := multipath.stored_key(device, disk.timeout)) != key:
         what = f"multipathd has stored {f'the key {stored:#x}' if stored else 'no key'} for {disk.path}, not {key:#x}"
-        yield failed("fencing", what, f"multipathd setprkey map {block.attribute(device, 'dm/name')} key {key:#x}")
+        # multipathd registers each new path with this flag or without, which decides it for the keys of all nodes.
+        stored_as = f"{key:#x}{':aptpl' if disk.wants_aptpl() else ''}"
+        yield failed("fencing", what, f"multipathd setprkey map {block.attribute(device, 'dm/name')} key {stored_as}")
 
 
 def _own_key(disk: Disk, run_dir: Path | None) -> int:

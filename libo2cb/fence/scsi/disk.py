@@ -242,13 +242,16 @@ class Disk:
                 return Persistence.of(send(path, program, SG_PERSIST, f"{SG_PERSIST.read} -c", self.timeout))
         return None
 
-    def _aptpl(self) -> str:
-        """The flag for a registration. One without it would make the storage forget the keys of all nodes."""
+    def wants_aptpl(self) -> bool:
+        """Whether a registration needs that flag. One without it makes the storage forget the keys of all nodes."""
         if self.agent.option("aptpl"):
-            return " -Z"
+            return True
         found = self.persistence()
         # fence_mpath has no option with which an administrator could ask for it.
-        return " -Z" if found and (found.active or (found.capable and self.tool is MPATHPERSIST)) else ""
+        return found is not None and (found.active or (found.capable and self.tool is MPATHPERSIST))
+
+    def _aptpl(self) -> str:
+        return " -Z" if self.wants_aptpl() else ""
 
     def test_connection(self, key: int) -> Connection:
         """Send a plain REGISTER with our key as both old and new key, which can never add a registration."""

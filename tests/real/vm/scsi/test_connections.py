@@ -1,5 +1,7 @@
 """A registration belongs to one iSCSI session. What LIO and open-iscsi really do when a node gets another one."""
 
+import re
+
 import pytest
 
 from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
@@ -67,7 +69,11 @@ def test_on_multipath_a_changed_key_is_registered_and_the_check_asks_multipathd(
 
         # As after a renaming of the node and a reboot: multipathd has stored another key.
         cluster.run(1, f"multipathd setprkey map $(dmsetup info -c --noheadings -o name {disk}) key 0x77").check()
-        assert "multipathd has stored the key 0x77" in cluster.run(1, "ours ocfs2_ctl check").out
+        found = cluster.run(1, "ours ocfs2_ctl check").out
+        assert "multipathd has stored the key 0x77" in found
+        advice = re.search(r"multipathd setprkey map (\S+) key \S+", " ".join(found.split()))
+        assert ":aptpl" in cluster.run(1, f"{advice[0]} && multipathd getprkey map {advice[1]}").check()
+        cluster.run(1, f"multipathd setprkey map {advice[1]} key 0x77").check()
         cluster.stop(1, "ocfs2_controld", "USR1")
         cluster.run(1, "rm /run/ocfs2/reservations.json; sg_persist -n -o -I -S 77 /dev/sda").check()
         cluster.run(1, "sg_persist -n -o -I -S 77 /dev/sdb").check()
@@ -76,3 +82,18 @@ def test_on_multipath_a_changed_key_is_registered_and_the_check_asks_multipathd(
         assert "0x77" not in cluster.run(1, "sg_persist -n -i -k /dev/sda").check()
         assert "multipathd" not in cluster.run(1, "ours ocfs2_ctl check").out
         cluster.umount_all()
+
+
+def test_on_multipath_the_holder_of_the_reservation_writes_on_each_path_also_after_a_new_login() -> None:
+    """LIO refuses the holder's other sessions only if their ids differ in the first four bytes. open-iscsi's do not."""
+    rewrite = "dd if=$path of=$path skip=5 seek=5 count=1 iflag=direct oflag=direct"
+    each_path = f"for path in /dev/sd?; do {rewrite} 2>/dev/null && echo written || echo refused; done"
+    paths = "until [ $(multipath -ll | grep -c 'active ready') = {} ]; do sleep 0.5; done"
+    again = f"iscsiadm -m node --logout; {paths.format(0)}; iscsiadm -m node --login; {paths.format(2)}"
+    with cluster_on(Storage(paths=2), nodes=1) as cluster:
+        for before in ("true", again):
+            cluster.run(1, before).check()
+            writes(cluster, 1)
+            assert "Reservation holder" in cluster.run(1, "sg_persist -n -i -s /dev/sda").check()
+            assert cluster.run(1, each_path).check().split() == ["written", "written"]
+            cluster.umount_all()
