@@ -35,6 +35,7 @@ class Plan:
         paths: to the iSCSI target; 0 if the guests share virtual disks.
         label: the cluster stack of the OCFS2 volumes.
         agents: the release of Debian whose fence_scsi and fence_mpath run.
+        panics: GFS2 is mounted with errors=panic, as `setup volume` advises with reservations.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
         timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
@@ -49,6 +50,7 @@ class Plan:
     paths: int = 0
     label: str = "pcmk"
     agents: int = 13
+    panics: bool = False
     token: int = TOKEN
     fencing: str = ""
     timeouts: str = ""

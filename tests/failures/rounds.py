@@ -326,6 +326,20 @@ def write_held_in_the_network(context: RoundContext) -> None:
     _write_during_the_fence(context, lambda: target.cut(last), lambda: target.repair(last))
 
 
+@_round(lambda plan: plan.reservations, weight=2)
+def fsync_during_the_fence(context: RoundContext) -> None:
+    """A node's paths are cut while its programs hold locks and write. After the fence those writes fail."""
+    cluster, boot = context.cluster, max(context.nodes, key=lambda it: it.number)  # of two nodes, not the survivor
+    jobs = cluster.workload.begin_busy_counters(boot.guest, 8)
+    cluster.until("the counters run", lambda: all(len(job.promises()) > 2 for job in jobs))
+    context.nap(0, 0.2)
+    cluster.target.cut([boot.number])
+    context.isolate([boot])
+    context.until_logged("life_fenced", [it for it in context.nodes if it is not boot])
+    cluster.target.repair([boot.number])
+    context.until_down()
+
+
 # Administration. It harms nobody.
 
 

@@ -19,6 +19,8 @@ _GFS2_PROGRESS: Final = re.compile(
     r"|Initializing fsck|Validating resource group index\.|Level 1 resource group check: .*|\(level 1 passed\)"
     r"|Starting \w+|Reconciling bitmaps\.|\s*\d+ percent complete\.|\w+ completed in \S+"
 )
+_DIRTY_JOURNAL: Final = re.compile(r"Journal #.* is dirty|Skipping journal replay because -n")
+"""With nothing else to report, fsck.gfs2 and fsck.ocfs2 print this and exit with 0."""
 _GFS2_LEAK: Final = re.compile(
     r"Found invalid inode at block .*|Block .* was 'inode', should be free\.|The bitmap inconsistency was ignored\."
     r"|Block .* bitmap says 3 \(inode\) but FSCK saw 0 \(free\)|.* left inconsistent|RG #.* count inconsistent: .*"
@@ -40,16 +42,18 @@ until lvmlockctl --info; do sleep 0.5; done
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A filesystem, its device and its mount point."""
+    """A filesystem, its device and its mount point; and whether it has errors=panic if it is GFS2."""
 
     filesystem: str
     device: str
     point: str
+    panics: bool = False
 
     @property
     def options(self) -> str:
         """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
-        return "noatime,X-mount.mkdir" + ",localalloc=4" * (self.filesystem == "ocfs2")
+        own = ",localalloc=4" if self.filesystem == "ocfs2" else ",errors=panic" * self.panics
+        return f"noatime,X-mount.mkdir{own}"
 
     @property
     def fsck(self) -> str:
@@ -58,6 +62,8 @@ class Volume:
 
     def damage(self, code: int | None, output: str) -> str:
         """What that command has found; empty if the volume is clean."""
+        if _DIRTY_JOURNAL.search(output):
+            return "has a journal that was not replayed"
         if self.filesystem == "ocfs2":  # it exits with 0 even after it has offered a repair
             rest, leaks = _OCFS2_LEAK.subn("", output)
             if "All passes succeeded" not in rest or re.search(r"\[[A-Z_]+\]", rest) or code != 0:
@@ -85,7 +91,7 @@ class Volumes:
         self._lvmlockd = _LVMLOCKD.format(disk=disks[0]) if plan.lvm else ""
         self.disks = disks
         self.all = [
-            Volume(filesystem, f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index], f"/mnt/{index}")
+            Volume(filesystem, f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index], f"/mnt/{index}", plan.panics)
             for index, filesystem in enumerate(plan.filesystems)
         ]
 

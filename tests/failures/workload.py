@@ -4,7 +4,7 @@ Their output is on the host, so the record of what was fsynced outlives their no
 """
 
 import itertools
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,12 +26,14 @@ class Job:
         point: its volume's mount point.
         kind: FILES, or one of LOCKS.
         log: its output.
+        file: the path of its counter; empty for FILES.
     """
 
     guest: Guest
     point: str
     kind: str
     log: Path
+    file: str = ""
 
     def lines(self) -> list[str]:
         """The whole lines of its output."""
@@ -75,17 +77,29 @@ class Workload:
 
     def prepare(self, guest: Guest) -> None:
         """Create the shared files. If two nodes did that at once, OCFS2 could give one of them EEXIST."""
-        files = (f"{point}/{name}" for point in self._points for name in (*LOCKS, "common"))
+        self._create(guest, (*LOCKS, "common"))
+
+    def _create(self, guest: Guest, names: Sequence[str]) -> None:
+        files = (f"{point}/{name}" for point in self._points for name in names)
         guest.run(f"touch {' '.join(files)} && sync").check()
 
     def begin(self, guest: Guest) -> list[Job]:
         """Start a node's jobs."""
+        return self._begin(guest, [(kind, kind) for kind in (FILES, *LOCKS)], self._rest)
+
+    def begin_busy_counters(self, guest: Guest, count: int) -> list[Job]:
+        """Start counters that no other node uses. They never rest, so a failure finds some in each of their calls."""
+        names = [f"busy{next(self._tags)}" for _ in range(count)]
+        self._create(guest, names)
+        return self._begin(guest, list(zip(itertools.cycle(LOCKS), names)), 0)
+
+    def _begin(self, guest: Guest, kinds_and_names: Sequence[tuple[str, str]], rest: int) -> list[Job]:
         jobs, script = [], ""
-        for point, kind in itertools.product(self._points, (FILES, *LOCKS)):
-            tag = f"job{next(self._tags)}"
-            command = f"{self._writer} {point} {tag}" if kind == FILES else f"{self._counter} {point}/{kind} {kind}"
-            script += f"{command} {self._rest} >/out/{tag} 2>&1 </dev/null &\n"
-            jobs.append(Job(guest, point, kind, guest.out / tag))
+        for point, (kind, name) in itertools.product(self._points, kinds_and_names):
+            tag, file = f"job{next(self._tags)}", "" if kind == FILES else f"{point}/{name}"
+            command = f"{self._counter} {file} {kind}" if file else f"{self._writer} {point} {tag}"
+            script += f"{command} {rest} >/out/{tag} 2>&1 </dev/null &\n"
+            jobs.append(Job(guest, point, kind, guest.out / tag, file))
         self.jobs += jobs
         guest.run(script).check()
         return jobs
@@ -116,20 +130,23 @@ class Workload:
 
     def doubled_increments(self) -> int:
         """How many were lost for certain. This needs no node."""
-        counters = (self._values(point, kind) for point, kind in itertools.product(self._points, LOCKS))
-        return sum(len(values) - len(set(values)) for values in counters)
+        return sum(len(values) - len(set(values)) for values in self._values().values())
 
     def lost_increments(self, reader: Guest, seconds: float) -> int:
         """Of all counters. They may be running: their output is read before the disk."""
         lost = 0
-        for point, kind in itertools.product(self._points, LOCKS):
-            values = self._values(point, kind)
-            on_disk = reader.run(["cat", f"{point}/{kind}"], seconds=seconds).check()
+        for file, values in self._values().items():
+            on_disk = reader.run(["cat", file], seconds=seconds).check()
             lost += lost_increments(values, int(on_disk) if on_disk.isdecimal() else 0)
         return lost
 
-    def _values(self, point: str, kind: str) -> list[int]:
-        return [int(value) for job in self._of(point, kind) for value in job.promises()]
+    def _values(self) -> dict[str, list[int]]:
+        """The fsynced values of each counter."""
+        values = defaultdict(list)
+        for job in self.jobs:
+            if job.file:
+                values[job.file] += map(int, job.promises())
+        return values
 
     def _of(self, point: str, kind: str) -> list[Job]:
         return [job for job in self.jobs if (job.point, job.kind) == (point, kind)]

@@ -1,0 +1,88 @@
+"""A fault of the kernel: GFS2's fsync succeeds although the disk has refused the transaction's commit record.
+
+A fence by reservations can fall between the blocks of a transaction and the log header that commits it. An error of the
+former is noted in the file's mapping, but one of the header is not (gfs2_end_log_write in fs/gfs2/lops.c), and
+gfs2_log_flush returns nothing. Here one block of the disk fails instead, and no cluster takes part.
+"""
+
+import struct
+from contextlib import suppress
+
+import pytest
+
+from tests.failures.volumes import PACKAGES
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.scsi.lab import Storage, cluster_on
+
+pytestmark = pytest.mark.apart
+
+BLOCK = 4096
+LOG_HEADER = struct.pack(">II", 0x01161970, 8)
+SEQUENCE = slice(24, 32)
+PANIC = "panic requested"
+
+
+def next_commit_sector(image):
+    """After the newest log header come a descriptor and the inode, which holds the data of a small file."""
+    with image.open("rb") as disk:
+        blocks = enumerate(iter(lambda: disk.read(BLOCK), b""))
+        _, newest = max((block[SEQUENCE], number) for number, block in blocks if block.startswith(LOG_HEADER))
+    return (newest + 3) * BLOCK // 512
+
+
+def overwrite_with_a_refused_commit(cluster, errors):
+    """Return whether fsync has succeeded, the console, and the file's content after a reset."""
+    guest = cluster.guests[1]
+    guest.run(f"""
+        set -e; modprobe -a dm_mod gfs2; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 -r 32 /dev/vda
+        mount -t gfs2 /dev/vda /mnt/0; printf old >/mnt/0/file; umount /mnt/0
+        dmsetup create --noudevsync lun --table "0 $(blockdev --getsz /dev/vda) linear /dev/vda 0"; dmsetup mknodes
+        mount -t gfs2 -o noatime,errors={errors} /dev/mapper/lun /mnt/0
+    """).check()
+    bad, end = next_commit_sector(cluster.disks[0].image), cluster.disks[0].image.stat().st_size // 512
+    table = f"0 {bad} linear /dev/vda 0\n{bad} 8 error\n{bad + 8} {end - bad - 8} linear /dev/vda {bad + 8}\n"
+    guest.run("dmsetup load lun && dmsetup resume --nolockfs --noudevsync lun", text=table).check()
+    acknowledged = False
+    with suppress(GuestDied):
+        acknowledged = guest.run("printf new | dd of=/mnt/0/file conv=notrunc,fsync").code == 0
+    cluster.power_off(1)
+    console = guest.machine.serial.read_text(errors="replace")
+    cluster.lives.remove(guest)  # its kernel has complained
+    guest.close()
+    cluster.boot(1)
+    return acknowledged, console, cluster.run(1, "mount -t gfs2 /dev/vda /mnt/0; cat /mnt/0/file; umount /mnt/0").out
+
+
+@pytest.mark.parametrize("suite", ["", STABLE, FASTEST])
+def test_fsync_acknowledges_a_refused_commit_unless_errors_is_panic(suite):
+    packages = (*PACKAGES, "dmsetup")
+    with stock(Rig(1, volumes=0, blank=1, kind="uml", suite=suite, control="nobody", packages=packages)) as cluster:
+        acknowledged, console, content = overwrite_with_a_refused_commit(cluster, "withdraw")
+        assert (acknowledged, "writing to journal" in console, content) == (True, True, "old")
+        acknowledged, console, content = overwrite_with_a_refused_commit(cluster, "panic")
+        assert (acknowledged, PANIC in console, content) == (False, True, "old")
+
+
+def test_errors_panic_costs_the_node_when_the_whole_array_fails():
+    """That is why `setup volume` only offers it. n1 has the option, and n2 has not."""
+    with cluster_on(Storage(paths=2)) as cluster:
+        disk = cluster.disks[0].device
+        cluster.install(1, "gfs2-utils")
+        cluster.mount_all()  # waits for the registrations
+        cluster.umount_all()
+        cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 {disk}").check()
+        for number, errors in ((1, "panic"), (2, "withdraw")):
+            cluster.run(number, f"mount -t gfs2 -o errors={errors} {disk} /mnt/0; date >/mnt/0/{number}; sync").check()
+        cluster.target.cut((1, 2))
+        for number in (1, 2):
+            cluster.begin(number, f"dd if=/dev/zero of=/mnt/0/{number} count=1 conv=notrunc,fsync", "write")
+        cluster.until("n1 is down", lambda: 1 not in cluster.on)
+        cluster.run(2, "until dmesg | grep 'about to withdraw'; do sleep 1; done").check()
+        assert PANIC in cluster.guests[1].machine.serial.read_text(errors="replace")
+        assert cluster.on == [2]
+        cluster.power_off(2)
+        while cluster.lives:  # both kernels have complained
+            cluster.lives.pop().close()
