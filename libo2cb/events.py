@@ -65,6 +65,9 @@ class Event(StrEnum):
     MESSAGE_DROPPED = "message_dropped"  # change, peer, cause
     GROUP_STOPPED = "group_stopped"  # fs, cause
     GROUP_STARTED = "group_started"  # fs, start, ring (of the change), members (boots), lost (boots)
+    GROUP_HELD = (
+        "group_held"  # in place of group_started, with its fields: GFS2 would skip a journal, and stays stopped
+    )
     GROUP_FINISHED = "group_finished"  # fs, start, members (boots)
     GROUP_RAN_ON = "group_ran_on"  # fs, start, members (boots): it kept running while this daemon was down
     JOIN_ASKED = "join_asked"  # fs

@@ -33,6 +33,8 @@ class Kind(StrEnum):
     WITHDRAWN = "withdrawn"
     REPLAY_FAILED = "replay_failed"
     REPLAY_STUCK = "replay_stuck"
+    SLOT_LOST = "slot_lost"
+    JOURNAL_SKIPPED = "journal_skipped"
 
 
 PATH_FAULTS: Final = frozenset({Kind.DISK_FAILED, Kind.DISK_STALLED, Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})

@@ -15,6 +15,7 @@ from libo2cb.status.human import clean, listed, names
 from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.tools import common
 from protocol.frozen import frozen
+from protocol.health import Kind
 
 YES, NO, UNKNOWN = 0, 2, 3
 
@@ -111,12 +112,14 @@ def _recovery_obstacles(facts: Facts, nodes: dict[int, str], number: int) -> Ite
             yield f"{name} is not fenced yet"
         elif state is NodeState.NO_DAEMON and (other != number or _uses_volumes(facts, other)):
             yield f"ocfs2_controld does not run on {name}"
-    if changing := [facts.fs_name(group.fs) for group in facts.groups if group.state != "running"]:
+    problems = facts.ocfs2.kernel_problems if facts.ocfs2 else ()
+    held = {x.lockspaces[0]: x for x in problems if x.kind == Kind.SLOT_LOST}
+    yield from (f"{problem.what}: {problem.do}" for problem in held.values())
+    if changing := [facts.fs_name(g.fs) for g in facts.groups if g.state != "running" and g.fs not in held]:
         yield f"a mount, unmount or recovery of {listed(changing)} is in progress"
-    if facts.ocfs2:
-        yield from (problem.what for problem in facts.ocfs2.kernel_problems if problem.node != nodes[number])
-        if any(not replay.done for replay in facts.ocfs2.journal_replays):
-            yield "a journal is being replayed"
+    yield from (x.what for x in problems if x.node != nodes[number] and x.kind != Kind.SLOT_LOST)
+    if facts.ocfs2 and any(not replay.done for replay in facts.ocfs2.journal_replays):
+        yield "a journal is being replayed"
 
 
 def _uses_volumes(facts: Facts, number: int) -> bool:

@@ -24,6 +24,7 @@ from libo2cb.status.reason import (
 )
 from libo2cb.status.schema import EngineState, Group, Lost
 from libo2cb.status.setup import START_ENGINE
+from protocol.health import Kind
 
 QUORUM_ADVICE: Final = f"{BRING_UP}; umount works without quorum"
 """The advice if the daemon gives none."""
@@ -59,6 +60,8 @@ def engine_down(engine: EngineState) -> Reason:
 
 def group_finding(facts: Facts, group: Group) -> Finding | None:
     """The finding about one group, if there is one."""
+    if group.code == Kind.SLOT_LOST:
+        return None  # that is among the kernel's findings
     report, name = facts.ocfs2, facts.fs_name(group.fs)
     waits = [(wait, wait_reason(report, wait)) for wait in report.waits if wait.fs == group.fs] if report else []
     wait, asked = next(((wait, reason) for wait, reason in waits if reason.needs_operator), (None, None))

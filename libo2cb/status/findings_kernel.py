@@ -16,7 +16,7 @@ from libo2cb.status.schema import JournalReplay, KernelProblem, StuckNode
 from protocol.health import Kind
 
 _NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
-_REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK})
+_REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK, Kind.SLOT_LOST})
 _FREEZING: Final = _NETWORK | _REPLAY | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK}
 """With these, I/O waits. With the others it fails."""
 _SEPARATE_REPLAYS: Final = 2

@@ -70,6 +70,7 @@ class Local:
         region: its region exists in the kernel.
         links: by linked nodeid, the boot that the link is for; None for a link found at startup.
         running: the group runs here; false from STOP to START.
+        held: the kernel is kept stopped until this node is reset, even while the group counts as running.
         found_running: it was running in the kernel when this daemon started, and has not been stopped since.
         started: the newest START made here.
         mount_points: where the mount table shows it.
@@ -112,6 +113,7 @@ class Local:
     needs: frozenset[NodeIdentity] = frozenset()
     echo: Echo | None = None
     driver_state: object = None
+    held: bool = False
 
 
 IDLE = Local()

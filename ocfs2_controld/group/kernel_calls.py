@@ -93,7 +93,8 @@ def mark_running(s: Step, fs: str, g: Group) -> None:
     local.links = FrozenMap({n: members[n] for n in local.links})
     s.do(
         log(
-            Event.GROUP_STARTED,
+            Event.GROUP_HELD if local.held else Event.GROUP_STARTED,
+            "error" if local.held else "info",
             fs=fs,
             start=str(g.start),
             ring=str(state.channel.ring),

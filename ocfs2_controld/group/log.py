@@ -43,7 +43,7 @@ def _log_group_change(s: Step, fs: str, was: Group, now: Group, message: TaggedM
     withdrawn = isinstance(message, Withdraw)
     # If quorum is lost between A's START and the message that finishes it, A has stopped and nothing runs there.
     local = s.state.local(fs)
-    runs = s.state.me in now.members and local.running and local.started == now.start
+    runs = s.state.me in now.members and local.running and not local.held and local.started == now.start
     if finished and not withdrawn and runs and now.start == was.start:
         members = [str(x) for x in now.members]
         s.do(log(Event.GROUP_FINISHED, fs=fs, start=str(now.start), members=members))

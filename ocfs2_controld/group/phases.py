@@ -214,6 +214,10 @@ def _lock_answer(s: Step, fs: str, g: Group) -> None:
     needs = _lock_needs(state, g)
     if g.joiner is None:
         return
+    if state.local(fs).held:  # the joiner's mount would hang, and block its other mounts and unmounts
+        by = shown(state.engine.name(state.engine.local), _MAX_NAME)
+        s.send(Refuse(fs, g.joiner, EPERM, f"{by} keeps it stopped to protect a journal: see ocfs2_ctl status there"))
+        return
     for identity in sorted(needs):
         if identity.key in state.locks.refused:
             errno, reason = state.locks.refused[identity.key]

@@ -68,7 +68,7 @@ class InvariantCluster(SimulatedCluster):
         match entry.event:
             case Event.SURPRISE:
                 raise InvariantViolation(f"{daemon} of n{node.number}: unexpected log entry: {dict(entry.fields)}")
-            case Event.GROUP_STARTED:
+            case Event.GROUP_STARTED | Event.GROUP_HELD:
                 self._check_start(node, dict(entry.fields))
             case Event.GROUP_FINISHED:
                 self._check_finish(node, dict(entry.fields))

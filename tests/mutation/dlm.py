@@ -12,12 +12,18 @@ PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
 RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 STAGGER = "ocfs2_controld/drivers/dlm/stagger.py"
+SLOTS = "libo2cb/kernel/dlm/slots.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 LIVES = "o2cb_controld/drivers/dlm.py"
 NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
+    Mutation("start-without-a-slot", "invariant 19, rule slots", SLOTS, "held=True) if skips", "held=False) if skips"),
+    Mutation(
+        "a-silent-log-is-good-news", "invariant 19, rule slots", SLOTS, "= slots.doubtful and", "= slots.erased and"
+    ),
+    Mutation("join-a-held-lockspace", "invariant 20, rule slots", GROUPWORK, "if state.local(fs).held:", "if False:"),
     Mutation(
         "any-table-has-missed-nobody",
         "invariant 11, rule member",

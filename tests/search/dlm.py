@@ -15,6 +15,7 @@ from ocfs2_controld.drivers.dlm import stagger
 from ocfs2_controld.drivers.dlm.state import dlm_state, since_start
 from protocol import ordering
 from protocol.identity import NodeIdentity
+from tests.cluster.dlm.gfs2 import Gfs2Cluster
 from tests.cluster.dlm.invariants import DlmInvariantCluster
 from tests.cluster.simulated import Choice, SimNode
 from tests.search.checks import FS, InvariantViolation
@@ -172,3 +173,13 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
             if undisturbed and not all(self._agrees(node, state, fs) for fs in self.filesystems):
                 return False
         return super().at_rest()
+
+
+class Gfs2SearchModel(DlmSearchModel, Gfs2Cluster):
+    """The same with GFS2's slots. No daemon that starts finds anything in its kernel's log."""
+
+    keeps_log = False
+
+    def at_rest(self) -> bool:
+        """A held volume waits for the operator, and so does a mount of it that had begun."""
+        return (bool(self.holders()) and not self.choices()) or super().at_rest()

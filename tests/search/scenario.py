@@ -84,6 +84,7 @@ class Scenario:
         admitted: a mount asks for admission.
         second: the nodes that have a second filesystem, G, mounted initially.
         withdrawing: every unmount is a withdraw of GFS2.
+        gfs2: the kernels have slots, which a STOP during their recovery erases.
         wanted: the filesystem that new mounts use.
         luns: the number of shared disks, fenced by reservations; 0 for fencing by power.
         ports: a fence closes the switch ports of its target.
@@ -116,6 +117,7 @@ class Scenario:
     withdrawing: bool = False
     ports: bool = False
     silent: tuple[int, ...] = ()
+    gfs2: bool = False
     one_log: bool = False
 
 

@@ -345,7 +345,16 @@ _ONLY_DLM = (
         **_PAIR,
     ),
 )
-DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM))
+_GFS2 = tuple(
+    Scenario(f"gfs2-{name}", about, 3, budget, mounted, gfs2=True, reduced=False, fast_network=True, parked=parked)
+    for name, about, budget, mounted, parked in (
+        ("join", "one mounts, one dies", Budget(mount=1, off=1), (1, 2), True),
+        ("leave", "one unmounts, one dies", Budget(umount=1, off=1), (1, 2, 3), True),
+        ("killed", "one mounts, one dies, a daemon is killed", Budget(mount=1, off=1, kill_c=1), (1, 2), True),
+        ("unparked", "the same, and its kernel stops", Budget(mount=1, off=1, kill_c=1), (1, 2), False),
+    )
+)
+DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM, *_GFS2))
 
 
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
@@ -493,6 +502,7 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
+    "dlm-gfs2-join",
     *("fencing-now", "fencing-now-storage", "fencing-unfence", "o2cb-death", "o2cb-removed"),
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),

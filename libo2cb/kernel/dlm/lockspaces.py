@@ -13,9 +13,10 @@ from functools import partial
 from typing import Final
 
 from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, Kind, NotEmpty, NotThere, Pinned
-from libo2cb.kernel.dlm.calls import GFS2, LOCKSPACES, SPACES, Calls, DlmFs
+from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.handover import NOTE, SOCKET, EventNote
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
+from libo2cb.kernel.dlm.slot_guard import SlotGuard, gfs2_table
 from libo2cb.kernel.dlm.tracker import ACTIONS, LockspaceTracker
 from libo2cb.kernel.tree import path_to
 
@@ -46,6 +47,8 @@ class DlmLockspaces:
         kept = kept or {}
         self._calls = Calls(fs)
         self._tracker = LockspaceTracker()
+        self._slots = SlotGuard(self._calls, self._listen)
+        self._slots.take_over()
         self._lock = threading.RLock()
         """Protects `_tracker`. Never block while holding it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
@@ -87,7 +90,8 @@ class DlmLockspaces:
             running = self._running(name)
             links = self._links(name)
             if links or running is not Running.GONE:
-                found.append(Lockspace(name, self._id(name), links, running, self._waits(name)))
+                held = running is Running.STOPPED and self._slots.is_held(name)
+                found.append(Lockspace(name, self._id(name), links, running, self._waits(name), held))
         return found
 
     def waiting(self) -> tuple[str, Waits] | None:
@@ -166,6 +170,7 @@ class DlmLockspaces:
             self._tracker.end_uevents()
             texts, all_texts = self._log.read()
             heard += [self._tracker.logged(text) for text in texts]
+            self._slots.logged(texts)
             self._note.set(self._tracker.waits)
             names = [event[0] for event in heard if event is not None]
             if not (all_events and all_texts):
@@ -193,6 +198,7 @@ class DlmLockspaces:
                 raise  # otherwise its creation was interrupted: finish it
         self._calls.write(number, *place, "nodeid")
         self._made[lockspace, number] = node
+        self._slots.linked(lockspace, number)
 
     def _linked(self, lockspace: str, number: int) -> bool:
         """Return whether a member entry is complete."""
@@ -205,21 +211,15 @@ class DlmLockspaces:
         if (running := self._running(lockspace)) in {Running.STARTING, Running.RUNNING}:
             path = path_to("rmdir", *place)
             raise Pinned("rmdir", path, errnos.EBUSY, kind=Kind.LINK, why=f"it is {running.value}", do="STOP it first")
-        if recover and self._is_gfs2(lockspace):
+        # OCFS2 and md-cluster would treat release_recover as the failure of a node that may already be back.
+        if recover and gfs2_table(self._calls, lockspace):
+            self._slots.failed(lockspace, number)
             with contextlib.suppress(NotThere):  # a kernel before 6.18; the rmdir reports a missing entry
                 self._calls.write(1, *place, "release_recover")
         self._made.pop((lockspace, number), None)
         self._calls.rmdir(Kind.LINK, *place)
         with contextlib.suppress(NotEmpty, NotThere):
             self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
-
-    def _is_gfs2(self, lockspace: str) -> bool:
-        """Return whether a lockspace belongs to GFS2, the only user that withdraws.
-
-        OCFS2 and md-cluster would treat release_recover as the failure of a node that may already be back.
-        """
-        tables = (name.partition(":")[2] for name in self._calls.directories(*GFS2))
-        return lockspace.replace("!", "_") in (name.replace("!", "_") for name in tables)  # they escape "/" differently
 
     # STOP and START.
 
@@ -232,6 +232,7 @@ class DlmLockspaces:
                 why = f"lockspace {other} also has id {number}, and would receive its messages"
                 raise AlreadyThere("write", path, errnos.EEXIST, kind=Kind.REGION, why=why)
         self._calls.write(number, *LOCKSPACES, lockspace, "id")
+        self._slots.created(lockspace)
         return number
 
     def stop(self, lockspace: str) -> None:
@@ -241,7 +242,8 @@ class DlmLockspaces:
             self._refuse(
                 lockspace, "control", errnos.EBUSY, "its leave event has been answered: the kernel would never return"
             )
-        self._calls.write(0, *LOCKSPACES, lockspace, "control")
+        with self._slots.stopping(lockspace):
+            self._calls.write(0, *LOCKSPACES, lockspace, "control")
         with self._lock:
             self._tracker.stopped(lockspace)
 
@@ -254,7 +256,8 @@ class DlmLockspaces:
             self._refuse(lockspace, "control", errnos.EINVAL, why)
         with self._lock:
             taken, unused = self._tracker.taken(lockspace), self._tracker.unused(lockspace)
-        self._calls.write(1, *LOCKSPACES, lockspace, "control")
+        with self._slots.starting(lockspace):
+            self._calls.write(1, *LOCKSPACES, lockspace, "control")
         until = time.monotonic() + START_SECONDS
         log = select.poll()
         log.register(self._log.fileno(), select.POLLIN)
@@ -304,6 +307,7 @@ class DlmLockspaces:
             if stands and (waits is Waits.LEAVE or errno):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, f"it is {running.value}: STOP it first")
             if waits is Waits.LEAVE or errno:
+                self._slots.ended(lockspace)
                 with contextlib.suppress(NotEmpty, NotThere):  # left by a daemon killed after its last unlink
                     self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
             # Clear the note first: a forgotten event can still be found in the log, but a second answer does harm.

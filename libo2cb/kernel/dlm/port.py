@@ -71,6 +71,7 @@ class Lockspace:
         links: numbers of the nodes with a member entry, including this one.
         running: its state.
         waits: its pending event. A node has at most one at a time, across all lockspaces.
+        held: it must never start again, because GFS2 would skip a journal (slots.py).
     """
 
     name: str
@@ -78,6 +79,7 @@ class Lockspace:
     links: tuple[int, ...]
     running: Running
     waits: Waits | None
+    held: bool = False
 
 
 class Transport(Enum):
@@ -195,7 +197,8 @@ class DlmLockspacesPort(Protocol):
         The caller must ensure that every surviving member has stopped first: one that starts alone corrupts the volume.
 
         Refused with EBUSY unless the lockspace is stopped. Refused with EINVAL if it has no id, if this node is not a
-        member, or if a member is incomplete: the kernel would report success, but do nothing or hang.
+        member, or if a member is incomplete: the kernel would report success, but do nothing or hang. Refused with
+        EUCLEAN if it is held.
         """
 
     def answer(self, lockspace: str, errno: int = 0) -> None:

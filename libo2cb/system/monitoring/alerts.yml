@@ -8,6 +8,12 @@ groups:
         annotations:
           summary: "{{ $labels.volume }} has been stopped on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
           description: "`ocfs2_ctl status` on that node says what it waits for."
+      - alert: Ocfs2VolumeNeedsReset
+        expr: ocfs2_findings{code="slot_lost"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports a GFS2 volume that is kept stopped to protect a journal"
+          description: "It does not recover by itself. `ocfs2_ctl status` names the nodes to reset, and their order."
       - alert: Ocfs2DaemonDown
         expr: ocfs2_daemon_up == 0
         for: 1m

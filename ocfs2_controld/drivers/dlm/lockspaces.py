@@ -11,7 +11,7 @@ The kernel handles one join or leave at a time, and waits for the answer indefin
 a join only briefly. Longer waits happen outside the kernel (admission.py).
 """
 
-from errno import EAGAIN, EBUSY, EHOSTUNREACH, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT
+from errno import EAGAIN, EBUSY, EHOSTUNREACH, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT, EUCLEAN
 from typing import Final
 
 from libo2cb.events import Event, log
@@ -186,6 +186,11 @@ def kernel_done(s: Step, event: KernelDone) -> None:
             s.do(log(Event.KERNEL_REFUSED, "error", fs=fs, call="answer", errno=event.errno, cause=event.why))
             leave(s, fs)
         return
+    if event.call is Call.START and event.errno in (0, EUCLEAN):
+        # Rule `slots`: the group takes the START of a held lockspace as made, so nobody is expelled, and the failed
+        # node may return to other lockspaces. No member's kernel finishes its recovery without this one.
+        s.local(fs).held = event.errno == EUCLEAN
+        event = replace(event, errno=0)
     kernel_calls.kernel_done(s, event)
     if event.call is Call.START and event.errno in (0, EBUSY, EIO):
         _started(s, fs)
@@ -213,6 +218,7 @@ def _started(s: Step, fs: str) -> None:
 def leave(s: Step, fs: str, *, clean: bool = False) -> None:
     """Leave a lockspace whose locks are all released. Stopping alone is safe, so it needs no quorum and no corosync."""
     stop_group(s, fs, "this node leaves")
+    s.local(fs).held = False
     known = SinceStart(left_cleanly=frozenset({s.state.engine.local})) if clean else None
     set_usage(s, fs, Usage.LEAVING).driver_state = known
     kernel_calls.take_down(s, fs)
@@ -242,6 +248,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
         return
     local = set_usage(s, fs, Usage.USED)
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
+    local.held = space.held
     local.found_running = space.running in (Running.STARTING, Running.RUNNING)
     local.driver_state, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
     local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source

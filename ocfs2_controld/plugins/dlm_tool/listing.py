@@ -73,7 +73,7 @@ def _lockspace(state: State, name: str, number: int) -> bytes:
     flags = (
         LockspaceFlag.JOINING * (local.usage is Usage.JOINING)
         | LockspaceFlag.LEAVING * (local.usage is Usage.LEAVING)
-        | LockspaceFlag.STOPPED * (not local.running and not local.found_running)
+        | LockspaceFlag.STOPPED * (local.held or not (local.running or local.found_running))
     )
     last = ChangeCounts(len(linked), sequence=local.started.count)
     pending = ChangeCounts()

@@ -10,14 +10,15 @@ SILENCE_SECONDS: Final = 60.0
 """A silent node should have been removed within this time, or within twice corosync's time to detect a failure."""
 
 
-def describe(problem: Problem, node: int, engine: Engine) -> tuple[str, Reason]:
+def describe(problem: Problem, node: int, engine: Engine, to_reset: str = "its members") -> tuple[str, Reason]:
     """What is wrong, without the names of the volumes; and the evidence with the remedy.
 
     Args:
         node: the node that has found it.
         engine: has the nodelist.
+        to_reset: the nodes whose reset ends a hold of the lockspace, in their order.
     """
-    what, why, do = _sentences(problem, node, engine)
+    what, why, do = _sentences(problem, node, engine, to_reset)
     silent = problem.kind is Kind.NODE_SILENT
     if silent and problem.seconds >= max(SILENCE_SECONDS, 2 * engine.detection):
         why = "the cluster should have removed it by now, so corosync may be hung"
@@ -26,7 +27,7 @@ def describe(problem: Problem, node: int, engine: Engine) -> tuple[str, Reason]:
     return what, Reason(problem.kind.value, why, do, needs_operator=not silent)
 
 
-def _sentences(problem: Problem, node: int, engine: Engine) -> tuple[str, str, str]:
+def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tuple[str, str, str]:  # noqa: C901 (one case per kind)
     here, place = engine.name(node), problem.place
     fence = f"fence it to free its locks: ocfs2_ctl fence now {here}"
     repair = f"repair the storage path on {here} (dmesg, multipath -ll); if that takes too long, {fence}"
@@ -55,6 +56,15 @@ def _sentences(problem: Problem, node: int, engine: Engine) -> tuple[str, str, s
         case Kind.REPLAY_STUCK:
             do = f"see dmesg on all nodes that have it mounted, and check their paths to {place}"
             return f"the replay of a failed node's journal does not finish on {here}", "it has taken minutes", do
+        case Kind.SLOT_LOST:
+            why = f"a node failed during lock recovery, and the kernel of {here} has lost the number of its journal"
+            how = "by power or with `echo b >/proc/sysrq-trigger`, because umount and shutdown would hang"
+            do = f"reset {to_reset}, {how}; the next mount replays all journals, and no fsck is needed"
+            return "it is kept stopped, because GFS2 would skip a failed node's journal", why, do
+        case Kind.JOURNAL_SKIPPED:
+            why = f'the kernel of {here} has logged "recover_slot jid -2", and further writes can damage the volume'
+            do = f"unmount it on all nodes now, then on {here}: fsck.gfs2 {place}"
+            return "GFS2 may have skipped a failed node's journal", why, do
         case Kind.RECOVERY_STUCK:
             return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "")
         case Kind.PORT_BLOCKED | Kind.CONNECTION_DEAD | Kind.NODE_SILENT:

@@ -81,6 +81,7 @@ class Monitor:
                 peers=frozenset(local.links) - {self._local},
                 start=local.started if local.running else None,
                 failed=frozenset(life.node for life in state.group(name).lost if not life.unknown),
+                held=local.held,
             )
             for name, local in state.locals.items()
             if local.region

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
@@ -14,6 +15,7 @@ from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import PortTested, PortTestsOffered
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.health import holds
 from ocfs2_controld.plugins.health.joins import JoinTester, is_current
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.messages import describe
@@ -28,6 +30,8 @@ from protocol.health import Joining, Kind, Message, Ping, Probed, ProbeMe, Probl
 MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
 """The part of timeouts.join that the port test may take."""
+_OF_THE_VOLUME: Final = frozenset({Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED})
+"""These also concern a node that has yet to mount it."""
 
 
 class KernelHealth(Plugin):
@@ -73,12 +77,14 @@ class KernelHealth(Plugin):
             self._testing = self.context.spawn(self._test(join[0])) if join else None
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Add the problems and the replays."""
+        """Add the problems and the replays, and show held lockspaces as stopped."""
         if not self._seen:
             return report
         now, replays = time.monotonic(), self._monitor.replays
         shown = tuple(self._shown(replay, now) for replay in (*replays.running, *reversed(replays.finished)))
-        return report.model_copy(update={"kernel_problems": tuple(self._problems(now)), "journal_replays": shown})
+        problems, held = tuple(self._problems(now)), self._held(self._own[1])
+        groups = tuple(holds.as_stopped(group, problems) if group.fs in held else group for group in report.groups)
+        return report.model_copy(update={"kernel_problems": problems, "journal_replays": shown, "groups": groups})
 
     def listen(self, listener: Callable[[Observation], None]) -> None:
         """Pass each sample on to another plugin."""
@@ -121,6 +127,7 @@ class KernelHealth(Plugin):
         local = self._state.engine.local
         match message:
             case Problems() if sender != local:
+                self._log_holds(sender, message.problems)
                 self._remote[sender] = time.monotonic(), message.problems
             case Joining():
                 self._joins.announced(sender, message.lockspace)
@@ -160,6 +167,8 @@ class KernelHealth(Plugin):
     # Log and status.
 
     def _judged(self, problems: tuple[Problem, ...], replayed: list[Replay]) -> None:
+        held = self._held(problems)
+        problems = tuple(problem for problem in problems if not holds.follows_from(problem, held))
         before, after = ({replace(problem, seconds=0.0) for problem in each} for each in (self._own[1], problems))
         self._own = time.monotonic(), problems
         if before != after:
@@ -171,6 +180,19 @@ class KernelHealth(Plugin):
             self._logged[subject] = present[subject]
             self._log_problem(Event.KERNEL_PROBLEM, "error", present[subject])
         self._log_replays(replayed)
+
+    def _held(self, own: tuple[Problem, ...]) -> set[str]:
+        return holds.held_lockspaces(chain(own, *(problems for _, problems in self._remote.values())))
+
+    def _log_holds(self, node: int, problems: tuple[Problem, ...]) -> None:
+        """This node may have logged a START that another one keeps from finishing."""
+        known = self._held(self._own[1])
+        for problem in problems:
+            fs = problem.lockspaces[0]
+            if problem.kind is Kind.SLOT_LOST and fs not in known and self._state.local(fs).region:
+                shown = self._described(node, problem, 0.0)
+                cause = f"{shown.summary}: {shown.why}; do: {shown.do}"
+                self.context.logger.write(log(Event.GROUP_STOPPED, "error", fs=fs, cause=cause))
 
     def _log_problem(self, event: Event, level: str, problem: Problem) -> None:
         if problem.kind is not Kind.NODE_SILENT:  # that comes before most failures, which are logged anyway
@@ -190,16 +212,17 @@ class KernelHealth(Plugin):
             write(log(Event.JOURNAL_REPLAYED, fs=x.lockspace, name=x.node, journal=x.journal, seconds=x.seconds))
 
     def _problems(self, now: float) -> Iterator[KernelProblem]:
-        state = self._state
+        state, held = self._state, self._held(self._own[1])
         yield from (self._described(state.engine.local, problem, now - self._own[0]) for problem in self._own[1])
         for node, (received, problems) in sorted(self._remote.items()):
             for problem in problems:
-                if any(node in state.local(name).links for name in problem.lockspaces):
+                shared = any(node in state.local(name).links for name in problem.lockspaces)
+                if (shared or problem.kind in _OF_THE_VOLUME) and not holds.follows_from(problem, held):
                     yield self._described(node, problem, now - received)
 
     def _described(self, node: int, problem: Problem, age: float) -> KernelProblem:
-        engine = self._state.engine
-        summary, reason = describe(replace(problem, seconds=problem.seconds + age), node, engine)
+        engine, to_reset = self._state.engine, holds.reset_order(self._state, problem.lockspaces[0])
+        summary, reason = describe(replace(problem, seconds=problem.seconds + age), node, engine, to_reset)
         return KernelProblem(
             kind=problem.kind.value,
             node=engine.name(node),

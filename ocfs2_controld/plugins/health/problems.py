@@ -90,11 +90,13 @@ class Lockspace:
     Attributes:
         start: identifies the START under which it runs; None while the controller has it stopped.
         failed: the members that have failed, until their recovery has started.
+        held: the controller keeps the kernel stopped, whatever `start` says.
     """
 
     peers: frozenset[int] = frozenset()
     start: Hashable = None
     failed: frozenset[int] = frozenset()
+    held: bool = False
 
 
 @frozen
@@ -177,6 +179,8 @@ def _of_filesystems(sample: Sample, probes: Mapping[str, DiskProbe]) -> Iterator
         if disk and disk.writes_pending:
             stalled = replace(base, kind=Kind.DISK_STALLED, detail="write")
             yield _Suspicion(stalled, STALL_SECONDS, ("write", disk.writes_done))
+        if filesystem.skipped_journal:
+            yield _Suspicion(replace(base, kind=Kind.JOURNAL_SKIPPED))
         if filesystem.withdrawn:
             yield _Suspicion(replace(base, kind=Kind.WITHDRAWN))
         elif filesystem.error:
@@ -212,6 +216,8 @@ def _of_network(
 def _of_recovery(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
     for name, recovery in sample.recoveries.items():
         space = lockspaces.get(name)
-        if space and space.start is not None and not recovery.done:
+        if space and space.held and not recovery.done:
+            yield _Suspicion(Problem(Kind.SLOT_LOST, (name,)))
+        elif space and space.start is not None and not recovery.done:
             peer = recovery.asked if recovery.asked in space.peers else 0
             yield _Suspicion(Problem(Kind.RECOVERY_STUCK, (name,), peer), STALL_SECONDS, space.start)

@@ -52,6 +52,7 @@ class Filesystem:
         error: OCFS2: it has found corruption.
         withdrawn: GFS2: it has withdrawn.
         replay_failure: OCFS2: the last one, unless a replay has succeeded since.
+        skipped_journal: GFS2: since its mount, it has been told of a failed node without that node's journal.
     """
 
     device: str
@@ -61,6 +62,7 @@ class Filesystem:
     error: bool = False
     withdrawn: bool = False
     replay_failure: ReplayFailure | None = None
+    skipped_journal: bool = False
 
 
 @frozen

@@ -198,7 +198,7 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
         """Invariant 5: between steps the daemon knows which lockspaces exist and run, whichever run created them."""
         for fs in node.kernel.regions.union(node.ocfs2.locals):
             local = node.ocfs2.local(fs)
-            known = sorted(local.links), local.running or local.found_running
+            known = sorted(local.links), (local.running and not local.held) or local.found_running
             real = sorted(map(int, node.kernel.dlm.links.get(fs, ()))), node.kernel.runs(fs)
             if known != real:
                 raise InvariantViolation(

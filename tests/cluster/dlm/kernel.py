@@ -5,9 +5,11 @@ from errno import ENOENT
 from socket import inet_aton, inet_ntoa
 
 from libo2cb.kernel.dlm.port import Waits
+from libo2cb.kernel.dlm.slots import Slots
 from libo2cb.kernel.port import NodeEntry
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.dlm.parts import Monitor
+from protocol.frozen import EMPTY, FrozenMap
 from protocol.identity import NodeIdentity
 from tests.cluster.kernel import UNSET, KernelModel, Refusal
 from tests.cluster.machines import CLUSTER, PORT
@@ -40,12 +42,16 @@ class StockKernel(KernelModel):
         dlm: fs/dlm.
         programs: the first is in progress or next; the others wait for it.
         uevent: one was sent, and has been neither read nor answered.
+        log: with GFS2, the kernel's recent lines about slots.
+        slots: with GFS2, what the daemon's SlotGuard has in its memory.
     """
 
     cluster: str = CLUSTER
     dlm: DlmKernel = _BOOTED
     programs: tuple[Program, ...] = ()
     uevent: bool = False
+    log: tuple[str, ...] = ()
+    slots: FrozenMap[str, Slots] = EMPTY
 
     def having(self, dlm: DlmKernel) -> "StockKernel":
         """Return this kernel after a call to fs/dlm."""

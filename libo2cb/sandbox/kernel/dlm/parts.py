@@ -97,6 +97,21 @@ class Link:
 
 
 @frozen
+class SlotTable:
+    """The members' slots, which are the numbers of their GFS2 journals.
+
+    Attributes:
+        assigned: the members that have got one.
+        erased: a recovery has erased them all, and none has agreed on them since.
+        status: recover_status while a recovery has not agreed on them yet; None at other times.
+    """
+
+    assigned: frozenset[int] = frozenset()
+    erased: bool = False
+    status: int | None = None
+
+
+@frozen
 class Space:
     """A lockspace in /sys/kernel/dlm/.
 
@@ -113,6 +128,7 @@ class Space:
         gfs2: it belongs to a GFS2 volume, as on Linux 7.0. Only then do its member entries have release_recover here.
         withdrawn: its leave asks the other members for recovery.
         to_replay: the nodes whose member entries were removed with release_recover set.
+        slots: only where the caller takes recovery through its steps (slots.py). The sandbox does not store it.
     """
 
     id: int = 0
@@ -129,3 +145,4 @@ class Space:
     gfs2: bool = False
     withdrawn: bool = False
     to_replay: tuple[int, ...] = ()
+    slots: SlotTable | None = None

@@ -71,7 +71,7 @@ def _plain(value: object) -> object:
     if isinstance(value, FrozenMap):
         return {key: _plain(each) for key, each in value.items()}
     if isinstance(value, (Comm, Link, Space)):
-        return [_plain(getattr(value, field.name)) for field in fields(value)]
+        return [_plain(getattr(value, field.name)) for field in fields(value) if field.name != "slots"]
     return value
 
 

@@ -71,7 +71,8 @@ def _filesystems(kernel: DlmKernel, path: Path) -> Files | None:
         case ("gfs2",) if gfs2:
             return gfs2
         case ("gfs2", name) if name in gfs2:
-            return {}
+            slots = kernel.spaces[name.removeprefix(f"{kernel.name}:")].slots
+            return {"status": _line(f"No Journal ID: {int(slots is not None and not slots.assigned)}")}
     return None
 
 
@@ -127,6 +128,8 @@ def _space(kernel: DlmKernel, space: Space) -> Files:
     numbers = [member.number for member in space.members]
     lowest = bool(numbers) and numbers[0] == kernel.number
     status = (DONE_BY_ALL if lowest else DONE) if space.running else 0
+    if space.slots and space.slots.status is not None:
+        status = space.slots.status
     return {
         "control": b"",
         "event_done": b"",

@@ -1,0 +1,42 @@
+"""Finds in the kernel's log the GFS2 volumes that have skipped a failed node's journal. Pure."""
+
+import re
+from typing import Final
+
+from libo2cb.kernel.dlm import slots
+from libo2cb.kernel.dlm.slots import Slots
+
+_MEMBERS: Final = re.compile(r"dlm: (?P<name>.*): (?:remove member (?P<node>\d+)|(?:joining|leaving) the lockspace )")
+_NO_SLOT: Final = re.compile(r"gfs2: fsid=[^:]*:(?P<name>.*)\.(?:\d+|s): recover_slot jid -2 ")
+"""Until it has mounted, GFS2 logs its name without a journal's number, and has no say in the replays."""
+
+
+class Gfs2Log:
+    """Follows the kernel's messages.
+
+    Attributes:
+        skipped: the lockspaces that have skipped a journal since they were joined.
+    """
+
+    def __init__(self) -> None:
+        self.skipped: set[str] = set()
+        self._slots: dict[str, Slots] = {}
+        self._removed: dict[str, int] = {}
+
+    def read(self, line: str) -> None:
+        """Take in one message."""
+        if name := slots.lockspace_of(line):
+            self._slots[name] = slots.logged(self._slots.get(name, Slots()), line)
+        if found := _MEMBERS.match(line):
+            name = found["name"].replace("/", "!")
+            if found["node"]:
+                self._removed[name] = int(found["node"])
+            else:
+                self.skipped.discard(name)
+                self._slots.pop(name, None)
+                self._removed.pop(name, None)
+        elif found := _NO_SLOT.match(line):
+            name = found["name"]
+            # A node that fails in its own join causes the same line, and has no journal yet.
+            if self._removed.pop(name, 0) not in self._slots.get(name, Slots()).newcomers:
+                self.skipped.add(name)

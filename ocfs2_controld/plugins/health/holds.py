@@ -1,0 +1,57 @@
+"""How a lockspace is shown that some node keeps stopped (libo2cb/kernel/dlm/slots.py). Pure.
+
+Its group goes on as if it ran, so that nobody is expelled. But no member's kernel finishes its recovery.
+"""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from libo2cb.status.human import listed
+from libo2cb.status.schema import Group, KernelProblem
+from ocfs2_controld.core.state import State
+from ocfs2_controld.status.reasons import name_of
+from protocol.health import Kind, Problem
+
+FIRST_RELEASE: Final = (0, 3)
+"""The first that holds lockspaces. An older one that is reset last starts alone, and skips the journals."""
+_CONSEQUENCES: Final = frozenset({Kind.RECOVERY_STUCK, Kind.REPLAY_STUCK})
+
+
+def held_lockspaces(problems: Iterable[Problem]) -> set[str]:
+    """The lockspaces that these problems report as held."""
+    return {name for problem in problems if problem.kind is Kind.SLOT_LOST for name in problem.lockspaces}
+
+
+def follows_from(problem: Problem, held: set[str]) -> bool:
+    """Whether a problem is only the result of a hold. Its own advice would give the wrong order of resets."""
+    return problem.kind in _CONSEQUENCES and held.issuperset(problem.lockspaces)
+
+
+def reset_order(state: State, lockspace: str) -> str:
+    """Name the nodes to reset, to follow the word "reset"."""
+    older: list[str] = []
+    newer: list[str] = []
+    for life in sorted(state.group(lockspace).members):
+        daemon = state.present.get(life.node)
+        release = tuple(map(int, re.findall(r"[0-9]{1,9}", daemon.program))) if daemon else ()
+        (newer if life == state.me or release >= FIRST_RELEASE else older).append(name_of(state, life))
+    if older and newer:
+        return f"first {listed(older)} (older or unknown release), and only then {listed(newer)}"
+    return listed(older or newer) or "every node that has it mounted"
+
+
+def as_stopped(group: Group, problems: Iterable[KernelProblem]) -> Group:
+    """Return a group of the report, as stopped if one of these problems holds it."""
+    holds = [x for x in problems if x.kind == Kind.SLOT_LOST and group.fs in x.lockspaces]
+    if not holds:
+        return group
+    members = (x if x.phase == "away" else x.model_copy(update={"phase": "stopped"}) for x in group.members)
+    changes = {
+        "state": "stopped",
+        "members": tuple(members),
+        "stopped_for": max(group.stopped_for or 0.0, *(x.seconds for x in holds)),
+    }
+    if group.state != "stopped":
+        changes |= {"code": Kind.SLOT_LOST.value, "waits_for": "the reset of all nodes that have it mounted"}
+    return group.model_copy(update=changes)

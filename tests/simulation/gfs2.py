@@ -1,0 +1,68 @@
+"""A seeded run in which F is a GFS2 volume, and nodes fail while the kernels exchange their slots."""
+
+from dataclasses import replace
+
+from tests.cluster.checked import OCFS2
+from tests.cluster.dlm.checked import DlmCheckedCluster
+from tests.cluster.dlm.gfs2 import GFS2, Gfs2Cluster
+from tests.simulation.dlm import DlmFaults, DlmRun
+from tests.simulation.episodes import WALKS
+
+
+class Gfs2CheckedCluster(DlmCheckedCluster, Gfs2Cluster):
+    """With the checks that depend on time."""
+
+
+class Gfs2Faults(DlmFaults):
+    """Adds the loss of the kernel's log, and the remedy for a held volume."""
+
+    cluster: Gfs2CheckedCluster
+
+    def on_overwrite_log(self, n: int) -> bool:
+        node = self._node(n)
+        node.kernel = replace(node.kernel, log=())
+        return node.power
+
+    def on_log_off(self, n: int) -> bool:
+        node = self._node(n)
+        node.kernel = node.kernel.having(node.kernel.dlm.set_setting("log_info", 0))
+        return node.power
+
+    def on_reset(self, n: int) -> bool:
+        self.cluster.power_off(n)
+        self.cluster.power_on(n)
+        return True
+
+    def help_out(self, n: int) -> None:
+        if n in self.cluster.holders():
+            for member in [m for m, node in self.cluster.nodes.items() if GFS2 in node.kernel.dlm.spaces]:
+                self.apply("reset", member)
+
+
+class Gfs2Run(DlmRun):
+    """One seeded run."""
+
+    kind, faults_kind = Gfs2CheckedCluster, Gfs2Faults
+
+    def __init__(self, seed: int, **options) -> None:
+        super().__init__(seed, **options)
+        self.episodes += [Gfs2Run.during_the_exchange] * len(self.episodes)
+
+    def _erased(self) -> list[int]:
+        spaces = {n: node.kernel.dlm.spaces.get(GFS2) for n, node in self.cluster.nodes.items()}
+        return [n for n, it in spaces.items() if it and it.slots and it.slots.erased and it.slots.assigned]
+
+    def during_the_exchange(self) -> None:
+        """A member dies when some kernel has erased its slots. That node then loses its log, its daemon, or both."""
+        self.begin_change("F")
+        self.until(lambda: bool(self._erased()))
+        n = self.random.choice(self._erased() or [self.somebody()])
+        if self.chance(0.3):
+            self.fault("log off", n)
+        self._a_member_dies()
+        for _ in range(self.random.randint(0, 2)):
+            self.walk(self.random.choice(WALKS))
+            self.fault("kill", n, OCFS2)
+            if self.chance(0.7):
+                self.fault("overwrite log", n)
+            self.fault("start", n, OCFS2)
