@@ -1,8 +1,9 @@
 """Inject failures into real clusters, and check their data. Needs root on Debian.
 
-A seed determines a series: a cluster of User-Mode Linux guests, and its rounds. Each series that ends is added to the
-ledger, and the next run goes on with the seeds that are not in it. Ctrl-C lets each series finish its round and its
-fsck; a second one ends them at once, unrecorded. The exit code is 1 if a round has failed.
+A seed determines the cluster of a series, in User-Mode Linux guests. It gets the kinds of rounds that this release has
+played least. Each series that ends is added to the ledger, and the next run goes on with the seeds that are not in it.
+Ctrl-C lets each series finish its round and its fsck; a second one ends them at once, unrecorded. The exit code is 1 if
+a round has failed.
 """
 
 import argparse
@@ -15,11 +16,13 @@ import sys
 import tempfile
 import threading
 import time
+from collections import Counter
+from dataclasses import replace
 from multiprocessing.connection import wait
 from multiprocessing.synchronize import Event
 from pathlib import Path
 
-from tests.failures import ledger, rounds, series
+from tests.failures import coverage, ledger, rounds, series, tables
 from tests.failures.plan import LIAR, METHODS, NODES, ROUNDS, Plan, draw
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.cache import Unavailable
@@ -44,15 +47,18 @@ def _options() -> argparse.Namespace:
     add("--nodes", type=int, nargs="+", choices=NODES, default=NODES)
     add("--methods", nargs="+", choices=(*METHODS, LIAR), default=tuple(METHODS))
     add("--only", nargs="+", choices=rounds.ROUNDS, default=(), metavar="ROUND", help="these kinds of rounds")
+    add("--play", nargs="+", choices=rounds.ROUNDS, default=(), metavar="ROUND", help="exactly these, in this order")
+    add("--quotas", action="store_true", help=f"end once the release's quotas are met; first play that of {uml.STABLE}")
+    add("--no-panic", action="store_true", help="mount GFS2 without errors=panic, also with reservations")
     add("--rounds", type=int, default=ROUNDS, help=f"of each series ({ROUNDS})")
     add("--ledger", type=Path, default=ledger.LEDGER)
-    add("--publish", action="store_true", help="run nothing, but put the totals into docs/performance.md")
+    add("--publish", action="store_true", help="run nothing, but put the results into the manual and the README")
     return parser.parse_args()
 
 
-def _repeat_command(plan: Plan, options: argparse.Namespace) -> str:
+def _repeat_command(plan: Plan, names: list[str]) -> str:
     words = ["--repeat", plan.seed, "--suite", plan.suite, "--nodes", plan.nodes, "--methods", plan.method]
-    words += ["--rounds", options.rounds, *(("--only", *options.only) if options.only else ())]
+    words += [*["--no-panic"] * (plan.reservations and not plan.panics), "--play", *names]
     return f"python -m tests.failures {shlex.join(map(str, words))}"
 
 
@@ -61,7 +67,7 @@ def _end_with_parent() -> None:
     os._exit(1)  # and the guests end with this process
 
 
-def _play(plan: Plan, options: argparse.Namespace, ending: Event) -> None:
+def _play(plan: Plan, names: list[str], options: argparse.Namespace, ending: Event) -> None:
     """In a process of its own, which the terminal's interrupt does not reach."""
     os.setsid()
     signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -71,14 +77,31 @@ def _play(plan: Plan, options: argparse.Namespace, ending: Event) -> None:
         print(f"{time.strftime('%T')} seed {plan.seed} ({plan}) {text}", flush=True)
 
     logs = Path(tempfile.gettempdir(), f"failures-{plan.seed}-{os.getpid()}")
-    record = series.run(plan, rounds.choose(plan, options.rounds, options.only), logs, lambda: not ending.is_set(), log)
+    record = series.run(plan, names, logs, lambda: not ending.is_set(), log)
     if logs.exists():
-        (logs / "repeat").write_text(f"{_repeat_command(plan, options)}\n")
-        log(f"is repeated by: {_repeat_command(plan, options)}")
+        (logs / "repeat").write_text(f"{_repeat_command(plan, names)}\n")
+        log(f"is repeated by: {_repeat_command(plan, names)}")
     if options.repeat is None and plan.method != LIAR:
         ledger.append(options.ledger, record)
-        log(f"has ended; {ledger.deaths(ledger.read(options.ledger))} node deaths in the ledger")
+        log(f"has ended. {tables.summary(ledger.present(options.ledger))}")
     sys.exit(bool(record.count("failed")))
+
+
+def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tuple[Plan, list[str]]:
+    """`begun` has the rounds of the series that are running, and so are not in the ledger yet."""
+    records = ledger.present(options.ledger)
+    quotas = coverage.quotas(records)
+    suite = uml.STABLE if options.quotas and not quotas[coverage.STABLE_KERNEL].met else options.suite
+    plan = draw(seed, suite, options.nodes, options.methods)
+    plan = replace(plan, panics=plan.panics and not options.no_panic)
+    if options.play:
+        return plan, [name for name in options.play if rounds.ROUNDS[name].fits(plan)]
+    before, lacking = coverage.played(records) + Counter(begun), not quotas[coverage.RUNNING].met
+    return plan, coverage.choose(plan, options.rounds, before, options.only, running_first=lacking)
+
+
+def _is_complete(options: argparse.Namespace) -> bool:
+    return options.quotas and all(it.met for it in coverage.quotas(ledger.present(options.ledger)).values())
 
 
 def _run(options: argparse.Namespace) -> bool:
@@ -87,7 +110,7 @@ def _run(options: argparse.Namespace) -> bool:
     seeds = (seed for seed in itertools.count(options.seed) if seed not in done)
     if options.repeat is not None:
         seeds = iter([options.repeat])
-    ending, end, processes = multiprocessing.Event(), time.monotonic() + 60 * options.minutes, []
+    ending, end, processes = multiprocessing.Event(), time.monotonic() + 60 * options.minutes, {}
 
     def interrupt(*_: object) -> None:
         print("Each series ends after its round. Interrupt again to end them now.", flush=True)
@@ -97,13 +120,15 @@ def _run(options: argparse.Namespace) -> bool:
     signal.signal(signal.SIGINT, interrupt)
     while True:
         running = [process.sentinel for process in processes if process.is_alive()]
-        if time.monotonic() > end:
+        if time.monotonic() > end or (len(running) < options.clusters and _is_complete(options)):
             ending.set()
         if len(running) < options.clusters and not ending.is_set() and (seed := next(seeds, None)) is not None:
-            plan = draw(seed, options.suite, options.nodes, options.methods)
-            processes.append(multiprocessing.Process(target=_play, args=(plan, options, ending)))
-            processes[-1].start()
-            wait([processes[-1].sentinel], _STAGGER)
+            begun = [name for process, names in processes.items() if process.is_alive() for name in names]
+            plan, names = _next_series(seed, options, begun)
+            process = multiprocessing.Process(target=_play, args=(plan, names, options, ending))
+            processes[process] = names
+            process.start()
+            wait([process.sentinel], _STAGGER)
         elif running:
             wait(running, 1)
         else:
@@ -114,16 +139,17 @@ def main() -> int:
     """Do what the command line says."""
     options = _options()
     if options.publish:
-        ledger.publish(ledger.read(options.ledger))
+        tables.publish(ledger.present(options.ledger))
         return 0
     try:
-        uml.refuse(options.suite)
+        for suite in {options.suite, *[uml.STABLE] * options.quotas}:
+            uml.refuse(suite)
     except Unavailable as why:
         print(f"The lab is not available here: {why}", file=sys.stderr)
         return 2
     well = _run(options)
     if options.repeat is None:
-        print(ledger.table(ledger.read(options.ledger)))
+        print(tables.tables(ledger.present(options.ledger)))
     return 0 if well else 1
 
 

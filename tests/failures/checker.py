@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.failures.cluster import PATIENCE, Boot, Cluster
+from tests.failures.pauses import Pauses
 from tests.failures.workload import FILES, Job
 from tests.real.vm.lab.guest import GuestDied, complaints
 
@@ -57,8 +58,9 @@ class Checker:
         self.lost_increments = 0
         self.starved = ""
         self._checked_boots: list[Boot] = []
+        self._pauses = Pauses(cluster.workload.rest / 1000)
         self._ends = threading.Event()
-        for watch in (self._watch_status, self._watch_host):
+        for watch in (self._watch_status, self._watch_host, self._watch_pauses):
             threading.Thread(target=watch, daemon=True).start()
 
     def close(self) -> None:
@@ -92,6 +94,7 @@ class Checker:
         while late := [f"n{boot.number}" for boot in boots if boot.lives and is_late(boot)]:
             if needs_quorum and len(cluster.on) < cluster.plan.nodes - cluster.plan.spare:
                 return
+            assert not cluster.holders(), "a GFS2 volume is kept stopped"
             assert time.monotonic() < end, f"{', '.join(late)}: no writes for {PATIENCE:.0f} s"
             time.sleep(0.5)
         self.stop_at_damage()
@@ -142,7 +145,17 @@ class Checker:
                 if boot.jobs and waited[-1] - waited[0] > _STARVED * _WINDOW:
                     self.starved = f"n{boot.number} waited {waited[-1] - waited[0]:.0f} of {_WINDOW} s for a processor"
 
+    def _watch_pauses(self) -> None:
+        while not self._ends.wait(0.25):
+            jobs = (job for boot in self._cluster.running if not boot.paused for job in boot.jobs)
+            self._pauses.note(time.monotonic(), {job: job.progress() for job in jobs if job.kind == FILES})
+
     # After a round.
+
+    def longest_pause(self, boots: Iterable[Boot]) -> float | None:
+        """Since the last call, among the writers of those of these nodes that still run."""
+        healthy = [boot.guest for boot in boots if boot.lives]
+        return self._pauses.take(job for job in self._cluster.workload.jobs if job.guest in healthy)
 
     def check_data(self, reader: Boot, *, again: bool = False) -> None:
         """Every fsynced file is whole, and no increment is lost."""
@@ -168,8 +181,8 @@ class Checker:
             self.lost_increments = lost
         return more
 
-    def check_nodes(self, most: int | None) -> int:
-        """Only harmed nodes have died, and at most so many of them. How many have died since the last call."""
+    def check_nodes(self, most: int | None) -> list[Boot]:
+        """Only harmed nodes have died, and at most so many of them. Return those that have died since the last call."""
         new = [boot for boot in self._cluster.boots if not any(boot is it for it in self._checked_boots)]
         dead = [boot for boot in new if not boot.lives]
         died = [boot for boot in dead if not boot.shut_down]
@@ -180,7 +193,7 @@ class Checker:
         for boot in new:
             self._check_boot(boot, lost=boot.harmed and any(boot is it for it in died))
         self._checked_boots += dead
-        return len(died)
+        return died
 
     def _check_boot(self, boot: Boot, *, lost: bool) -> None:
         """A node that was fenced off its disks may have had errors, and its filesystem may have panicked over them."""

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
+from libo2cb.config import load
 from tests.failures import fencing, volumes
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
@@ -45,6 +46,7 @@ class Boot:
         up: done when its jobs have been started, or it has died.
         jobs: those that should be running.
         harmed: a round has done something for which it may be fenced.
+        unplugged: a round has cut its power.
         paused: it cannot answer.
         shut_down: it was shut down cleanly.
     """
@@ -55,6 +57,7 @@ class Boot:
     up: Future[None] = field(default_factory=Future)
     jobs: list[Job] = field(default_factory=list)
     harmed: bool = False
+    unplugged: bool = False
     paused: bool = False
     shut_down: bool = False
 
@@ -120,6 +123,22 @@ class Cluster(StockCluster):
     def running(self) -> list[Boot]:
         """The boots that have power."""
         return [boot for boot in self.boots if boot.lives]
+
+    def holders(self) -> list[Boot]:
+        """The running nodes that keep a GFS2 volume stopped."""
+        logs = ((boot, boot.guest.out / f"{OCFS2}.jsonl") for boot in self.running if "gfs2" in self.plan.filesystems)
+        return [boot for boot, log in logs if log.exists() and b'"group_held"' in log.read_bytes()]
+
+    def fence_seconds(self) -> float:
+        """How long a fence is configured to wait. An agent's own work has no configured time."""
+        node, seconds = self.running[0].number, 0.0
+        if self.sbd_disks:
+            seconds += int(self.run(node, f"sbd -d {self.sbd_disks[0]} dump | grep msgwait").check().split()[-1])
+        if self.plan.nodes == 2:
+            saved = self._kept / "controld.toml"
+            saved.write_text(self.run(node, "cat /etc/ocfs2/controld.toml").check())
+            seconds += load(saved).fencing.survivor_delay
+        return seconds
 
     def until(self, what: str, found: Callable[[], T], deadline: float = PATIENCE) -> T:
         """A thread that brings a node up stops waiting when that node dies."""

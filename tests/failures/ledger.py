@@ -1,38 +1,55 @@
 """The results of all series so far: a line of JSON for each, in a file that is committed and only ever appended to."""
 
 import json
-import re
 import subprocess
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
-from tests.failures.plan import METHODS
+from libo2cb.daemon.cli import VERSION
 from tests.real.vm.lab.machine import PROJECT, SOURCE
-from tests.real.vm.lab.uml import FASTEST
 
 Outcome = Literal["passed", "failed", "spoiled"]
 
 LEDGER: Final = Path(__file__).with_name("results.jsonl")
-PAGE: Final = SOURCE / "docs/performance.md"
-README: Final = SOURCE / "README.md"
-_TABLE: Final = re.compile(r"(?s)(<!-- make failures -->\n).*?(<!-- end -->)")
 _NO_ROUNDS: Final = ("start", "cold start", "fsck")
 
 
 class RoundRecord(NamedTuple):
-    """A round, or the start or end of a series."""
+    """A round, or the start or end of a series.
+
+    Attributes:
+        pause: the longest of a writer on a node that outlived the round, in seconds; None if there was no such node.
+        victim_ran: a node died whose power the round had not cut.
+        held: a GFS2 volume was kept stopped, and the lab has reset its nodes as status asked.
+    """
 
     name: str
     deaths: int
     outcome: Outcome
     findings: list[str]
+    pause: float | None = None
+    victim_ran: bool = False
+    held: bool = False
+
+    @property
+    def is_round(self) -> bool:
+        return self.name not in _NO_ROUNDS
+
+    @property
+    def lost_data(self) -> bool:
+        return any(text.startswith(("files lost", "increments lost")) for text in self.findings)
 
 
 @dataclass(frozen=True, slots=True)
 class SeriesRecord:
-    """A series. `files` and `increments` count what was fsynced; see plan.py for the other fields."""
+    """A series. `files` and `increments` count what was fsynced; see plan.py for the fields that are not listed.
+
+    Attributes:
+        release: the product's version; empty in the lines from before 0.3.0.
+        fence: the seconds that a fence is configured to wait: sbd's msgwait, and with two nodes the delay.
+    """
 
     seed: int
     date: str
@@ -48,6 +65,15 @@ class SeriesRecord:
     lost_files: int
     lost_increments: int
     rounds: list[RoundRecord]
+    release: str = ""
+    detection: float = 0.0
+    fence: float = 0.0
+    panics: bool = False
+
+    @property
+    def played(self) -> list[RoundRecord]:
+        """The rounds that count towards the quotas."""
+        return [each for each in self.rounds if each.is_round and each.outcome != "spoiled"]
 
     @property
     def deaths(self) -> int:
@@ -56,7 +82,7 @@ class SeriesRecord:
 
     def count(self, outcome: Outcome) -> int:
         """How many rounds had this outcome. The start and the end of a series count only if they did not pass."""
-        return sum(it.outcome == outcome and (outcome != "passed" or it.name not in _NO_ROUNDS) for it in self.rounds)
+        return sum(it.outcome == outcome and (outcome != "passed" or it.is_round) for it in self.rounds)
 
 
 def commit() -> str:
@@ -82,38 +108,11 @@ def read(ledger: Path) -> list[SeriesRecord]:
     return [SeriesRecord(**it | {"rounds": [RoundRecord(*each) for each in it["rounds"]]}) for it in records]
 
 
+def present(ledger: Path) -> list[SeriesRecord]:
+    """The series of the present release."""
+    return [record for record in read(ledger) if record.release == VERSION]
+
+
 def deaths(records: Iterable[SeriesRecord]) -> int:
     """Of all these series."""
     return sum(record.deaths for record in records)
-
-
-def table(records: Sequence[SeriesRecord]) -> str:
-    """The totals, in Markdown."""
-
-    def row(title: str, some: Sequence[SeriesRecord]) -> str:
-        numbers = (deaths(some), *(sum(it.count(kind) for it in some) for kind in ("passed", "failed", "spoiled")))
-        files = f"{sum(it.lost_files for it in some):,} of {sum(it.files for it in some):,}"
-        increments = f"{sum(it.lost_increments for it in some):,} of {sum(it.increments for it in some):,}"
-        return f"| {title} | {' | '.join(f'{it:,}' for it in numbers)} | {files} | {increments} |"
-
-    parts = {
-        **{title: [it for it in records if it.method == method] for method, title in METHODS.items()},
-        "**All**": records,
-        "With GFS2": [it for it in records if "gfs2" in it.filesystems],
-        "On shared LVM": [it for it in records if it.lvm],
-        "On eight nodes": [it for it in records if it.nodes == 8],
-        "On a stable Debian's kernel": [it for it in records if it.suite != FASTEST],
-    }
-    if records:
-        last = records[-1].commit
-        parts[f"At the latest commit, {last}"] = [it for it in records if it.commit == last]
-    head = "| Series | Node deaths | Rounds passed | Failed | Spoiled | Fsynced files lost | Increments lost |"
-    return "\n".join((head, "|---" * 7 + "|", *(row(*part) for part in parts.items()))) + "\n"
-
-
-def publish(records: Sequence[SeriesRecord], page: Path = PAGE, readme: Path = README) -> None:
-    """Replace the table in the manual, and the total in the README."""
-    readme.write_text(re.sub(r"[\d,]+(?= node deaths)", f"{deaths(records):,}", readme.read_text()))
-    text, found = _TABLE.subn(lambda it: f"{it[1]}{table(records)}{it[2]}", page.read_text())
-    assert found == 1, f"{page} has no place for the table"
-    page.write_text(text)

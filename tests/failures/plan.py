@@ -1,4 +1,4 @@
-"""What a seed determines: one cluster, and the rounds that it goes through. Pure."""
+"""What a seed determines: the cluster of a series. Pure."""
 
 import random
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ class Plan:
     """One series.
 
     Attributes:
-        seed: it also chooses the rounds, their victims and their moments.
+        seed: it also chooses the victims of the rounds, and their moments.
         suite: the release of Debian whose User-Mode Linux runs.
         nodes: how many. Two have `two_node`.
         method: of fencing.
@@ -35,7 +35,7 @@ class Plan:
         paths: to the iSCSI target; 0 if the guests share virtual disks.
         label: the cluster stack of the OCFS2 volumes.
         agents: the release of Debian whose fence_scsi and fence_mpath run.
-        panics: GFS2 is mounted with errors=panic, as `setup volume` advises with reservations.
+        panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
         timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
@@ -96,4 +96,5 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         label=chance.choice(("pcmk", "cman")),
         agents=chance.choice((12, 13)),
         timeouts="stuck = 30",  # the shortest, which is the most likely to cost a healthy node
+        panics=method in ("scsi", "mpath"),
     )

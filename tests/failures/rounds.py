@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum
 from typing import Final
 
 from tests.failures.checker import Checker
@@ -59,7 +60,8 @@ class RoundContext:
         self.cluster.isolate(boot.number for boot in boots)
 
     def power_off(self, *boots: Boot) -> None:
-        self.harm(boots)
+        for boot in boots:
+            boot.harmed = boot.unplugged = True
         self.cluster.each(lambda boot: boot.guest.power_off(), boots)
 
     def has_logged(self, event: str, boots: Iterable[Boot] = ()) -> list[Boot]:
@@ -81,55 +83,74 @@ class RoundContext:
         self.cluster.until(f"{count} nodes are down", are_down)
 
 
+class Family(Enum):
+    """A row of the published table."""
+
+    POWER = "Power loss of one node"
+    SEVERAL = "Power loss of several nodes"
+    NETWORK = "Partitions"
+    HANG = "Paused nodes, hung corosync or sbd"
+    STORAGE = "Lost disks and paths"
+    IN_FLIGHT = "Writes in flight during a fence"
+    ADMINISTRATION = "Administration, also during a failure"
+
+
 @dataclass(frozen=True, slots=True)
 class Round:
-    """A kind of round, the plans that it fits, and how often it is drawn; with 0 only if it is named."""
+    """A kind of round.
+
+    Attributes:
+        fits: whether a plan can have it.
+        weight: how often it is drawn once every kind has its quota; with 0 only if it is named.
+        prolonged: why writers may wait longer in it than for one detection and one fence. It is published.
+    """
 
     play: Callable[[RoundContext], None]
     fits: Callable[[Plan], object]
     weight: float
+    family: Family
+    prolonged: str
 
 
 ROUNDS: Final[dict[str, Round]] = {}
+_REBOOT: Final = "Quorum may be lost until nodes have booted again."
+_TWICE: Final = "A second failure needs its own detection and fence, and may cost quorum."
+_LATE_FENCE: Final = "The round delays a power fence on purpose."
+_STORAGE_AWAY: Final = "I/O waits for iSCSI before the node fails."
 
 
-def _round(fits: Callable[[Plan], object] = lambda _: True, weight: float = 1):
+def _round(
+    fits: Callable[[Plan], object] = lambda _: True,
+    weight: float = 1,
+    family: Family = Family.ADMINISTRATION,
+    prolonged: str = "",
+):
     def register(play: Callable[[RoundContext], None]) -> Callable[[RoundContext], None]:
-        ROUNDS[play.__name__.replace("_", "-")] = Round(play, fits, weight)
+        ROUNDS[play.__name__.replace("_", "-")] = Round(play, fits, weight, family, prolonged)
         return play
 
     return register
 
 
-def choose(plan: Plan, count: int, only: Sequence[str] = ()) -> list[str]:
-    """The rounds of a series. No kind comes twice before all have come."""
-    chance = random.Random(f"rounds {plan.seed}")  # noqa: S311 (no secret)
-    names = [name for name in only or ROUNDS if ROUNDS[name].fits(plan) and (only or ROUNDS[name].weight)]
-    chosen: list[str] = []
-    while names and len(chosen) < count:
-        chosen += sorted(names, key=lambda name: chance.expovariate(ROUNDS[name].weight or 1))
-    return chosen[:count]
-
-
 # Power.
 
 
-@_round()
+@_round(family=Family.POWER)
 def power_loss(context: RoundContext) -> None:
     context.power_off(context.nodes[0])
 
 
-@_round(lambda plan: plan.spare > 1, weight=3)
+@_round(lambda plan: plan.spare > 1, weight=3, family=Family.SEVERAL)
 def power_loss_of_several(context: RoundContext) -> None:
     context.power_off(*context.nodes[: context.plan.spare])
 
 
-@_round(weight=3)
+@_round(weight=3, family=Family.SEVERAL, prolonged=_REBOOT)
 def power_loss_of_most(context: RoundContext) -> None:
     context.power_off(*context.nodes[: context.chance.randint(context.plan.spare + 1, context.plan.nodes)])
 
 
-@_round()
+@_round(family=Family.POWER)
 def quick_reboot(context: RoundContext) -> None:
     """The fence of its last boot may hit the new one."""
     context.power_off(context.nodes[0])
@@ -144,19 +165,33 @@ def _remount(context: RoundContext, boot: Boot) -> None:
     context.nap(0, 0.4)
 
 
-@_round()
+@_round(family=Family.POWER)
 def failure_while_mounting(context: RoundContext) -> None:
     _remount(context, context.nodes[0])
     context.power_off(context.nodes[0])
 
 
-@_round()
+@_round(family=Family.POWER)
 def failure_beside_a_mount(context: RoundContext) -> None:
     _remount(context, context.nodes[1])
     context.power_off(context.nodes[0])
 
 
-@_round()
+@_round(lambda plan: plan.nodes > 2 and plan.filesystems[0] == "gfs2" and not plan.lvm, family=Family.POWER)
+def failure_during_lock_recovery(context: RoundContext) -> None:
+    """A missing connection keeps a mount in the DLM's exchange of slots, so that GFS2 has to be kept stopped."""
+    cluster, (victim, joiner, other, *_) = context.cluster, context.nodes
+    rule = "ip rule {} blackhole ipproto tcp dport $(cat /sys/kernel/config/dlm/cluster/tcp_port) to 10.9.0.{}"
+    cluster.end_work(joiner)
+    for boot, peer in ((victim, joiner), (joiner, victim)):
+        cluster.run(boot.number, rule.format("add", peer.number)).check()
+    cluster.in_background(joiner, cluster.begin_work)
+    cluster.run(other.number, "until [ $(cat /sys/kernel/dlm/v0/recover_status) = 1 ]; do sleep 0.2; done").check()
+    context.power_off(victim)
+    cluster.run(joiner.number, rule.format("del", victim.number)).check()
+
+
+@_round(family=Family.POWER)
 def failure_while_unmounting(context: RoundContext) -> None:
     boot = context.nodes[0]
     context.cluster.end_jobs(boot)
@@ -165,7 +200,7 @@ def failure_while_unmounting(context: RoundContext) -> None:
     context.power_off(boot)
 
 
-@_round(weight=2)
+@_round(weight=2, family=Family.SEVERAL, prolonged=_TWICE)
 def failure_of_the_fencing_node(context: RoundContext) -> None:
     context.cluster.strip.acts.clear()
     context.power_off(context.nodes[0])
@@ -175,7 +210,7 @@ def failure_of_the_fencing_node(context: RoundContext) -> None:
     context.cluster.strip.acts.set()
 
 
-@_round(weight=2)
+@_round(weight=2, family=Family.SEVERAL, prolonged=_TWICE)
 def failure_during_recovery(context: RoundContext) -> None:
     context.power_off(context.nodes[0])
     context.until_logged("life_fenced")
@@ -186,7 +221,7 @@ def failure_during_recovery(context: RoundContext) -> None:
 # Nodes that fail and keep running.
 
 
-@_round()
+@_round(family=Family.HANG)
 def loss_of_corosync(context: RoundContext) -> None:
     context.harm(context.nodes[:1])
     with suppress(GuestDied):
@@ -194,13 +229,13 @@ def loss_of_corosync(context: RoundContext) -> None:
     context.until_down()
 
 
-@_round(weight=2)
+@_round(weight=2, family=Family.NETWORK)
 def partition(context: RoundContext) -> None:
     context.isolate(few := context.some())
     context.until_down(len(few))
 
 
-@_round(weight=2)
+@_round(weight=2, family=Family.NETWORK, prolonged=_LATE_FENCE)
 def partition_that_heals(context: RoundContext) -> None:
     """Before, during or after the fence. It may split the cluster in halves."""
     context.cluster.strip.acts.clear()
@@ -221,7 +256,7 @@ def _pause(context: RoundContext, wait: Callable[[], object]) -> None:
     boot.paused = False
 
 
-@_round()
+@_round(family=Family.HANG, prolonged=_LATE_FENCE)
 def pause(context: RoundContext) -> None:
     """It resumes before a power fence acts, and before sbd's watchdog would have fired."""
     context.cluster.strip.acts.clear()
@@ -230,7 +265,7 @@ def pause(context: RoundContext) -> None:
     context.cluster.strip.acts.set()
 
 
-@_round(lambda plan: plan.reservations, weight=2)
+@_round(lambda plan: plan.reservations, weight=2, family=Family.HANG)
 def pause_beyond_the_fence(context: RoundContext) -> None:
     """It resumes with locks that the others have long given away."""
     _pause(context, lambda: (context.until_logged("life_fenced"), context.checker.await_writes(context.nodes[1:])))
@@ -240,7 +275,7 @@ def pause_beyond_the_fence(context: RoundContext) -> None:
 # Storage.
 
 
-@_round(lambda plan: plan.paths > 1, weight=2)
+@_round(lambda plan: plan.paths > 1, weight=2, family=Family.STORAGE, prolonged=_STORAGE_AWAY)
 def loss_of_a_path(context: RoundContext) -> None:
     """All nodes lose it, and one is then fenced over the other path."""
     context.cluster.target.cut(context.cluster.members, context.chance.randint(1, context.plan.paths))
@@ -248,7 +283,7 @@ def loss_of_a_path(context: RoundContext) -> None:
     context.power_off(context.nodes[0])
 
 
-@_round(lambda plan: plan.sbd_disks, weight=2)
+@_round(lambda plan: plan.sbd_disks, weight=2, family=Family.HANG)
 def hang_of_sbd(context: RoundContext) -> None:
     """It reads no message, so only its watchdog ends the node.
 
@@ -260,7 +295,7 @@ def hang_of_sbd(context: RoundContext) -> None:
     context.until_down()
 
 
-@_round(lambda plan: plan.paths and plan.sbd_disks == 3, weight=3)
+@_round(lambda plan: plan.paths and plan.sbd_disks == 3, weight=3, family=Family.STORAGE)
 def loss_of_an_sbd_disk(context: RoundContext) -> None:
     """The other two still carry a fence."""
     disk = context.chance.choice(context.cluster.sbd_disks)
@@ -271,7 +306,7 @@ def loss_of_an_sbd_disk(context: RoundContext) -> None:
         context.cluster.run(boot.number, f"echo running >{state}").check()
 
 
-@_round(lambda plan: plan.method == "scsi", weight=2)
+@_round(lambda plan: plan.method == "scsi", weight=2, family=Family.STORAGE, prolonged=_STORAGE_AWAY)
 def restart_of_the_target(context: RoundContext) -> None:
     """The keys persist, so a node can be fenced afterwards."""
     context.cluster.target.restart()
@@ -309,7 +344,7 @@ def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], rel
         context.checker.find("late write", f"a write of n{boot.number} reached the disk after its fence")
 
 
-@_round(lambda plan: plan.reservations, weight=0)
+@_round(lambda plan: plan.reservations, weight=0, family=Family.IN_FLIGHT)
 def write_held_in_the_target(context: RoundContext) -> None:
     """LIO fails this, so it runs only on request.
 
@@ -320,13 +355,13 @@ def write_held_in_the_target(context: RoundContext) -> None:
     _write_during_the_fence(context, lambda: target.hold(0), lambda: target.release(0))
 
 
-@_round(lambda plan: plan.reservations, weight=2)
+@_round(lambda plan: plan.reservations, weight=2, family=Family.IN_FLIGHT)
 def write_held_in_the_network(context: RoundContext) -> None:
     target, last = context.cluster.target, [max(context.cluster.members)]
     _write_during_the_fence(context, lambda: target.cut(last), lambda: target.repair(last))
 
 
-@_round(lambda plan: plan.reservations, weight=2)
+@_round(lambda plan: plan.reservations, weight=2, family=Family.IN_FLIGHT)
 def fsync_during_the_fence(context: RoundContext) -> None:
     """A node's paths are cut while its programs hold locks and write. After the fence those writes fail."""
     cluster, boot = context.cluster, max(context.nodes, key=lambda it: it.number)  # of two nodes, not the survivor

@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
+from libo2cb.daemon.cli import VERSION
 from tests.failures import rounds, stuck  # noqa: F401 (stuck adds its rounds)
 from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
@@ -37,7 +38,9 @@ class Series:
         self.cluster, self.checker = cluster, Checker(cluster)
         self.records: list[RoundRecord] = []
         self._logs, self._log = logs, log
+        self.fence_seconds = 0.0
         self._most: int | None = None
+        self._held = False
 
     def close(self) -> None:
         self.checker.close()
@@ -55,7 +58,8 @@ class Series:
     def _run_round(self, name: str, play: Callable[[], None]) -> bool:
         """Run a round and record it. Return whether it completed."""
         checker, began, before, ended = self.checker, time.monotonic(), len(self.checker.findings), False
-        checker.starved, spoiled, self._most = "", "", None
+        checker.starved, spoiled, self._most, self._held = "", "", None, False
+        boots = self.cluster.running
         try:
             play()
             ended = True
@@ -67,7 +71,7 @@ class Series:
         except Exception as error:  # noqa: BLE001 (a fault of the lab; the rounds so far still count)
             spoiled = f"a fault of the lab: {error!r}"
             traceback.print_exc()
-        deaths = checker.check_nodes(self._most)
+        died, pause = checker.check_nodes(self._most), checker.longest_pause(boots)
         findings, notes, self.cluster.notes = checker.findings[before:], self.cluster.notes, []
         checker.findings[before:] = []
         if target := self.cluster.target:
@@ -78,11 +82,16 @@ class Series:
             outcome = "spoiled" if excuse and all(finding.kind in TIMING for finding in findings) else "failed"
         texts = [f"{finding.kind}: {finding.text}" for finding in findings] + [excuse] * (outcome == "spoiled")
         texts += known_causes(findings, (line for boot in self.cluster.boots for line in boot.guest.kernel))
-        self.records.append(RoundRecord(name, deaths, outcome, [text.partition("\n")[0][:160] for text in texts]))
+        brief, ran = (
+            [text.partition("\n")[0][:160] for text in texts],
+            any(not it.unplugged and it in boots for it in died),
+        )
+        self.records.append(RoundRecord(name, len(died), outcome, brief, pause, ran, self._held))
         if outcome != "passed":
             self.cluster.keep(self._logs)
             texts.append(f"logs: {self._logs}")
-        lines = (f"{name}: {outcome}, {deaths} died, {time.monotonic() - began:.0f} s", *texts, *notes[:3])
+        paused = "" if pause is None else f", writers paused for {pause:.0f} s"
+        lines = (f"{name}: {outcome}, {len(died)} died, {time.monotonic() - began:.0f} s{paused}", *texts, *notes[:3])
         self._log("\n    ".join(lines))
         return ended
 
@@ -94,9 +103,27 @@ class Series:
 
     def _start(self) -> None:
         self.cluster.create()
+        self.fence_seconds = self.cluster.fence_seconds()
         self.checker.await_writes(self.cluster.running)
 
     def _round(self, index: int, name: str) -> None:
+        try:
+            self._play(index, name)
+        except AssertionError:
+            if not (holders := self.cluster.holders()):
+                raise
+            self._reset_as_asked(holders[0])
+        self._check_data()
+
+    def _reset_as_asked(self, holder: Boot) -> None:
+        """Do what status asks of the operator when GFS2 would skip a journal."""
+        self.cluster.run(holder.number, "until ours ocfs2_ctl status | grep slot_lost; do sleep 1; done").check()
+        self.cluster.notes.append(f"n{holder.number} kept a GFS2 volume stopped, so all nodes were reset")
+        self._held = True
+        self._power_off_all()
+        self._restore()
+
+    def _play(self, index: int, name: str) -> None:
         cluster, checker = self.cluster, self.checker
         context = rounds.RoundContext(cluster, checker, random.Random(f"{cluster.plan.seed} {index}"))  # noqa: S311 (no secret)
         try:
@@ -108,7 +135,6 @@ class Series:
         checker.await_writes([boot for boot in cluster.running if not boot.harmed or boot.jobs], needs_quorum=True)
         cluster.heal()
         self._restore()
-        self._check_data()
 
     def _restore(self) -> None:
         """Bring all nodes back. A fence that was begun earlier may still end one."""
@@ -126,15 +152,19 @@ class Series:
     def _check_data(self) -> None:
         self.checker.check_data(self.cluster.running[0])
 
-    def _cold_start(self) -> None:
+    def _power_off_all(self) -> None:
         cluster = self.cluster
         for boot in cluster.running:
             boot.shut_down = True
             boot.guest.power_off()
         cluster.members = {number: cluster.rig.member(number) for number in range(1, cluster.plan.nodes + 1)}
-        cluster.works = False
         cluster.strip.acts.set()
         cluster.heal()
+
+    def _cold_start(self) -> None:
+        cluster = self.cluster
+        self._power_off_all()
+        cluster.works = False
         if cluster.target:
             cluster.target.restart()
         for boot in cluster.revive():
@@ -189,4 +219,8 @@ def run(
             lost_files=len(series.checker.lost_files),
             lost_increments=series.checker.lost_increments,
             rounds=series.records,
+            release=VERSION,
+            detection=round(plan.detection, 1),
+            fence=series.fence_seconds,
+            panics=plan.panics,
         )

@@ -5,7 +5,7 @@ import tomllib
 from typing import Final
 
 from tests.failures.cluster import Boot
-from tests.failures.rounds import RoundContext, _round
+from tests.failures.rounds import Family, RoundContext, _round
 from tests.real.vm.lab.corosync import OCFS2
 
 MARGIN: Final = 30
@@ -14,6 +14,7 @@ DROP_DLM: Final = """
 set -e; modprobe dummy; ip link add void up type dummy; ip route add default dev void table 9
 ip rule add ipproto 6 dport 7777 table 9; ip rule add ipproto 6 sport 7777 table 9; ip route flush cache
 """
+_STUCK: Final = "The node stays in corosync, and is fenced only after `timeouts.stuck`."
 _QUEUE: Final = """
 grep -q no_path_retry /etc/multipath.conf || printf 'overrides {\\nno_path_retry queue\\n}\\n' >>/etc/multipath.conf
 multipathd reconfigure; until multipathd show maps raw format %Q | grep -qx on; do sleep 0.5; done
@@ -46,7 +47,7 @@ def _await_the_fence(context: RoundContext, others: list[Boot]) -> None:
         context.checker.find("no recovery", text)
 
 
-@_round(lambda plan: plan.paths, weight=2)
+@_round(lambda plan: plan.paths, weight=2, family=Family.STORAGE, prolonged=_STUCK)
 def loss_of_the_disks(context: RoundContext) -> None:
     boot, *others = context.nodes
     _queue_without_paths(context)
@@ -55,7 +56,7 @@ def loss_of_the_disks(context: RoundContext) -> None:
     _await_the_fence(context, others)
 
 
-@_round(lambda plan: plan.nodes > 2, weight=2)
+@_round(lambda plan: plan.nodes > 2, weight=2, family=Family.NETWORK, prolonged=_STUCK)
 def loss_of_the_dlm_network(context: RoundContext) -> None:
     boot, *others = context.nodes
     context.harm([boot])
@@ -63,7 +64,7 @@ def loss_of_the_dlm_network(context: RoundContext) -> None:
     _await_the_fence(context, others)
 
 
-@_round(lambda plan: plan.paths and not plan.sbd_disks)
+@_round(lambda plan: plan.paths and not plan.sbd_disks, family=Family.STORAGE, prolonged="The array is away.")
 def array_returns_node_by_node(context: RoundContext) -> None:
     """The last node has then stalled for twice timeouts.stuck, but only briefly while the others could work."""
     target, (last, *others) = context.cluster.target, [boot.number for boot in context.nodes]

@@ -4,20 +4,24 @@ from dataclasses import replace
 
 import pytest
 
-from tests.failures import ledger, rounds
+from libo2cb.daemon.cli import VERSION
+from tests.failures import coverage, ledger, rounds, series, tables  # noqa: F401 (series loads all rounds)
 from tests.failures.checker import Finding, known_causes
 from tests.failures.ledger import RoundRecord, SeriesRecord
+from tests.failures.pauses import Pauses
 from tests.failures.plan import METHODS, NODES, draw
 from tests.failures.volumes import Volume
 from tests.failures.workload import lost_increments
 
 ROUNDS = [
     RoundRecord("start", 0, "passed", []),
-    RoundRecord("partition", 2, "passed", []),
-    RoundRecord("pause", 1, "failed", ["files lost: 3"]),
-    RoundRecord("power-loss", 4, "spoiled", ["healthy node lost: n2"]),
+    RoundRecord("partition", 2, "passed", [], 60.0, victim_ran=True),
+    RoundRecord("pause", 1, "failed", ["files lost: 3"], 44.0),
+    RoundRecord("power-loss", 4, "spoiled", ["healthy node lost: n2"], 200.0),
 ]
-SERIES = SeriesRecord(7, "2026-01-01", "abc", "sid", "7.2", 8, "sbd", ["gfs2"], False, 1000, 20, 3, 0, ROUNDS)
+SERIES = SeriesRecord(
+    7, "2026-01-01", "abc", "sid", "7.2", 8, "sbd", ["gfs2"], False, 1000, 20, 3, 0, ROUNDS, VERSION, 6.6, 35
+)
 
 
 def test_any_twenty_seeds_cover_each_size_with_each_method():
@@ -31,9 +35,40 @@ def test_the_printed_command_repeats_a_series():
         assert draw(seed, "", [plan.nodes], [plan.method]) == plan
 
 
-def test_every_kind_of_round_is_drawn():
-    drawn = {name for seed in range(200) for name in rounds.choose(draw(seed, ""), 8)}
-    assert rounds.ROUNDS.keys() - drawn == {"write-held-in-the-target"}
+def test_the_least_played_kinds_come_first():
+    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 2, "pause": 4, "write-held-in-the-target": 0}
+    chosen = coverage.choose(draw(3, ""), 4, before)
+    assert (chosen[:2], set(chosen[2:])) == (["reboot", "reboot"], {"reboot", "pause"})
+
+
+def test_consecutive_seeds_meet_the_quotas_without_many_further_rounds():
+    records, running = [], {rounds.Family.NETWORK, rounds.Family.HANG, rounds.Family.IN_FLIGHT}
+    for seed in range(48):
+        plan, lacking = draw(seed, "", (2, 3, 5)), not coverage.quotas(records)[coverage.RUNNING].met
+        names = coverage.choose(plan, 8, coverage.played(records), running_first=lacking)
+        played = [RoundRecord(it, 1, "passed", [], victim_ran=rounds.ROUNDS[it].family in running) for it in names]
+        records.append(replace(SERIES, suite="", nodes=plan.nodes, filesystems=plan.filesystems, rounds=played))
+    assert {name: quota for name, quota in coverage.quotas(records).items() if not quota.met} == {}
+    assert not coverage.played(records)["write-held-in-the-target"]
+
+
+def test_a_pause_leaves_out_rests_victims_and_the_time_in_which_a_writer_should_not_run():
+    pauses = Pauses(rest=1)
+    for now, progress in ((0, {"a": 1, "b": 1}), (5, {"a": 1, "b": 1}), (8, {"a": 2, "b": 1}), (30, {"b": 1})):
+        pauses.note(now, progress)
+    pauses.note(50, {"a": 2})
+    assert (pauses.take("a"), pauses.take("a")) == (7, None)
+
+
+@pytest.mark.parametrize(
+    ("filesystem", "output"),
+    [
+        ("gfs2", 'Journal #2 ("journal1") is dirty\nNot replaying it due to the -n option.\nStarting check_statfs'),
+        ("ocfs2", "** Skipping journal replay because -n was given. **\nAll passes succeeded."),
+    ],
+)
+def test_a_dirty_journal_is_damage_although_fsck_exits_with_0(filesystem, output):
+    assert Volume(filesystem, "/dev/vda", "/mnt/0").damage(0, output) == "has a journal that was not replayed"
 
 
 @pytest.mark.parametrize(
@@ -81,18 +116,23 @@ def test_leaked_ocfs2_clusters_are_told_from_other_damage():
     assert (damage(), damage(leaked), damage(leaked, unmarked)) == ("", "has leaked free clusters", "is damaged")
 
 
-def test_totals_accumulate_without_spoiled_rounds_and_doubled_lines(tmp_path):
-    file, page = tmp_path / "results.jsonl", tmp_path / "page.md"
-    for record in (SERIES, SERIES, replace(SERIES, seed=8, suite="trixie", commit="def")):
+def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_releases(tmp_path):
+    file, page, readme = (tmp_path / name for name in ("results.jsonl", "page.md", "README.md"))
+    for record in (SERIES, SERIES, replace(SERIES, seed=8, suite="trixie"), replace(SERIES, release="")):
         ledger.append(file, record)
-    page.write_text(ledger.PAGE.read_text())
-    readme = tmp_path / "README.md"
-    readme.write_text(ledger.README.read_text())
-    ledger.publish(ledger.read(file), page, readme)
-    assert "[6 node deaths" in readme.read_text()
-    assert "| sbd, one disk | 6 | 2 | 2 | 2 | 6 of 2,000 | 0 of 40 |" in page.read_text()
-    assert "| On a stable Debian's kernel | 3 |" in page.read_text()
-    assert "| At the latest commit, def | 3 |" in page.read_text()
+    page.write_text(tables.PAGE.read_text())
+    readme.write_text(tables.README.read_text())
+    tables.publish(ledger.present(file), page, readme)
+    assert "4 rounds with 6 node deaths: 2 failed, and 6 of 2,000 fsynced files" in readme.read_text()
+    assert set(page.read_text().splitlines()) >= {
+        "| Partitions | 2 | 0 | 0 | 4 | 0 | 0 |",
+        "| **All** | 2 | 2 | 2 | 6 | 0 | 2 |",
+        "| on a stable Debian's kernel | 2 | 50 |",
+        "| with a victim that was still running | 2 | 150 |",
+        "| sbd, one disk | 4 | 6.6 s | 35 s | 52 s | 60 s |",
+        f"| `partition` | 2 | 18 s (seed 8) | {tables.UNEXPLAINED} |",
+    }
+    assert "| `pause` |" not in page.read_text()
 
 
 def test_the_committed_ledger_can_be_read():

@@ -29,7 +29,10 @@ def test_one_of_two_nodes_that_fence_each_other_at_once_keeps_writing(tmp_path):
     fencing = "delay = 0\ntimeout = 300\nretry = 1"
     plan = Plan(0, STABLE, 2, "scsi", ("ocfs2",), paths=1, agents=13, fencing=fencing, **PATIENT)
     record = play(plan, "partition", tmp_path)
-    assert record.rounds == [("start", 0, "passed", []), ("partition", 1, "passed", []), ("fsck", 0, "passed", [])]
+    outcomes = [each[:4] for each in record.rounds]
+    assert outcomes == [("start", 0, "passed", []), ("partition", 1, "passed", []), ("fsck", 0, "passed", [])]
+    assert record.rounds[1].victim_ran
+    assert record.rounds[1].pause > 0
     assert record.files
     assert record.increments
 

@@ -69,7 +69,7 @@ class Workload:
     def __init__(self, points: Sequence[str], rest: int) -> None:
         self.jobs: list[Job] = []
         self._points = points
-        self._rest = rest
+        self.rest = rest
         self._tags = itertools.count()
         self._checked: set[tuple[str, str]] = set()
         self._writer = cache.program(Path(writers.__file__).with_name("writer.c"))
@@ -85,7 +85,7 @@ class Workload:
 
     def begin(self, guest: Guest) -> list[Job]:
         """Start a node's jobs."""
-        return self._begin(guest, [(kind, kind) for kind in (FILES, *LOCKS)], self._rest)
+        return self._begin(guest, [(kind, kind) for kind in (FILES, *LOCKS)], self.rest)
 
     def begin_busy_counters(self, guest: Guest, count: int) -> list[Job]:
         """Start counters that no other node uses. They never rest, so a failure finds some in each of their calls."""

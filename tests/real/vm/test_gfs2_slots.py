@@ -164,7 +164,7 @@ def test_an_older_release_is_named_first_and_a_forced_start_asks_for_fsck():
 
 @pytest.mark.apart
 def test_a_node_that_fails_in_its_join_makes_gfs2_write_before_an_array():
-    """A second fault: no recovery has touched the joiner's slot, so it is 0, and gdlm_recover_slot uses the index -1."""
+    """A second fault: on n2 the slot of the joiner is still 0, so gdlm_recover_slot uses the index -1."""
     with three_nodes(FASTEST, kernel_options="slub_debug=FZPU,kmalloc-64") as cluster:
         write_a_file(cluster)
         begin_exchange(cluster)

@@ -1,0 +1,106 @@
+"""The published results of the present release: tables in the manual, and a sentence in the README."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from statistics import median
+from typing import Final
+
+from libo2cb.daemon.cli import VERSION
+from tests.failures import coverage
+from tests.failures.ledger import RoundRecord, SeriesRecord, deaths
+from tests.failures.plan import METHODS
+from tests.failures.rounds import ROUNDS, Family
+from tests.real.vm.lab.machine import SOURCE
+
+PAGE: Final = SOURCE / "docs/performance.md"
+README: Final = SOURCE / "README.md"
+MARGIN: Final = 10
+"""Seconds by which a pause may exceed the configured times without an explanation."""
+UNEXPLAINED: Final = "**Not explained yet.**"
+_PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
+_AROUND: Final = "Start of a series, and its fsck"
+
+Row = Sequence[object]
+
+
+def _markdown(head: Row, rows: Iterable[Row]) -> str:
+    lines = [f"| {' | '.join(map(str, row))} |\n" for row in (head, *rows)]
+    return "".join((lines[0], "|---" * len(head) + "|\n", *lines[1:])) if lines[1:] else ""
+
+
+def _outcomes(title: str, rounds: Sequence[RoundRecord]) -> Row:
+    return (
+        title,
+        sum(it.outcome == "passed" and it.is_round for it in rounds),
+        *(sum(it.outcome == outcome for it in rounds) for outcome in ("failed", "spoiled")),
+        sum(it.deaths for it in rounds if it.outcome != "spoiled"),
+        sum(it.held for it in rounds),
+        sum(it.lost_data for it in rounds),
+    )
+
+
+def _families(records: Sequence[SeriesRecord]) -> Iterator[Row]:
+    rounds = [each for record in records for each in record.rounds]
+    for family in Family:
+        yield _outcomes(family.value, [it for it in rounds if it.name in ROUNDS and ROUNDS[it.name].family is family])
+    yield _outcomes(_AROUND, [it for it in rounds if not it.is_round])
+    yield _outcomes("**All**", rounds)
+
+
+def _span(values: Iterable[float]) -> str:
+    ordered = sorted(values)
+    return " to ".join(dict.fromkeys(f"{it:g}" for it in (ordered[0], ordered[-1]))) + " s"
+
+
+def _pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
+    """Only of rounds in which a node died: the others would make the median say nothing of the fence."""
+    for method, title in METHODS.items():
+        some = [record for record in records if record.method == method]
+        if pauses := [it.pause for record in some for it in record.played if it.pause is not None and it.deaths]:
+            configured = _span(it.detection for it in some), _span(it.fence for it in some)
+            yield title, len(pauses), *configured, f"{median(pauses):.0f} s", f"{max(pauses):.0f} s"
+
+
+def _long_pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
+    excesses = defaultdict(list)
+    for record in records:
+        for each in record.played:
+            if (excess := (each.pause or 0) - record.detection - record.fence) > MARGIN:
+                excesses[each.name].append((excess, record.seed))
+    for name, found in sorted(excesses.items()):
+        why = ROUNDS[name].prolonged if name in ROUNDS else ""
+        yield f"`{name}`", len(found), "{:.0f} s (seed {})".format(*max(found)), why or UNEXPLAINED
+
+
+def summary(records: Sequence[SeriesRecord]) -> str:
+    """The totals in one sentence."""
+    if not records:
+        return f"No round has been recorded for release {VERSION} yet."
+    rounds, failed = sum(len(it.played) for it in records), sum(it.count("failed") for it in records)
+    files = f"{sum(it.lost_files for it in records):,} of {sum(it.files for it in records):,} fsynced files"
+    increments = f"{sum(it.lost_increments for it in records):,} of {sum(it.increments for it in records):,} increments"
+    played = f"Release {VERSION} went through {rounds:,} rounds with {deaths(records):,} node deaths"
+    return f"{played}: {failed:,} failed, and {files} and {increments} were lost."
+
+
+def tables(records: Sequence[SeriesRecord]) -> str:
+    """All results, in Markdown."""
+    outcomes = ("Failure", "Rounds passed", "Failed", "Spoiled", "Node deaths", "GFS2 kept stopped", "Lost data")
+    parts = (
+        f"{summary(records)}\n",
+        _markdown(outcomes, _families(records) if records else ()),
+        _markdown(("Rounds", "Played", "Goal"), ((name, *it) for name, it in coverage.quotas(records).items())),
+        _markdown(("Method", "Rounds", "Detection", "Fence", "Median pause", "Longest pause"), _pauses(records)),
+        _markdown((f"Over {MARGIN} s beyond those times", "Rounds", "By at most", "Why"), _long_pauses(records)),
+    )
+    return "\n".join(filter(None, parts))
+
+
+def publish(records: Sequence[SeriesRecord], page: Path = PAGE, readme: Path = README) -> None:
+    """Replace what stands between the marks of both files."""
+    for file, new in ((page, f"\n{tables(records)}"), (readme, summary(records))):
+        text, found = _PLACE.subn(lambda it, new=new: f"{it[1]}{new}{it[2]}", file.read_text())
+        assert found == 1, f"{file} has no place for the results"
+        file.write_text(text)
