@@ -85,6 +85,7 @@ SHELLS = {
     "ocfs2_controld.plugins.reservations.survey",
     "ocfs2_controld.plugins.dlm_guard.plugin",
     "ocfs2_controld.plugins.health.disks",
+    "ocfs2_controld.plugins.health.holds",
     "ocfs2_controld.plugins.health.joins",
     "ocfs2_controld.plugins.health.kernel",
     "ocfs2_controld.plugins.health.monitor",

@@ -7,7 +7,7 @@ before a join.
     sample.py    what the kernel's files say, and their parsers (pure)
     ocfs2_log.py what the kernel's log says of OCFS2 volumes (pure)
     gfs2_log.py  which GFS2 volumes have skipped a journal, by that log (pure)
-    holds.py     how a lockspace is shown that some node keeps stopped (pure)
+    holds.py     how a lockspace is shown that some node keeps stopped
     problems.py  which observations are problems (pure)
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)

@@ -1,4 +1,4 @@
-"""How a lockspace is shown that some node keeps stopped (libo2cb/kernel/dlm/slots.py). Pure.
+"""How a lockspace is shown that some node keeps stopped (libo2cb/kernel/dlm/slots.py).
 
 Its group goes on as if it ran, so that nobody is expelled. But no member's kernel finishes its recovery.
 """

@@ -16,6 +16,7 @@ from libo2cb.status.metrics import StatusCollector
 from libo2cb.status.schema import FenceTest, PosixLocks
 from libo2cb.status.schema_counters import Counters, LockspaceCounters
 from libo2cb.status.schema_health import KernelProblem
+from ocfs2_controld.plugins.health.holds import as_stopped
 from tests.unit import samples
 from tests.unit.tool_daemons import node
 
@@ -135,7 +136,10 @@ def scenarios():
     alone = samples.engine(1, 3)
     isolated = Facts(samples.o2cb(engine=alone), samples.ocfs2(engine=alone))
     silent = Facts(healthy.o2cb, silent=(NoAnswer("ocfs2_controld", "it has crashed", "start it"),))
+    hold = KernelProblem(kind="slot_lost", node="n2", lockspaces=(samples.VM,), seconds=90, what="held", why="no slot")
+    held = changed(healthy, kernel_problems=(hold,), groups=tuple(as_stopped(it, [hold]) for it in healthy.groups))
     return healthy, [
+        (held, ["VolumeNeedsReset", "VolumeFrozen", "NeedsAction"]),
         (healthy, []),
         (frozen, ["VolumeFrozen", "NodeNotFenced", "NeedsAction", "Degraded"]),
         (isolated, ["QuorumLost", "NeedsAction", "Degraded"]),
