@@ -48,13 +48,30 @@ class Gfs2Run(DlmRun):
         super().__init__(seed, **options)
         self.episodes += [Gfs2Run.during_the_exchange] * len(self.episodes)
 
+    def prologue(self) -> None:
+        """Every other run begins with that failure, because a cluster that is in trouble seldom gets so far."""
+        if self.seed % 2:
+            super().prologue()
+            return
+        *members, joiner = self.random.sample(sorted(self.cluster.nodes), self.size)
+        for n in members[:3]:
+            self.fault("join", n, "F")
+            self.walk(2000)
+            self.pass_time(0.1)
+            self.walk(2000)
+        self.fault("join", joiner, "F")
+        self._fail_once_erased()
+
     def _erased(self) -> list[int]:
         spaces = {n: node.kernel.dlm.spaces.get(GFS2) for n, node in self.cluster.nodes.items()}
         return [n for n, it in spaces.items() if it and it.slots and it.slots.erased and it.slots.assigned]
 
     def during_the_exchange(self) -> None:
-        """A member dies when some kernel has erased its slots. That node then loses its log, its daemon, or both."""
         self.begin_change("F")
+        self._fail_once_erased()
+
+    def _fail_once_erased(self) -> None:
+        """A member dies when some kernel has erased its slots. That node then loses its log, its daemon, or both."""
         self.until(lambda: bool(self._erased()))
         n = self.random.choice(self._erased() or [self.somebody()])
         if self.chance(0.3):

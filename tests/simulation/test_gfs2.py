@@ -7,11 +7,12 @@ from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.many import everywhere
 from tests.simulation.shrink import failure_of
 
-SEEDS = range(12)
+SEEDS = range(0, 200, 2)
+"""Each test ends at the first that shows what it looks for."""
 
 
 def test_no_journal_is_skipped_and_a_reset_ends_each_hold():
-    assert sum(Gfs2Run(seed).go().faults.get("reset", 0) for seed in SEEDS)
+    assert any("reset" in Gfs2Run(seed).go().faults for seed in SEEDS)
 
 
 def test_without_the_rule_a_journal_is_skipped(monkeypatch):
