@@ -48,11 +48,16 @@ def table_for_statement(state: State) -> GroupTable | None:
 
     Both nodes' calls fail, and the network is back before their FenceFailed has been delivered. The same
     goes for an announcement that only its sender has received, and too late (fence/timing.py).
+
+    The fence of a stuck member has no announcement. It is added once its target is gone, or the lowest node would begin
+    a second one.
     """
     table = state.table
-    if table is None or not table.begun:
+    if table is None or not (table.begun or state.fences):
         return table
     begun = {life: by for life, by in table.begun.items() if by != state.member or _has_effect(state, life)}
+    here = {member.node for member in state.view.members} if state.view else set()
+    begun |= {life: state.member for life, fence in state.fences.items() if fence.stuck and life.node not in here}
     return replace(table, begun=FrozenMap(begun))
 
 

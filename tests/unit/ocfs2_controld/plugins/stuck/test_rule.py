@@ -248,6 +248,14 @@ def test_the_fence_waits_for_a_restart_of_corosync_on_any_node():
     assert it.fenced_after(15) == [3]
 
 
+@pytest.mark.parametrize("method", [Method.POWER, Method.SBD, Method.PORT])
+def test_a_lower_node_without_the_volume_does_not_fence_a_second_time(method):
+    it = Scene(3, method, F=(2, 3))
+    it.on_disk_fault(3, "F", "stalls", EVER)
+    it.cluster.wait(120)  # always delivers to n1 first
+    assert it.cluster.tally.fenced == 1
+
+
 def test_a_node_that_cannot_fence_leaves_it_to_the_next():
     it = Scene()
     it.cluster.ocfs2(1, FencingReadiness("scsi", "its key is not registered"))
