@@ -12,12 +12,14 @@ from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
 from tests.cluster.own_devices import FABRICS
+from tests.cluster.previous_release import released
 from tests.cluster.reservations import blank
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2
 from tests.cluster.stuck import StuckNodes
 from tests.cluster.votequorum import LastManStanding, QuorumDevice
 from tests.simulation.fencing import StorageFaults
 from tests.simulation.maintenance import Maintenance
+from tests.simulation.older import NoHistory
 from tests.simulation.scheduler import STEPS, at_rest, begin, settle
 from tests.simulation.stuck import StuckFaults, stuck_episode
 
@@ -308,6 +310,10 @@ class AdministrationRun:
         self.beside_older = r.random() < 0.15
         if self.beside_older:
             w.outdated = frozenset(self._some_nodes())
+            try:
+                released()
+            except NoHistory:  # a source archive has only this release
+                w.outdated = frozenset()
         w.spares_new_boots = w.fails_half_way = not self.beside_older
         w.san = blank(r.choice((1, 2)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
