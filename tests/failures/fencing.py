@@ -25,7 +25,7 @@ def table(plan: Plan) -> str:
     """The table [fencing] before the setup."""
     if plan.sbd_disks or plan.reservations:
         return 'kind = "manual"'
-    return f'kind = "agents"\n[[fencing.device]]\nagent = "{AGENT}"'
+    return 'kind = "agents"' + "".join(f'\n[[fencing.device]]\nagent = "{AGENT}"\nlevel = {n}' for n in (1, 2))
 
 
 def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> str:

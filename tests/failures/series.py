@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from libo2cb.daemon.cli import VERSION
-from tests.failures import rounds, stuck  # noqa: F401 (stuck adds its rounds)
+from tests.failures import absent_nodes, rounds, stuck  # noqa: F401 (these add their rounds)
 from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
