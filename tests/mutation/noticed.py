@@ -190,7 +190,7 @@ NOTICED: dict[str, str] = {
     "an-updated-survivor-loses-its-head-start": "transcript fencing/head_start_after_an_update",
     "a-new-lockspace-inherits-a-failed-setup": "transcript dlm/join_after_a_failed_start",
     "lowered-votes-replace-a-fence": "unit ocfs2_controld/group/test_reconcile",
-    "a-first-joiner-waits-for-nobody": "transcript fencing/lowered_votes_and_a_joiner",
+    "a-first-joiner-waits-for-nobody": "unit ocfs2_controld/group/test_reconcile",
     "unseen-nodes-are-suspected-only-once": "transcript fencing/lowered_votes_then_doubt",
     "lowered-votes-start-a-fence": "transcript fencing/lowered_votes_isolated",
     "two-nodes-are-never-lowered": "transcript fencing/lowered_votes_two_node",

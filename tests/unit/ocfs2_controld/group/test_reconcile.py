@@ -13,6 +13,7 @@ from protocol.group import Statement, View
 from tests.cluster.checked import CheckedCluster
 from tests.cluster.simulated import uuid
 from tests.transcripts.cluster_commands import Interpreter
+from tests.transcripts.cluster_transcripts import HERE, regenerate
 
 F = uuid("F")
 
@@ -117,3 +118,5 @@ def test_a_first_mount_waits_if_an_earlier_release_states_a_minority_instead_of_
     for line in ("set driver dlm", "running 2", "cut n1 | n2", "lower n1", "mount n1 F"):
         interpreter.command(line)
     assert not interpreter.cluster.nodes[1].mounts
+    joining = regenerate((HERE / "fencing" / "lowered_votes_and_a_joiner.txt").read_text())
+    assert "(unseen) is lost" in joining
