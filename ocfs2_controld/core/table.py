@@ -146,7 +146,7 @@ def _withdraw_from_start(g: Group, sender: Life, message: TaggedMessage) -> Grou
 
 
 def _leave(g: Group, sender: Life, _message: TaggedMessage) -> Group:
-    """Apply a leave on delivery. It waits for nobody, even during a join or a recovery (rule `gone`)."""
+    """Apply a leave on delivery. It waits for nobody, even during a join or a recovery."""
     if sender not in g.members:
         return g
     return replace(
@@ -258,7 +258,7 @@ PHASES: Table[Phase, MessageKind, Rule] = Table(
 
 
 def _step_with_daemon_away(g: Group, name: StartName) -> Group:
-    """Return the next step of a running group while a member's daemon is down (rule `away`).
+    """Return the next step of a running group while a member's daemon is down.
 
     No node joins, and no link to a leaver is removed, until that daemon can take part. If its node is lost, or A has
     stopped alone (it lost and regained quorum), all members must start again, and those still running must STOP first
@@ -277,7 +277,7 @@ def _step(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
     recovered = set(g.lost) <= set(fenced)
     match g.phase:
         case Phase.RECOVER if not g.members and recovered:
-            # Rule `first`: with nobody left, the next first mounter waits until every former member is fenced.
+            # With nobody left, the next first mounter waits until every former member is fenced.
             return replace(g, phase=Phase.RUN, lost=(), away=(), gone=False, joiner=None, answers=())
         case Phase.RECOVER if g.members and not g.away and not g.unstopped and recovered and answered:
             return replace(g, phase=Phase.RUN, lost=(), joiner=None, answers=())
@@ -285,7 +285,7 @@ def _step(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
             return replace(g, phase=Phase.RUN, joiner=None, answers=())
         case Phase.STOP if answered:
             members = g.members if g.joiner is None else with_life(g.members, g.joiner)
-            # Rule `joinfence`: A and B admit C. C receives its own final STARTED, answers its client 0, and dies before
+            # A and B admit C. C receives its own final STARTED, answers its client 0, and dies before
             # A and B get that message. C may have written and must be fenced, so it is a member from here on.
             if not members:
                 return replace(g, phase=Phase.RUN, joiner=None, answers=())

@@ -1,4 +1,4 @@
-"""Rule `echo`: a joiner makes its first START only when every later quorum will know that it is a member. Pure.
+"""A joiner makes its first START only when every later quorum will know that it is a member. Pure.
 
 C is the first to mount F, and corosync delivers to C the messages that make it a member. C is then partitioned, and A
 and B never get them: they would mount F without a fence while C writes. So C asks for a join acknowledgement, and waits

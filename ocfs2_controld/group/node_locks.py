@@ -161,7 +161,7 @@ def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
 
 
 def release_for_new_boots(s: Step, lives: set[Life]) -> None:
-    """Release locks that may be for an earlier boot of these nodes. With fs/dlm a lock is for one boot (rule `life`).
+    """Release locks that may be for an earlier boot of these nodes. With fs/dlm a lock is for one boot.
 
     A holds B's lock for a join. B dies, returns at the same address, and joins again. With the old lock, A would link
     the new boot to the old boot's entry. If B was only partitioned and is still linked, the lock stays valid.

@@ -63,7 +63,7 @@ def _forget_idle(s: Step, fs: str) -> None:
 
 
 def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Take over, unchanged, a group that kept running while this daemon was down (rule `away`).
+    """Take over, unchanged, a group that kept running while this daemon was down.
 
     The kernel must have the links of the last START. Otherwise the group is stopped, and this node announces that.
     """
@@ -93,7 +93,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     state, me = s.state, s.state.me
     inside = me in g.members and g.joiner != me
-    # Rule `own`: the START of C's join was overtaken by one that C has not made. The older must not complete C's mount.
+    # The START of C's join was overtaken by one that C has not made. The older must not complete C's mount.
     if inside and g.phase not in (Phase.START, Phase.RECOVER) and local.running and local.started == g.start:
         s.state.driver.mount_event(s, MountEvent.JOINED, fs)
     elif (

@@ -1,4 +1,4 @@
-"""Rule `last`: the last nodes of a cluster that is being shut down keep their volumes running. Pure.
+"""The last nodes of a cluster that is being shut down keep their volumes running. Pure.
 
 A, B and C have F mounted. C and then B unmount and shut down, and A loses quorum. A stopped lockspace grants no locks,
 so A could never unmount. But F has lost no member, and nobody can start F without A before A is fenced: B and C come

@@ -2,8 +2,8 @@
 
 The table after a membership change is a function of its Statements alone. This also merges the sides of a healed
 partition: for each group, the Statement with the newest START wins. A node that claims membership of a group, but is
-neither a member nor awaiting recovery in the winning table, has been recovered by others. Its claim is stale (rule
-`void`), and it resets. reconcile_group.py has the rules for one group.
+neither a member nor awaiting recovery in the winning table, has been recovered by others. Its claim is stale,
+and it resets. reconcile_group.py has the rules for one group.
 
 The rules that apply are those of the lowest minor version of the group protocol among the members. In a rolling update,
 the new rules apply from the first change without an old daemon.
@@ -162,7 +162,7 @@ def _doubts(
 
 
 def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
-    """Return the lost boots whose groups no table knows any more, and that every first mount waits for (rule `owed`).
+    """Return the lost boots whose groups no table knows any more, and that every first mount waits for.
 
     Only C has F mounted. It is cut off and removed from the nodelist, and the daemons of A and B are replaced. Tables
     that have made a START since then know better than the notes of a predecessor.
@@ -178,7 +178,7 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
 def _begun(view: View, statements: Sequence[Statement], features: Features) -> FrozenMap[Life, ViewMember]:
     """Return the fences in progress on any side, each with the lowest daemon that began it and is in the view.
 
-    Rule `keyless`: a fence is left out if its target reports that it has its reservation key and the fencer has none.
+    A fence is left out if its target reports that it has its reservation key and the fencer has none.
     """
     by: dict[Life, set[ViewMember]] = {}
     keyless = {s.life.node: s.keyless for s in statements if features.storage_fences}

@@ -42,7 +42,7 @@ class Facts:
         return statement.claims[fs].running or (self.features.runs_without_daemon and statement.table is None)
 
     def has_rebooted(self, life: Life) -> bool:
-        """Whether a member is a newer boot of this boot's machine (rule `machine`).
+        """Whether a member is a newer boot of this boot's machine.
 
         If nobody knows that machine, as beside an earlier release, its node id has to do.
         """
@@ -57,7 +57,7 @@ class Facts:
         return same_id and any(x.name == now.name for x in records)
 
     def linked_by(self, claimants: Iterable[Life], fs: str) -> set[Life]:
-        """The absent boots that the kernels of these restarted daemons still link (rule `linked`).
+        """The absent boots that the kernels of these restarted daemons still link.
 
         C is cut off and removed from the nodelist, and the daemons of A and B restart. Only their kernels know of C.
         A node that is in the ring is only unseen so far: its daemon is probably being replaced as well.
@@ -104,7 +104,7 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
             if here is None:
                 lost.add(x)
         elif known.rules.replays_fenced and x in known.fenced:
-            # Rule `replay`: B is paused and fenced, and wakes before A starts. Its journal must still be replayed.
+            # B is paused and fenced, and wakes before A starts. Its journal must still be replayed.
             lost.add(x)
         elif here == x:
             if statement is None or fs not in statement.claims or x in known.fenced:
@@ -148,7 +148,7 @@ def _stale_claims(
 def _still_writing(g: Group, stale: Sequence[Life], known: Facts) -> set[Life]:
     """Return the boots with a stale claim whose node the group awaited as unseen. It now waits for these boots.
 
-    Rule `doomed`: F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen
+    F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen
     node. A returns and must reset. Until then it still writes, so B must not start without it.
     """
     if not known.features.unseen_members:
@@ -157,7 +157,7 @@ def _still_writing(g: Group, stale: Sequence[Life], known: Facts) -> set[Life]:
 
 
 def _runs_on(g: Group, after: Group, known: Facts) -> bool:
-    """Whether a group in which only daemons have changed continues without STOP and START (rule `away`).
+    """Whether a group in which only daemons have changed continues without STOP and START.
 
     F runs on A and B, and B's daemon is killed. A group in RUN has made its START everywhere, so B's kernel has what it
     needs and keeps running. B's next daemon checks that; if the kernel differs, it reports so and all members restart.
@@ -209,7 +209,7 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
     if joiner is not None and (joiner not in known.statements or known.statements[joiner].table is None):
         joiner = None
         after = replace(after, joiner=None, phase=Phase.RUN if g.phase is Phase.LOCK else g.phase)
-    # Rule `fresh`: a restarted daemon has no table. It has lost its answers and locks, even if nobody noticed that it
+    # A restarted daemon has no table. It has lost its answers and locks, even if nobody noticed that it
     # was down.
     fresh = any(x in known.statements and known.statements[x].table is None for x in after.members)
     changed = fresh or (after.members, after.lost, after.away) != (g.members, g.lost, g.away)
@@ -218,7 +218,7 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
         queue = after.queue if joiner is None else (joiner, *after.queue)
         return replace(after, phase=Phase.RUN, joiner=None, answers=(), queue=queue), out
     if changed:
-        # Rule `requeue`: A is admitting C when B dies. The failure is handled first, and C, whose mount was not
+        # A is admitting C when B dies. The failure is handled first, and C, whose mount was not
         # answered, asks again. C's own claim tells that, since a table in which C was lost meanwhile no longer has it
         # as joiner.
         unanswered = [x for x in after.members if x in claims and claims[x].inside is Inside.JOINING]
@@ -237,7 +237,7 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
         )
     ]
     if stopped:
-        # Rule `restart`: a member lost and regained quorum, and nobody was lost. Its answers no longer count.
+        # A member lost and regained quorum, and nobody was lost. Its answers no longer count.
         joiner = None if after.phase is Phase.LOCK else after.joiner
         recovers = after.phase is Phase.RECOVER
         after = _stopping(g, after, fs, known) if recovers else replace(after, phase=Phase.STOP)
@@ -248,7 +248,7 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
 def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
     """Return what a table implies about a group that it does not contain.
 
-    Rule `unseen`: only A has F mounted. Both daemons are updated at once, and B's is back first: its table has no F,
+    Only A has F mounted. Both daemons are updated at once, and B's is back first: its table has no F,
     and lists A as unseen. Nobody has recovered A, so A continues. Older releases reset it, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))

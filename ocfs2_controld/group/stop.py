@@ -7,7 +7,7 @@ from ocfs2_controld.core.step import Step
 
 
 def is_running(state: State, fs: str) -> bool:
-    """Whether the group runs. Rule `found`: so does a lockspace that was found running and has not been stopped."""
+    """Whether the group runs. So does a lockspace that was found running and has not been stopped."""
     local = state.local(fs)
     return local.running or (state.driver.rules.stop_freezes and local.found_running)
 

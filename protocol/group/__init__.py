@@ -24,7 +24,7 @@ Version 1.3 is used in a change only if all members support it. Older daemons ig
 of an unknown message, so new messages are sent only in such a change. In 1.3:
 
 - Leave has `clean`. Without it GFS2 replays the leaver's journal (ocfs2_controld/drivers/dlm/withdraw.py).
-- With dlm, a group whose newest table is a member's own needs no fence of unseen nodes (rule `member`), and groups keep
+- With dlm, a group whose newest table is a member's own needs no fence of unseen nodes, and groups keep
   running when quorum is lost through clean shutdowns (ocfs2_controld/group/quorum.py).
 - Goodbye is valid in any change, and is sent without a change name.
 - CanFence lets the next member fence in place of one that cannot.

@@ -176,6 +176,13 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 # The design.
 
 
+def test_every_rule_of_fencing_names_a_function_that_exists():
+    text = section((DOCS / "design.md").read_text(), "## The rules of fencing")
+    named = re.findall(r"\[`(\w+)`\]\(([^)]+)\)", text)
+    assert {"may_be_writing", "may_begin", "_may_start"} < {name for name, _ in named}
+    assert [name for name, path in named if f"def {name}(" not in (DOCS / path).read_text()] == []
+
+
 def test_every_invariant_is_listed_with_its_checker():
     text = section((DOCS / "invariants.md").read_text(), "## Invariants")
     table = {int(cells[0]): cells for cells in rows(text) if cells[0].isdigit()}

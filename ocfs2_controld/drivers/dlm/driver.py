@@ -133,7 +133,7 @@ class DlmDriver(Driver):
     def may_start(self, s: Step, fs: str, g: Group) -> bool:
         """Return False if this node is leaving, or has already made this START.
 
-        Rule `once`: A has made this START, and stopped again because it lost and regained quorum. B is running, so A
+        A has made this START, and stopped again because it lost and regained quorum. B is running, so A
         would start alone. Instead A reports that it has made the START, and then that it is stopped, so all restart.
         """
         if not lockspaces.takes_part(s.state, fs):

@@ -165,7 +165,7 @@ def _engine_advice(state: State) -> str:
 def takes_part(state: State, fs: str) -> bool:
     """Whether there is a lockspace to start, and no message in flight that takes this node out of its group.
 
-    Rule `withdrawn`: A's join is refused, and its program retries at once. If A used the START of the first attempt for
+    A's join is refused, and its program retries at once. If A used the START of the first attempt for
     the second, its own Withdraw would then make B start without it.
     """
     wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
@@ -187,7 +187,7 @@ def kernel_done(s: Step, event: KernelDone) -> None:
             leave(s, fs)
         return
     if event.call is Call.START and event.errno in (0, EUCLEAN):
-        # Rule `slots`: the group takes the START of a held lockspace as made, so nobody is expelled, and the failed
+        # The group takes the START of a held lockspace as made, so nobody is expelled, and the failed
         # node may return to other lockspaces. No member's kernel finishes its recovery without this one.
         s.local(fs).held = event.errno == EUCLEAN
         event = replace(event, errno=0)
@@ -225,7 +225,7 @@ def leave(s: Step, fs: str, *, clean: bool = False) -> None:
 
 
 def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = None) -> None:
-    """Answer the kernel, always last (rule `order`).
+    """Answer the kernel, always last.
 
     A STOP after the answer would never return. Until the answer, a successor daemon still finds the event.
     """

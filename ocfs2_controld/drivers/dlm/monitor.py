@@ -2,7 +2,7 @@
 
 On the last close of the monitor the kernel stops every lockspace. A copy is parked with the service manager, so they
 keep running while this daemon restarts. While any copy is open a lockspace can be created, which needs the local node's
-entry. So the service lock is taken before the monitor, parked with it, and closed after it (rule `monitor`).
+entry. So the service lock is taken before the monitor, parked with it, and closed after it.
 """
 
 import asyncio

@@ -5,7 +5,7 @@ starts. Otherwise files that the node had fsynced are silently missing. Hence, o
 
     STOP -> fence -> unlink in every lockspace -> FORGET -> o2cb_controld removes the entry -> FORGOTTEN -> START
 
-The entries to remove follow from the group's table, not from the links (rule `again`): A unlinks B, and A's daemon is
+The entries to remove follow from the group's table, not from the links: A unlinks B, and A's daemon is
 killed. Its successor finds no link, but the old entry still exists.
 """
 
@@ -26,9 +26,9 @@ from protocol.ordering import Forget, Forgotten
 
 
 def lives_to_forget(state: State, fs: str) -> list[Life]:
-    """Return the boots whose entries this lockspace's recovery needs removed, until it is over (rule `started`).
+    """Return the boots whose entries this lockspace's recovery needs removed, until it is over.
 
-    Rule `inherited`: F runs on A and B. B dies, A's daemon is killed, and B is back first, so no table records the
+    F runs on A and B. B dies, A's daemon is killed, and B is back first, so no table records the
     loss. So if a lockspace is found in need of recovery, the entry of every possible former member is removed.
     """
     local, g = state.local(fs), state.group(fs)
@@ -38,7 +38,7 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
     if since_start(local).inherited:
         nodes = {*since_start(local).inherited, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
         lives += [Life(n, UNKNOWN_BOOT) for n in sorted(nodes) if MIN_NODE <= n <= MAX_DLM_NODE]
-    # Rule `settled`: if another boot of the node shares a group with this node, `blocking_lockspace` has admitted it.
+    # If another boot of the node shares a group with this node, `blocking_lockspace` has admitted it.
     # Nothing needs removing then, whatever a merged table says, and its link would keep the entry forever.
     return [x for x in lives if x.node != state.engine.local and _co_member(state, x.node) in (None, x)]
 
@@ -59,7 +59,7 @@ def unforgotten(state: State, fs: str) -> list[Life]:
 
 
 def blocking_lockspace(state: State, life: Life) -> str:
-    """Return the lockspace that keeps this boot from being locked or linked yet; empty if none (rule `barrier`).
+    """Return the lockspace that keeps this boot from being locked or linked yet; empty if none.
 
     B dies in F, returns, and wants to join G. A's lock for that join would keep B's old entry from being removed, and F
     from starting. And if B had left F before it died but is still linked there, G would get the old boot's entry.
@@ -94,7 +94,7 @@ def prepare(s: Step, fs: str, g: Group) -> None:
     state, local = s.state, s.state.local(fs)
     if local.running or state.table is None:
         return
-    # Rules `fence` and `late`: an unfenced node may still write, and may return as a member when the network heals.
+    # An unfenced node may still write, and may return as a member when the network heals.
     stay = {x.node for x in g.members} | {x.node for x in g.lost if x not in state.table.fenced}
     if gone := sorted(local.links.keys() - stay):
         ask_kernel(s, fs, Call.UNLINK, *gone)
@@ -111,7 +111,7 @@ def prepare(s: Step, fs: str, g: Group) -> None:
 
 
 def handle_forgotten(s: Step, answer: Forgotten) -> None:
-    """Record a FORGOTTEN, only for the lockspace and the boot that it names (rule `named`)."""
+    """Record a FORGOTTEN, only for the lockspace and the boot that it names."""
     life, fs = answer.life, answer.lockspace
     if (life, fs) not in dlm_state(s.state).forgetting:
         return

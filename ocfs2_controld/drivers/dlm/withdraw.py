@@ -5,7 +5,7 @@ uevent tells this from an unmount. Unless every other member sets `release_recov
 node's locks are freed and nobody replays its journal.
 
 That flag is easily lost: A withdraws while its daemon is restarted, or the daemon dies before its Leave is delivered.
-So the rule is inverted (rule `withdraw`): a member asks for recovery unless it has heard that the leave was clean. To
+So the rule is inverted: a member asks for recovery unless it has heard that the leave was clean. To
 recover a journal that is clean only costs GFS2 a look at it.
 """
 
