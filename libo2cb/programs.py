@@ -18,12 +18,15 @@ class Finished(NamedTuple):
     stderr: str
 
 
-def run_program(command: Sequence[str], timeout: float | None = None, *, detached: bool = False) -> Finished:
+def run_program(
+    command: Sequence[str], timeout: float | None = None, *, detached: bool = False, descriptors: Sequence[int] = ()
+) -> Finished:
     """Run a program without a shell and without input. Blocks.
 
     Args:
         timeout: seconds until it is killed.
         detached: let it finish even if the caller exits: it gets neither the caller's signals nor SIGPIPE.
+        descriptors: those that it inherits.
 
     Raises:
         OSError: it cannot be started, or was killed at its time-out (TimeoutError).
@@ -35,6 +38,7 @@ def run_program(command: Sequence[str], timeout: float | None = None, *, detache
             capture_output=True,
             timeout=timeout,
             check=False,
+            pass_fds=descriptors,
             start_new_session=detached,
             restore_signals=not detached,
         )

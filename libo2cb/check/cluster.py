@@ -8,6 +8,7 @@ from libo2cb.client import messages
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import BRING_UP, device_without_vote, quorum_advice
+from libo2cb.engine.corosync.nodelist import TWO_NODE_LEFT
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
@@ -72,7 +73,8 @@ def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
             found.append(failed("names", f"other nodes cannot reach {node.name}: {node.unreached}", node.do))
     me = messages.nodelist(engine.nodes).get(str(engine.local))
     yield from found or [passed("names", f"this is {me} in cluster {engine.cluster}")]
-    yield from (note("names", text) for text in engine.notes)
+    for text in engine.notes:
+        yield failed("quorum", *TWO_NODE_LEFT) if text == ": ".join(TWO_NODE_LEFT) else note("names", text)
 
 
 def check_quorum(config: Config, engine: EngineUp, members: Members, facts: Facts | None = None) -> CheckLine:

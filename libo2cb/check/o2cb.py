@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check.fstab import FstabLine
 from libo2cb.status.check_line import CheckLine, failed, note, passed
+from libo2cb.volumes.fstab import FstabLine
 
 CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.before=o2cb_controld.service")
 """The daemons keep the volume busy, so a shutdown has to stop them before it unmounts it."""
@@ -28,10 +28,10 @@ def check_control_volume(fstab: Sequence[FstabLine], volume: Path) -> Iterator[C
         what = f"/etc/fstab does not mount the control volume {volume}, so the daemons would wait for it after a boot"
         yield failed("fstab", what, "ocfs2_ctl setup o2cb DEVICE")
     elif any(unit.startswith(("ocfs2-", "ocfs2_", "o2cb_")) for unit in line.named_units):
-        what = f"/etc/fstab line {line.number}: the control volume waits for the daemons, which wait for it"
+        what = f"{line.origin}: the control volume waits for the daemons, which wait for it"
         yield failed("fstab", what, f"use the options {options}")
     elif "noauto" in line.options or not set(CONTROL_OPTIONS) <= set(line.options):
-        what = f"/etc/fstab line {line.number}: the control volume would not be mounted for as long as the daemons run"
+        what = f"{line.origin}: the control volume would not be mounted for as long as the daemons run"
         yield failed("fstab", what, f"use the options {options}")
     else:
         yield passed("fstab", f"the control volume {volume} is mounted after O2CB, and before the daemons")

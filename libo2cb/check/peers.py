@@ -63,6 +63,19 @@ class Inquiry:
         return event
 
 
+async def peer_settings(config: Config, engine: EngineUp, members: Collection[int]) -> dict[str, Mapping[str, str]]:
+    """The settings with which the daemons of the other members run, by name; as far as they answer."""
+    names = {node.number: node.name for node in engine.nodes if node.number in members and node.number != engine.local}
+    inquiry = Inquiry(config, engine.local, engine.detection)
+    try:
+        await inquiry.join()
+        views = await inquiry.ask("look", members)
+        await inquiry.ask("heard", views)  # until then they would ignore a further check by this process
+    finally:
+        await inquiry.channel.close()
+    return {names[number]: view.settings for number, view in views.items() if number in names}
+
+
 async def check_peers(
     config: Config, engine: EngineUp, members: Collection[int], entries: Collection[TreeNode] = ()
 ) -> list[CheckLine]:
@@ -180,7 +193,8 @@ def _views(
             failed(
                 "peers",
                 f"{name} runs with {key} {view.settings[key]}, but the file here has {value}",
-                "make controld.toml the same on all nodes; where it was changed: "
+                "on a new node, repeat the cluster's `ocfs2_ctl fence setup`; otherwise " * (key == "fencing.kind")
+                + "make controld.toml the same on all nodes; where it was changed: "
                 + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all),
             )
             for key, value in ours.items()

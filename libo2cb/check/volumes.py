@@ -1,23 +1,20 @@
-"""Checks the OCFS2 and GFS2 volumes that this node sees, and the fstab lines that need the cluster."""
+"""Checks the OCFS2 and GFS2 volumes that this node sees, and has entries.py check what mounts them."""
 
 import asyncio
 import os
-import re
 import shlex
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from uuid import UUID
 
-from libo2cb.check import fstab as fstab_rules
-from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
-from libo2cb.config import system_files
+from libo2cb.check.entries import check_entries
 from libo2cb.drivers import traits
 from libo2cb.kernel import block
-from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import (
     MAX_SHORT_NODE_ID,
     Corrupt,
@@ -31,41 +28,20 @@ from libo2cb.kernel.superblock import (
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.human import counted
 from libo2cb.threads import in_thread
-from protocol.frozen import EMPTY, replace
+from libo2cb.volumes import fstab as fstab_rules
+from libo2cb.volumes.fstab import FSTAB_OPTIONS, FstabLine, Mistake, device_path
+from libo2cb.volumes.index import Seen, Volume, VolumeIndex, tag_of, tags_of
+from protocol.frozen import EMPTY
 
-__all__ = ["FSTAB_OPTIONS", "FstabLine", "block_devices", "check_volumes", "parse_fstab", "read_all"]
+__all__ = ["FSTAB_OPTIONS", "FstabLine", "Volume", "block_devices", "check_volumes", "parse_fstab", "read_all"]
 
 READ_SECONDS: Final = 20.0
 """The limit for all devices together. A device whose paths are down never answers."""
-
-Volume: TypeAlias = Superblock | Gfs2Superblock
-Seen: TypeAlias = Mapping[str, Volume | SuperblockError]
-"""What each device holds, by path."""
 
 
 def parse_fstab(text: str) -> list[FstabLine]:
     """The entries of type ocfs2."""
     return [line for line in fstab_rules.parse(text) if line.fstype == "ocfs2"]
-
-
-def device_path(source: str) -> str:
-    """The path of a source. That of a label or a UUID is udev's link."""
-    tag, _, value = source.partition("=")
-    return fstab_rules.udev_link(tag, value) if tag in {"LABEL", "UUID"} else source
-
-
-def read_fstab(path: Path = Path("/etc/fstab")) -> list[FstabLine]:
-    """All entries, each with the volume group that the kernel shows for its device.
-
-    Raises:
-        ConfigError: the file cannot be read.
-    """
-    found = []
-    for line in fstab_rules.parse(system_files.read(path)):
-        source = device_path(line.source)
-        device = block.in_sysfs(source) if source.startswith("/dev/") else None
-        found.append(replace(line, group=block.volume_group(device)) if device else line)
-    return found
 
 
 def fstab_devices(fstab: Iterable[FstabLine]) -> list[str]:
@@ -104,6 +80,8 @@ async def read_all(paths: Iterable[str]) -> Seen:
 
     async def read(path: str) -> tuple[str, Volume | SuperblockError]:
         try:
+            if path.startswith("/dev/") and not os.access(path, os.F_OK):  # this cannot hang, so it needs no thread
+                return path, _read_volume(path)
             async with asyncio.timeout(READ_SECONDS):
                 return path, await in_thread(partial(_read_volume, path))
         except SuperblockError as error:
@@ -151,18 +129,20 @@ def check_volumes(
     """
     disks = _disks(seen, devices)
     volumes = {paths[0]: it for paths in disks.values() if isinstance(it := seen[paths[0]], Volume)}
-    used = [it for source in (*mounted, *(line.source for line in fstab)) for it in _matching(source, seen)]
+    index, named = VolumeIndex(seen), {tag_of(line.source): line for line in reversed(fstab)}
+    used = dict.fromkeys(it for source in (*mounted, *(line.source for line in fstab)) for it in index.matching(source))
     ocfs2_driver = "classic" if classic_volumes else driver
     stacks = traits(ocfs2_driver).stacks
     stack = next((it.stack for it in used if isinstance(it, Superblock) and it.stack in stacks), "")
     misfits = {path: _why_unmountable(path, it, ocfs2_driver, stack, cluster) for path, it in volumes.items()}
+    none_fits = all(misfits.values())
     for path, it in sorted(volumes.items()):
         title = f"{it.label or it.uuid[:8]} on {path}"
         if len(disks[it.uuid]) > 1:
-            yield _duplicate(it, disks[it.uuid], fstab)
+            yield _duplicate(it, disks[it.uuid], named)
         if misfit := misfits[path]:
             # An unused volume beside good ones may be a guest's disk, or belong to another cluster.
-            grade = failed if it in used or all(misfits.values()) else note
+            grade = failed if it in used or none_fits else note
             yield grade("volumes", f"{title} {misfit[0]}", misfit[1])
         elif it.local:
             yield note("volumes", f"{title} is a local volume: mounting it on two nodes destroys it")
@@ -170,9 +150,8 @@ def check_volumes(
             what = f"{title} cannot record node id {largest_id}: the journal of that node would not be replayed"
             do = f"unmount it everywhere; tunefs.ocfs2 --fs-features=extended-slotmap {shlex.quote(path)}"
             yield failed("volumes", what, do)
-        elif isinstance(it, Superblock) and it.slots < nodes:
-            what = f"{title} has {counted(it.slots, 'slot')} for {nodes} nodes: not all can mount it"
-            yield note("volumes", what, f"unmount it everywhere; tunefs.ocfs2 -N {nodes} {shlex.quote(path)}")
+        elif shortage := too_few_slots(it, path, nodes):
+            yield note("volumes", f"{title} {shortage[0]}", shortage[1])
         elif len(disks[it.uuid]) == 1:
             slots = f", {counted(it.slots, 'slot')}" if isinstance(it, Superblock) else ""
             kind = it.stack if isinstance(it, Superblock) else "GFS2"
@@ -181,7 +160,18 @@ def check_volumes(
     if not volumes:
         do = f"mkfs.ocfs2 --cluster-stack={stacks[0]} --cluster-name={shlex.quote(cluster or 'CLUSTER')} DEVICE"
         yield note("volumes", "no OCFS2 or GFS2 volume is visible here", f"attach the storage, or create one: {do}")
-    yield from _check_fstab(fstab, seen, cluster, shared_groups, driver=driver, ocfs2_driver=ocfs2_driver)
+    yield from check_entries(fstab, index, cluster, shared_groups, driver=driver, ocfs2_driver=ocfs2_driver)
+
+
+def too_few_slots(volume: Volume, path: str, nodes: int) -> Mistake | None:
+    """Why not all of so many nodes can mount a volume at the same time; None if they can."""
+    if not 0 < volume.slots < nodes:
+        return None
+    if isinstance(volume, Superblock):
+        word, do = "slot", f"unmount it everywhere; tunefs.ocfs2 -N {nodes} {shlex.quote(path)}"
+    else:
+        word, do = "journal", f"on a node that has it mounted: gfs2_jadd -j {nodes - volume.slots} {shlex.quote(path)}"
+    return f"has {counted(volume.slots, word)} for {nodes} nodes: not all can mount it", do
 
 
 def _disks(seen: Seen, devices: Mapping[str, object]) -> dict[str, list[str]]:
@@ -193,16 +183,13 @@ def _disks(seen: Seen, devices: Mapping[str, object]) -> dict[str, list[str]]:
     return {uuid: list(paths.values()) for uuid, paths in found.items()}
 
 
-def _duplicate(volume: Volume, paths: Sequence[str], fstab: Sequence[FstabLine]) -> CheckLine:
+def _duplicate(volume: Volume, paths: Sequence[str], named: Mapping[str, FstabLine]) -> CheckLine:
     """Two nodes that mount different copies share their locks but not their data."""
     what = f"{' and '.join(paths)} have the same UUID {UUID(volume.uuid)}"
     new_uuid = "tunefs.ocfs2 --cloned-volume" if isinstance(volume, Superblock) else "tunegfs2 -U $(uuidgen)"
     do = f"if they are paths to one disk, start multipathd; if one is a copy, hide it, or run {new_uuid} on the copy"
-    for line in fstab:
-        if _has_tag(volume, line.source):
-            return failed(
-                "volumes", f"{what}: /etc/fstab line {line.number} may mount a different one on each node", do
-            )
+    for line in filter(None, map(named.get, tags_of(volume))):
+        return failed("volumes", f"{what}: {line.origin} may mount a different one on each node", do)
     return note("volumes", f"{what}: mounting different ones on two nodes corrupts both", do)
 
 
@@ -224,108 +211,3 @@ def _why_unmountable(path: str, volume: Volume, driver: str, stack: str, cluster
     if isinstance(volume, Superblock) and stack and volume.stack != stack:
         return f"has the cluster stack {volume.stack}, another volume {stack}; the kernel uses one stack at a time", do
     return None
-
-
-def _has_tag(volume: Volume, source: str) -> bool:
-    """Whether a source names the volume by label or by UUID, however the UUID is spelled."""
-    uuid = re.sub(r"^(UUID=|/dev/disk/by-uuid/)(.*)", lambda m: "UUID=" + m[2].replace("-", "").upper(), source)
-    labels = {f"LABEL={volume.label}", fstab_rules.udev_link("LABEL", volume.label)}
-    return uuid == f"UUID={volume.uuid}" or source in labels
-
-
-def _matching(source: str, seen: Seen) -> list[Volume]:
-    """The volumes that a source in fstab may mean."""
-    found = (it for path, it in seen.items() if isinstance(it, Volume) and (source == path or _has_tag(it, source)))
-    return list({it.uuid: it for it in found}.values())
-
-
-def _check_fstab(
-    fstab: Sequence[FstabLine],
-    seen: Seen,
-    cluster: str,
-    shared_groups: Collection[str],
-    *,
-    driver: str,
-    ocfs2_driver: str,
-) -> Iterator[CheckLine]:
-    clustered: list[FstabLine] = []
-    for typed in fstab:
-        if typed.garbled:
-            yield failed("fstab", f"/etc/fstab line {typed.number}: {typed.garbled[0]}", typed.garbled[1])
-            continue
-        found = _matching(typed.source, seen)
-        line = _with_group(typed, found, seen)
-        if not (line.names_the_cluster or found or line.volume_group in shared_groups):
-            continue
-        volume = found[0] if found else None
-        if volume is None:
-            yield from _missing_source(line, seen)
-        mistakes = [*fstab_rules.syntax_mistakes(line), *_source_mistakes(line, found, cluster)]
-        if volume is None or not volume.local:
-            fstype, stack = _type_of(volume) if volume else line.fstype, getattr(volume, "stack", "")
-            mistakes += fstab_rules.option_mistakes(line, fstype, driver=ocfs2_driver, stack=stack)
-            on_shared_lvm = line.started_groups or line.volume_group in shared_groups
-            # The o2cb service alone serves a classic volume on a plain disk.
-            if ocfs2_driver == driver or fstype != "ocfs2" or on_shared_lvm:
-                mistakes += fstab_rules.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
-            clustered.append(line)
-        yield from (failed("fstab", f"/etc/fstab line {line.number}: {what}", do) for what, do in mistakes)
-    for line in fstab:
-        if not line.garbled and (mistake := next(_overlaps(line, clustered), None)):
-            yield failed("fstab", f"/etc/fstab line {line.number}: {mistake[0]}", mistake[1])
-    if any("nofail" in line.options and line.fstype == "ocfs2" for line in fstab):
-        what = "a manual mount may fail: ocfs2-tools 1.8.7 passes nofail to the kernel, which refuses it"
-        yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
-
-
-def _with_group(line: FstabLine, found: Sequence[Volume], seen: Seen) -> FstabLine:
-    """A UUID, a label or /dev/dm-3 names no volume group, but another path to the same volume does."""
-    groups = {fstab_rules.group_of(path) for path, it in seen.items() if it in found} - {""}
-    return replace(line, group=groups.pop()) if len(groups) == 1 and not line.volume_group else line
-
-
-def _type_of(volume: Volume) -> str:
-    return "ocfs2" if isinstance(volume, Superblock) else "gfs2"
-
-
-def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:
-    """Superblocks of other types than ocfs2 and gfs2 are not read, so of those only a missing device is known."""
-    error = seen.get(device_path(line.source))
-    if line.fstype not in fstab_rules.CLUSTER_TYPES and not isinstance(error, Unreadable):
-        return
-    if isinstance(error, NotOcfs2):
-        why = f"{line.source} contains no {line.fstype} filesystem"
-    elif isinstance(error, SuperblockError) and line.source.startswith("/"):
-        why = error.head()
-    else:
-        why = f"no device here has {line.source}"
-    units = [f"ocfs2-lvm@{group}.service" for group in line.started_groups if not isinstance(error, NotOcfs2)]
-    do = f"systemctl start {shlex.join(units)}" if units else "attach the storage"
-    grade = failed if line.automatic and not units else note
-    yield grade("fstab", f"/etc/fstab line {line.number}: {why}", f"{do}, or correct the line")
-
-
-def _source_mistakes(line: FstabLine, found: Sequence[Volume], cluster: str) -> Iterator[Mistake]:
-    if len(found) > 1:
-        yield f"{len(found)} volumes have {line.source}", "write UUID=, as blkid shows it"
-    elif found:
-        fstype, uuid = _type_of(found[0]), str(UUID(found[0].uuid))
-        if line.source.startswith(("UUID=", "/dev/disk/by-uuid/")) and not line.source.endswith(uuid):
-            yield "blkid and udev recognize a UUID only in lower case, with hyphens", f"write UUID={uuid}"
-        if not {fstype, "auto"} & {*line.fstype.split(",")}:
-            yield f"the type is {line.fstype}, but the volume is {fstype}", f"write {fstype} in the third field"
-    for table in line.values("locktable"):
-        if cluster and table.partition(":")[0] != cluster:
-            yield f"locktable={table} does not name cluster {cluster}", "remove the option, or correct it"
-
-
-def _overlaps(line: FstabLine, clustered: Sequence[FstabLine]) -> Iterator[Mistake]:
-    """Conflicts of any line with those that need the cluster."""
-    numbers = {each.number for each in clustered}
-    for other in (each for each in clustered if each.number != line.number):
-        same_place = Path(line.mount_point) == Path(other.mount_point)
-        if same_place and (line.number not in numbers or other.number < line.number):
-            yield f"line {other.number} has the same mount point, and systemd uses only the first", "remove one of them"
-        elif line.automatic and not line.is_remote and line.is_below(other):
-            what = f"it depends on the cluster mount {other.mount_point}, but systemd orders it before the network"
-            yield what, "add the options _netdev,nofail"

@@ -8,8 +8,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from libo2cb.check import cluster, fencing, o2cb, volumes
+from libo2cb.check.entries import check_mounted
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
+from libo2cb.check.keys import check_keys
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.stuck import check_stuck
@@ -28,6 +30,7 @@ from libo2cb.fence.methods import is_testable
 from libo2cb.status.check_line import CheckLine, Grade, failed, passed, skipped
 from libo2cb.status.facts import Facts
 from libo2cb.tools import common
+from libo2cb.volumes import table
 
 
 def run(options: argparse.Namespace) -> int:
@@ -98,6 +101,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         names = {node.number: node.name for node in engine.nodes} if engine else {}
         local = names.get(engine.local if engine else 0) or socket.gethostname()
         yield from check_fence_disks(config.fencing, local, config.sockets.run)
+        yield from check_keys(config.fencing, local, config.sockets.run)
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from check_stuck(config)
     yield from _check_volumes(config, engine)
@@ -125,7 +129,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
     paths, entries, groups = list(mounted), [], []
     if not in_sandbox(config):
         try:
-            entries = volumes.read_fstab()
+            entries = table.read_table()
         except ConfigError as error:
             yield failed("fstab", str(error), f"repair {error.path}")
         # A volume is shown by its first path, and udev's link for a UUID or label says less than a device's name.
@@ -152,3 +156,4 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         classic_volumes=engine_kind(config.engine.kind).classic_volumes,
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
+    yield from check_mounted(table.expected_mounts(entries, table.mounted()))

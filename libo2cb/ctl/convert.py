@@ -75,11 +75,13 @@ def _plan(cluster: OldCluster) -> str:
         for number, it in sorted(ids.items())
     )
     two_node = "    two_node: 1\n" if len(ids) == TWO else ""
+    addresses = "".join(f"#   for {it.name}:  dlm_addr: {it.address}\n" for it in cluster.nodes)
     remarks = "".join(f"# {remark}\n" for remark in _remarks(cluster, port))
     return f"""\
 # Cluster {cluster.name}. Nothing has been changed.
 {remarks}# Where corosync runs already, keep its file and key, and use its cluster_name for {cluster.name} below.
-
+# The locks would then move to corosync's first link. To keep them on O2CB's network, add to its node sections:
+{addresses}
 ### /etc/corosync/corosync.conf
 totem {{
     version: 2
@@ -132,8 +134,8 @@ systemctl daemon-reload
 systemctl restart corosync
 systemctl enable --now o2cb_controld ocfs2_controld
 # 5. On all nodes. Let systemd mount each volume: typed by hand, mount fails on nofail.
-ocfs2_ctl check
-systemctl start MOUNTPOINT"""
+systemctl start MOUNTPOINT
+ocfs2_ctl check"""
 
 
 def _heartbeat_seconds() -> int:

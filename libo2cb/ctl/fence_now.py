@@ -8,6 +8,7 @@ from typing import Final
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
 from libo2cb.ctl.operands import reported_node
+from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
 from libo2cb.status.older_daemons import is_unknown_request
@@ -40,7 +41,12 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, NoAnswer):
         raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
-    node = reported_node(report, node)
+    try:
+        node = reported_node(report, node)
+    except Failure as failure:
+        if not any(map(names_reservations, config.fencing.device)):
+            raise
+        raise Failure(f"{failure}. A removed node keeps its SCSI key: ocfs2_ctl check says how to remove it") from None
     _check(report, node)
     if not sure:
         _confirm(report, node)

@@ -5,6 +5,7 @@ import asyncio
 import os
 import shlex
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +13,7 @@ from libo2cb.check.cluster import ask_engine
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, sbd
+from libo2cb.ctl.setup import changes, guard, sbd
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.fence import pacemaker
@@ -42,7 +43,8 @@ def run(options: argparse.Namespace) -> int:
                 clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.") + "\n"
             )
     path = find_config(options.config)
-    plan = sbd.plan(path, config.fencing, _node_name(config), disks, watchdog=options.watchdog, seconds=seconds)
+    node, has_lock = _node_name(config), partial(guard.cluster_has_lock, config)
+    plan = sbd.plan(path, config.fencing, node, disks, watchdog=options.watchdog, seconds=seconds, has_lock=has_lock)
     plan, then = with_restart(with_stuck(plan, config, path, disks), config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
         words = [*(("--watchdog-timeout", str(seconds)) if seconds else ()), *disks]

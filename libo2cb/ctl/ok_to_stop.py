@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 from libo2cb.check.cluster import ask_engine
 from libo2cb.ctl.operands import node_name
 from libo2cb.engine.advice import critical_nodes, device_without_vote
+from libo2cb.engine.corosync.nodelist import TWO_NODE_LEFT
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.facts import Facts
@@ -100,6 +101,8 @@ def _quorum_obstacles(facts: Facts, engine: EngineUp, members: Members, number: 
         engine.votes, here, configured, two_node=engine.two_node, with_device=not unsupported
     ):
         yield f"the others would lose quorum{also}"
+        if (left := ": ".join(TWO_NODE_LEFT)) in engine.notes:  # corosync-quorumtool would contradict this answer
+            yield left
         if unsupported:
             yield device_without_vote([node.name for node in engine.nodes if node.number in unsupported])
 

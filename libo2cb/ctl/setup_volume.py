@@ -4,24 +4,26 @@ import argparse
 import asyncio
 import os
 import shlex
+from contextlib import suppress
 from pathlib import Path
 
-import psutil
-
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.fstab import CLUSTER_UNIT
-from libo2cb.check.volumes import shared_volume_groups
+from libo2cb.check.keys import foreign_reservation
+from libo2cb.check.peers import peer_settings
+from libo2cb.check.volumes import shared_volume_groups, too_few_slots
 from libo2cb.choose import in_sandbox
 from libo2cb.config import DEFAULT_PATH, Config, find_config
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, proxmox, volume
+from libo2cb.ctl.setup import changes, locate, outcome, proxmox, volume
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
+from libo2cb.errors import O2cbError
 from libo2cb.fence.scsi.advice import refusal
 from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.programs import run_program
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean, listed
@@ -30,6 +32,8 @@ from libo2cb.status.schema import Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure, UsageError
+from libo2cb.volumes import lvm, table
+from libo2cb.volumes.fstab import CLUSTER_TYPES, CLUSTER_UNIT
 from libo2cb.wording import describe_invisible
 
 
@@ -41,18 +45,52 @@ def run(options: argparse.Namespace) -> int:
     _check_node(config, options.config)
     report = ready_report(common.facts(config, common.REPORT_TIMEOUT))
     engine = _engine(config)
-    point = _mount_point(options.directory)
-    disk = Disk.named(os.path.abspath(options.device))  # noqa: PTH100 (links are kept)
-    if why := refusal(config.fencing, disk.path):
+    _require_fencing(config, engine, report)
+    storage = locate.Storage()
+    logical = storage.logical_volume(storage.path_of(options.device))
+    if logical is None or logical.active:
+        return _set_up(options, config, report, engine, storage)
+    activation = locate.activation(logical)
+    common.print_result(f"{clean(logical.full_name)} is not active here. The rest of the plan follows once it is.\n")
+    if not changes.apply(activation, yes=options.yes, dry_run=options.dry_run):
+        return 0
+    with locate.deactivated_on_failure(logical):
+        return _set_up(options, config, report, engine, locate.Storage())
+
+
+def _set_up(
+    options: argparse.Namespace,
+    config: Config,
+    report: Ocfs2Report,
+    engine: EngineUp,
+    storage: locate.Storage,
+) -> int:
+    disk, point = Disk.named(storage.path_of(options.device)), _mount_point(options.directory)
+    if why := refusal(config.fencing, disk.path) or foreign_reservation(config.fencing, disk.path):
         raise Failure(why)
-    request = volume.Request(disk, point, (options.type or "ocfs2") if options.format else "", options.small_files)
-    plan = volume.plan(request, _this_node(config, engine))
+    if logical := storage.logical_volume(volume.portable_path(disk)):
+        locate.require_shareable(logical)
+    shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
+    new_type = (options.type or "ocfs2") if options.format else ""
+    request = volume.Request(disk, point, new_type, options.small_files, shared)
+    plan, wanted = volume.plan(request, _this_node(config, engine, storage))
     for remark in _remarks(config, report, engine, disk):
         common.print_result(f"{clean(remark)}\n")
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
-    if not changes.apply(plan, yes=options.yes, dry_run=options.dry_run, question=question):
-        return 0
+    try:
+        if not changes.apply(plan, yes=options.yes, dry_run=options.dry_run, question=question):
+            return 0
+    except changes.CommandFailed as failure:
+        if failure.command.purpose != volume.MOUNT:
+            raise
+        common.print_result(f"\n{clean(str(point))} does not mount. Checking this node:")
+        check(options.config, as_json=False)
+        if shortage := too_few_slots(wanted.volume, volume.portable_path(disk), len(engine.nodes)):
+            why = f"the volume {shortage[0]}; do: {shortage[1]}. For any other cause see: journalctl -xe"
+            raise changes.CommandFailed(failure.command, why) from None
+        raise
+    outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
     common.print_result("\n".join(("", *map(clean, _next_steps(report, request)))))
@@ -98,6 +136,16 @@ def _engine(config: Config) -> EngineUp:
     return asked[0]
 
 
+def _require_fencing(config: Config, engine: EngineUp, report: Ocfs2Report) -> None:
+    """Refuse on a node that was added without the cluster's fencing. It could not fence, and may not be fenceable."""
+    if config.fencing.kind != "manual" or len(report.engine.members) == 1:
+        return
+    peers = asyncio.run(peer_settings(config, engine, report.engine.members))
+    if fencing := [name for name, settings in peers.items() if settings.get("fencing.kind", "manual") != "manual"]:
+        do = f"run the same `{COMMAND} fence setup` here, or copy controld.toml from there and run `{COMMAND} replace`"
+        raise Failure(f"nothing was changed: fencing is set up on {listed(fencing)}, but not on this node; {do}")
+
+
 def _mount_point(typed: str) -> Path:
     if found := describe_invisible(typed):
         raise UsageError(f"MOUNTPOINT contains an invisible character, {found}: retype it")
@@ -107,18 +155,30 @@ def _mount_point(typed: str) -> Path:
     return point
 
 
-def _this_node(config: Config, engine: EngineUp) -> volume.Node:
-    mounts = psutil.disk_partitions(all=True)
-    clustered = any(mount.fstype == "ocfs2" and "cluster_stack=" in mount.opts for mount in mounts)
+def _this_node(config: Config, engine: EngineUp, storage: locate.Storage) -> volume.Node:
+    mounts, stack = table.mounted().values(), ""
+    clustered = any(mount.fstype == "ocfs2" and mount.values("cluster_stack") for mount in mounts)
+    with suppress(O2cbError):  # a node with only GFS2 need not have loaded OCFS2
+        stack = DlmNodes(common.dlm_fs(config)).stack()
+    units = (f"{daemon}.service" for daemon in traits(config.kernel.driver).daemons)
     return volume.Node(
         engine.cluster,
         len(engine.nodes),
-        DlmNodes(common.dlm_fs(config)).stack() if clustered else "",
-        {mount.mountpoint: mount.device for mount in mounts},
+        stack if clustered else "",
+        {mount.mount_point: mount.source for mount in mounts if mount.fstype != "autofs"},
         shared_volume_groups(),
         classic_volumes=engine_kind(config.engine.kind).classic_volumes,
         late_disks=proxmox.is_installed(),  # it logs in to its iSCSI storage only once its services run
+        volumes=storage.volumes,
+        kernel_stack=stack,
+        disabled=[it for it in units if changes.unit_property(it, "UnitFileState") in {"disabled", "enabled-runtime"}],
+        lockless=[mount.source for mount in mounts if mount.lockless],
+        filesystems=list(filter(_kernel_has, CLUSTER_TYPES)),
     )
+
+
+def _kernel_has(fstype: str) -> bool:
+    return Path("/sys/module", fstype).exists() or run_program(("modprobe", "--dry-run", fstype)).code == 0
 
 
 def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) -> list[str]:

@@ -5,10 +5,11 @@ import json
 import os
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 
-from libo2cb.choose import choose_refs
+from libo2cb.choose import choose_refs, in_sandbox
 from libo2cb.config import Config, ConfigError
 from libo2cb.ctl import operands, watch
 from libo2cb.ctl.lockspaces import with_uses
@@ -26,6 +27,7 @@ from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
+from libo2cb.volumes import table
 
 
 def run(options: argparse.Namespace) -> int:
@@ -79,7 +81,10 @@ def filesystem(options: argparse.Namespace, config: Config | None = None) -> str
 
 def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Facts]:
     """Return a function that gathers the facts, even if the configuration (--config is `option`) has errors."""
-    ask = _ask if count_locks else partial(common.facts, timeout=common.REPORT_TIMEOUT)
+
+    def ask(config: Config) -> Facts:
+        return _with_mounts(config, _ask(config) if count_locks else common.facts(config, common.REPORT_TIMEOUT))
+
     try:
         config = common.configuration(option)
     except ConfigError as error:
@@ -91,6 +96,14 @@ def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Fa
     if running_stack.is_switched(config) and (conflict := running_stack.conflict(config)):
         return lambda: replace(ask(running_stack.running(config)), mistakes=(conflict.sentence(),))
     return lambda: _with_changed_keys(config, ask(config))
+
+
+def _with_mounts(config: Config, facts: Facts) -> Facts:
+    if not in_sandbox(config):
+        with suppress(ConfigError):  # `check` reports an fstab that cannot be read
+            expected = table.expected_mounts(table.read_table(), table.mounted())
+            return replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
+    return facts
 
 
 def _with_changed_keys(config: Config, facts: Facts) -> Facts:
@@ -138,6 +151,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "exit": _exit_code(facts, strict=strict),
             "degraded": bool(reasons),
             "degraded_reasons": reasons,
+            "unmounted": facts.unmounted,
             "node_states": node_states(facts),
             "changed_keys": facts.changed_keys,
             "findings": [asdict(finding) for finding in found],

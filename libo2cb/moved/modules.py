@@ -14,6 +14,7 @@ MOVED: Final = {
         f"libo2cb.{name}": f"libo2cb.{package}.{name}" for package, names in _PACKAGES.items() for name in names.split()
     },
     **{f"libo2cb.service.{name}": f"libo2cb.daemon.{name}" for name in _DAEMON.split()},
+    "libo2cb.check.fstab": "libo2cb.volumes.fstab",
     "libo2cb.check.knock": "libo2cb.kernel.syn_probe",
     "libo2cb.check.line": "libo2cb.status.check_line",
     "libo2cb.check.messages": "libo2cb.client.messages",

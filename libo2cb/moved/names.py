@@ -25,7 +25,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "SynProbe.heard": "answered",
         "SynProbe.knock": "send",
     },
-    "libo2cb.check.volumes": {"of_volumes": "check_volumes"},
+    "libo2cb.check.volumes": {"of_volumes": "check_volumes", "read_fstab": "libo2cb.volumes.table:read_table"},
     "libo2cb.cluster_conf": {"LAST_NUMBER": "MAX_NODE_NUMBER", "MOST_BYTES": "MAX_BYTES"},
     "libo2cb.config": {
         name: f"libo2cb.config.values:{name}" for name in ("AbsolutePath", "Port", "Seconds", "SocketName")

@@ -69,6 +69,7 @@ class Facts:
         setup: what the node runs with.
         lockspaces: with the driver dlm, what the kernel shows of each group.
         changed_keys: the keys of the configuration file for which a running daemon has other values.
+        expected_mounts: the mount point of each cluster volume that a boot mounts, and whether it is mounted.
     """
 
     o2cb: O2cbReport | None = None
@@ -79,6 +80,12 @@ class Facts:
     setup: Setup = DEFAULT_SETUP
     lockspaces: tuple[LockspaceUse, ...] = ()
     changed_keys: tuple[str, ...] = ()
+    expected_mounts: tuple[tuple[str, bool], ...] = ()
+
+    @property
+    def unmounted(self) -> list[str]:
+        """The mount points of the volumes that should be mounted, and are not."""
+        return [point for point, mounted in self.expected_mounts if not mounted]
 
     @property
     def reports(self) -> list[O2cbReport | Ocfs2Report]:

@@ -66,6 +66,8 @@ def _node(facts: Facts) -> Iterator[Metric]:
     yield _metric("findings", "Problems that status shows, by code.", Counter((x.code,) for x in found), "code")
     yield _metric("needs_operator", "Whether somebody has to act.", any(x.needs_operator for x in found))
     yield _metric("config_valid", "Whether the daemons could start with controld.toml as it is.", not facts.mistakes)
+    mounts = {(point,): mounted for point, mounted in facts.expected_mounts}
+    yield _metric("volume_mounted", "Whether a volume that a boot mounts is mounted.", mounts, "mount_point")
     up = {(silent.daemon,): False for silent in facts.silent} | {(str(report.daemon),): True for report in reports}
     yield _metric("daemon_up", "Whether the daemon answers.", up, "daemon")
     yield _metric("daemon_ready", "Whether the daemon is ready.", {(r.daemon,): r.ready for r in reports}, "daemon")

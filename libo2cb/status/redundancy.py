@@ -67,8 +67,8 @@ def degraded(facts: Facts) -> tuple[str, ...]:
 
 
 def strict_exit_code(facts: Facts) -> int:
-    """The exit code of status, but EXIT_DEGRADED instead of 0 if the cluster is degraded."""
-    return exit_code(findings(facts)) or (EXIT_DEGRADED if degraded(facts) else 0)
+    """The exit code of status, but EXIT_DEGRADED instead of 0 if the cluster is degraded or a volume is not mounted."""
+    return exit_code(findings(facts)) or (EXIT_DEGRADED if degraded(facts) or facts.unmounted else 0)
 
 
 def _reasons(facts: Facts) -> Iterator[str]:

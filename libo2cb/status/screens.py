@@ -22,9 +22,11 @@ from protocol.client import MOUNT_SERVICE
 from protocol.identity import UNKNOWN_BOOT, endpoint
 
 _DEGRADED = "DEGRADED"
+_UNMOUNTED = "UNMOUNTED"
 _NO_ANSWER = "NO ANSWER"
 _COLOURS: Mapping[str, str] = {
     _DEGRADED: "33",
+    _UNMOUNTED: "33",
     Verdict.OK: "32",
     Verdict.CHANGING: "33",
     _NO_ANSWER: "35",
@@ -55,6 +57,9 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
         lines.append(_summary(facts))
     if reasons := degraded(facts):
         lines.append(clean(f"{_DEGRADED}  {'; '.join(reasons)}"))
+    if points := facts.unmounted:
+        named = ", ".join(points) if details else some(points)
+        lines.append(clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check"))
     lines += _nodes(facts, details=details)
     if not brief:
         lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)

@@ -21,7 +21,6 @@ from hypothesis import HealthCheck, given, settings
 
 from libo2cb import config
 from libo2cb.bug_report.secrets import Censor
-from libo2cb.check import fstab
 from libo2cb.client.messages import CheckMessage
 from libo2cb.cluster_conf import read_cluster_conf
 from libo2cb.config.reading import read_text
@@ -47,6 +46,7 @@ from libo2cb.sandbox.plan import Plan
 from libo2cb.status import schema
 from libo2cb.tools import mount_options
 from libo2cb.tools.common import Failure
+from libo2cb.volumes import fstab
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol import (

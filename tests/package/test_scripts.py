@@ -12,6 +12,7 @@ from tests.real.vm.lab.machine import SOURCE
 
 DEBIAN = SOURCE / "debian"
 SYSTEM = SOURCE / "libo2cb" / "system"
+PYTHON = "/usr/lib/ocfs2-controld/bin/python3"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
 PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
 PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2", "/etc/pve", "/usr/sbin/pvesm")
@@ -204,27 +205,34 @@ def test_on_o2cb_neither_corosync_nor_a_classic_volume_concerns_the_daemons(node
 
 
 def test_late_disk_and_unshareable_volume_block_no_other_volume(node):
-    node.program("findmnt", f"echo {node.root}/late")
-    node.program("systemd-notify", "echo lvm READY >>calls")
-    node.program(
-        "lvm",
-        """case $* in
-          *--lock-start*) [ $(grep -c lock-start calls) -gt 2 ] ;;
-          vgchange*) exit 5 ;;
-          lvs*) printf '  vg/thin\\n  vg/late\\n' ;;
-          *vg/late) [ $(grep -c 'sy vg/late' calls) -gt 1 ] && touch late ;;
-          *) exit 5 ;;
-        esac""",
-    )
-    assert node.run("lvm-group", "start", "vg").returncode == 0
-    steps = [call.split()[-1] for call in node.calls("lvm") if not call.startswith("lvs")]
-    assert steps == ["vg"] * 4 + ["READY"] + ["vg/thin", "vg/late"] * 2
+    node.program("systemd-notify", "echo python3 READY >>calls")
+    node.program("lvm", "[ $(grep -c lock-start calls) -gt 2 ]")
+    node.program(PYTHON, "case $(grep -c activate calls) in 1 | 3) exit 1 ;; 2) echo thin late ;; 4) echo late ;; esac")
+    assert node.run("lvm-group", "start", r"a\x2bb").returncode == 0
+    steps = [call.rpartition("activate ")[2] for call in node.calls("python3")]
+    assert steps == ["a+b", "a+b", "READY", "a+b thin late", "a+b thin late", "a+b late"]
 
 
-def test_a_volume_group_that_stays_open_fails_its_stop(node):
+@pytest.mark.parametrize(
+    ("jobs", "command"), [("", "lvchange --activate n vg/vm"), ("7 lvmlocks.service stop", "vgchange --activate n vg")]
+)
+def test_a_stop_deactivates_other_volumes_only_with_the_lockspace_and_fails_if_one_stays_open(node, jobs, command):
     node.program("/usr/lib/ocfs2-controld/unmount")
+    node.program("systemctl", f"echo {jobs}")
+    node.program(PYTHON, "echo vg/vm")
     node.program("lvm", "exit 5")
-    assert node.run("lvm-group", "stop", "vg").returncode == 5
+    assert (node.run("lvm-group", "stop", "vg").returncode, node.calls("lvm")) == (5, [command])
+    assert node.calls("python3")[0].endswith("migrate vg")
+
+
+def test_an_update_records_the_volumes_of_each_running_group_and_goes_on_if_that_fails(node):
+    for program in ("py3compile", "deb-systemd-helper", "deb-systemd-invoke", PYTHON):
+        node.program(program)
+    node.program("systemctl", "printf 'ocfs2-lvm@%s.service loaded active exited Shared\\n' a my-vg")
+    node.program("/usr/lib/ocfs2-controld/lvm-group", "[ $2 != a ]")
+    done = node.run("ocfs2-controld.postinst", "configure", "0.2")
+    assert (done.returncode, node.calls("lvm-group")) == (0, ["migrate a", "migrate my-vg"])
+    assert "volumes of a are not recorded" in done.stderr
 
 
 @pytest.mark.parametrize(
@@ -255,11 +263,9 @@ def test_failed_lvmlockd_adoption_stops_nothing_and_is_retried_at_the_next_start
     assert not [*(node.root / "run" / "lvm").iterdir()]
 
 
-@pytest.mark.skipif(not shutil.which("systemd-escape"), reason="there is no systemd (Debian: systemd)")
 def test_guests_wait_for_the_mounts_with_a_time_limit(node):
-    node.program("findmnt", r"printf '%s\n' /srv/other '/srv/my\x20vm'")
-    node.program("systemctl", r"[ -e mounted ] || printf '%s\n' '9 srv-my\x20vm.mount start waiting'")
-    assert r"not mounted after 0 s: srv-my\x20vm.mount" in node.run("wait-for-mounts").stderr
+    node.program("systemctl", "case $1 in show) echo /srv/my vm ;; *) [ ! -e mounted ] ;; esac")
+    assert "not mounted after 0 s: /srv/my vm" in node.run("wait-for-mounts").stderr
     node.program("sleep", "touch mounted")
     done = node.run("wait-for-mounts", PATIENCE="60")
     assert (done.returncode, done.stderr, len(node.calls("sleep"))) == (0, "", 1)

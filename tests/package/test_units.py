@@ -136,7 +136,8 @@ def test_the_boot_does_not_wait_for_quorum(before):
 
 @pytest.mark.parametrize("guests", GUESTS)
 def test_guests_wait_only_for_the_unit_that_has_a_time_limit(before, guests):
-    assert [unit for unit in before[guests] if unit.startswith(("ocfs2", "o2cb"))] == ["ocfs2-mounts.service"]
+    ours = {unit for unit in before[guests] if unit.startswith(("ocfs2", "o2cb"))}
+    assert ours == {"ocfs2-mounts.service", "ocfs2-mount-retry.service"}  # the second starts without the cluster
 
 
 def test_active_volume_group_stops_after_the_guests():

@@ -22,6 +22,7 @@ LIBRARY_LAYERS = (
     "system",
     "ctl",
     "bug_report check history",
+    "volumes",
     "tools version",
     "client",
     "fence",

@@ -8,7 +8,7 @@ import stat
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, suppress
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -19,6 +19,7 @@ from libo2cb.config.retyped import retyped_options
 from libo2cb.config.text import decode, plain
 from libo2cb.ctl.setup.config_edit import Table, with_device
 from libo2cb.fence.runner import execute
+from libo2cb.programs import run_program
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
@@ -36,11 +37,13 @@ class FileChange:
     Attributes:
         before: its content when the change was planned; None if it did not exist.
         text: its new content.
+        remark: a consequence that the operator might overlook in the difference.
     """
 
     path: Path
     before: bytes | None
     text: str
+    remark: str = ""
 
     @property
     def old_text(self) -> str:
@@ -56,16 +59,28 @@ class Command:
         purpose: what it does, for the operator.
         words: program and arguments.
         seconds: after this time it is killed.
-        guard: entered around the run. It may raise Failure to prevent it.
+        guard: entered around the run. It may raise Failure to prevent it, and yields descriptors for the command.
     """
 
     purpose: str
     words: tuple[str, ...]
     seconds: float = COMMAND_SECONDS
-    guard: Callable[[], AbstractContextManager[None]] | None = None
+    guard: Callable[[], AbstractContextManager[Sequence[int]]] | None = None
 
 
 Change: TypeAlias = FileChange | Command
+
+
+class CommandFailed(Failure):
+    """A command of the plan has failed.
+
+    Attributes:
+        command: which.
+    """
+
+    def __init__(self, command: Command, why: str) -> None:
+        super().__init__(f"`{shlex.join(command.words)}` failed: {why}")
+        self.command = command
 
 
 def is_installed(program: str) -> bool:
@@ -138,9 +153,24 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
     for each in due:
         if isinstance(each, FileChange) and _content(each.path) != each.before:
             raise Failure(f"{each.path} has changed in the meantime, so nothing was done: run this again")
+    if any(isinstance(each, Command) and each.guard for each in due):
+        _require_writable([each for each in due if isinstance(each, FileChange)])
     for each in due:
         common.print_result(clean(_run(each) if isinstance(each, Command) else _write(each)))
     return True
+
+
+def _require_writable(files: Sequence[FileChange]) -> None:
+    """A format cannot be undone, so the files that follow it are tried first."""
+    for change in files:
+        path = change.path.resolve()
+        try:
+            if change.before is not None:
+                path.open("ab").close()
+            with tempfile.TemporaryFile(dir=next(filter(Path.exists, path.parents))) as trial:
+                trial.write(bytes(len(change.before or b"") + len(change.text)))
+        except OSError as error:
+            raise Failure(f"cannot write {change.path}, so nothing was done: {error.strerror}") from None
 
 
 def _describe(change: Change) -> list[str]:
@@ -150,6 +180,7 @@ def _describe(change: Change) -> list[str]:
     lines = [
         f"  {line[0]} {shown(line[1:], len(line))}".rstrip() for line in list(diff)[2:] if not line.startswith("@@")
     ]
+    lines += [f"  {change.remark}"] if change.remark else []
     return [clean(f"{'Create' if change.before is None else 'Change'} {change.path}:"), *lines]
 
 
@@ -175,16 +206,31 @@ def _content(path: Path) -> bytes | None:
 
 
 def _run(command: Command) -> str:
-    with (command.guard or nullcontext)():
-        result = execute(command.words[0], command.words, command.seconds)
-    if not result.ok:
-        raise Failure(f"`{shlex.join(command.words)}` failed: {result.text}; correct that, and run this again")
+    if command.guard:
+        with command.guard() as descriptors:
+            _run_guarded(command, descriptors)
+    elif not (result := execute(command.words[0], command.words, command.seconds)).ok:
+        raise CommandFailed(command, f"{result.text}; correct that, and run this again")
     return f"Ran {shlex.join(command.words)}"
+
+
+def _run_guarded(command: Command, descriptors: Sequence[int]) -> None:
+    """The command dies with this process. That can take as long as a write does, so it keeps the guard's lock open."""
+    words = ("setpriv", "--pdeathsig", "KILL", "--", *command.words)
+    try:
+        done = run_program(words, command.seconds, detached=True, descriptors=descriptors)
+    except OSError as error:
+        raise CommandFailed(command, str(error)) from None
+    if done.code:
+        said = (f"  {line}" for line in f"{done.stdout}\n{done.stderr}".splitlines() if line.strip())
+        raise CommandFailed(command, "\n".join((f"exit code {done.code}", *said, "Correct that, and run this again")))
 
 
 def _write(change: FileChange) -> str:
     path = change.path.resolve()  # a link to a cluster-wide file stays a link
     content = change.text.encode("utf-8", "surrogateescape")
+    if _content(change.path) != change.before:  # a format can take hours
+        raise Failure(f"{change.path} has changed in the meantime, and stays as it is: run this again")
     try:
         if change.before is None:
             path.parent.mkdir(parents=True, exist_ok=True)

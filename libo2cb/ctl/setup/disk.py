@@ -11,9 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
 
-from libo2cb.check.fstab import FstabLine
 from libo2cb.check.volumes import Volume
-from libo2cb.fence.runner import execute
+from libo2cb.ctl.setup import layers
 from libo2cb.kernel import block
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import NotOcfs2, read_superblock
@@ -26,8 +25,6 @@ MIN_BYTES: Final = 64 * MIB
 EDGE_BYTES: Final = 16 * MIB
 """So much at each end of a disk must be zero. A guest's raw disk and plain dm-crypt have data but no signature."""
 UDEV_DATA: Final = Path("/run/udev/data")
-_SECTOR_BYTES: Final = 512
-_WIPEFS_SECONDS: Final = 60.0
 
 
 @frozen
@@ -52,10 +49,7 @@ class Disk:
         try:
             status = Path(path).stat()
         except OSError as error:
-            do = "check its name with lsblk"
-            if group := FstabLine(0, path, ()).volume_group:
-                do = f"if it is in a shared volume group, activate that first: systemctl start ocfs2-lvm@{group}"
-            raise Failure(f"cannot use {path}: {error.strerror}; {do}") from None
+            raise Failure(f"cannot use {path}: {error.strerror}; check its name with lsblk or lvs") from None
         if not stat.S_ISBLK(status.st_mode):
             raise Failure(f"{path} is not a block device: name a disk that all nodes share")
         disk = cls(path, block.by_number(status.st_rdev))
@@ -65,7 +59,7 @@ class Disk:
     @property
     def size(self) -> int:
         """Its size in bytes."""
-        return int(block.attribute(self.sysfs, "size") or 0) * _SECTOR_BYTES
+        return int(block.attribute(self.sysfs, "size") or 0) * layers.SECTOR_BYTES
 
     @property
     def title(self) -> str:
@@ -113,21 +107,16 @@ class Disk:
         except OSError as error:
             why = "it is mounted, or otherwise in use" if error.errno == errno.EBUSY else error.strerror
             raise Failure(f"{refused}: {why}. {only_blank}") from None
-        command = ("wipefs", "--no-act", "--noheadings", "--output=TYPE", self.path)
-        signatures = execute("wipefs", command, _WIPEFS_SECONDS)
-        if not signatures.ok:
-            raise Failure(f"{refused}, because it is not known whether it holds data: {signatures.text}")
-        if found := " and ".join(dict.fromkeys(signatures.output.split())):
+        if found := " and ".join(layers.signatures(self.path)):
             raise Failure(f"{refused}: it has the signature of {found}. {only_blank}")
         if used_end:
             why = f"it has data at its {used_end}, as the raw disk of a guest or an encrypted disk has"
             raise Failure(f"{refused}: {why}. {only_blank}")
 
     def _used_end(self) -> str:
-        """Which end of the disk is not zero: "start", "end" or neither. Also drops the cache, for wipefs."""
+        """Which end of the disk is not zero: "start", "end" or neither."""
         descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECT | os.O_EXCL)
         try:
-            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
             for end, offset in (("start", 0), ("end", self.size - EDGE_BYTES)):
                 with mmap.mmap(-1, EDGE_BYTES) as buffer:  # aligned, as O_DIRECT requires
                     if os.preadv(descriptor, [buffer], offset) != EDGE_BYTES:

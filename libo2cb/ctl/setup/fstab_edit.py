@@ -4,17 +4,16 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from libo2cb.check.fstab import CLUSTER_TYPES, FstabLine, fields_of
 from libo2cb.check.volumes import Volume, identities
 from libo2cb.tools.common import Failure
+from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine, fields_of
+from libo2cb.volumes.index import tag_of, tags_of
 
 
 def mounts(line: FstabLine, device: str, volume: Volume | None) -> bool:
     """Whether a line mounts this device, or the volume on it by its UUID or label."""
-    if volume is not None:
-        by_label = bool(volume.label) and line.source == f"LABEL={volume.label}"
-        if by_label or line.source.upper().replace("-", "") == f"UUID={volume.uuid}":
-            return True
+    if volume is not None and tag_of(line.source) in tags_of(volume):
+        return True
     # Other paths are not resolved: the source of a bind mount may be on a frozen volume.
     is_device = line.source.startswith("/dev/") or (line.source.startswith("/") and line.fstype in CLUSTER_TYPES)
     return is_device and same_device(line.source, device)
@@ -42,6 +41,13 @@ def with_options(text: str, line: FstabLine, options: Iterable[str]) -> str:
     lines = text.split("\n")
     fields = fields_of(lines[line.number - 1])
     lines[line.number - 1] = " ".join((*fields[:3], ",".join(wanted), *fields[4:]))
+    return "\n".join(lines)
+
+
+def with_source(text: str, line: FstabLine, source: str) -> str:
+    """The text with another name for the device in one of its lines."""
+    lines = text.split("\n")
+    lines[line.number - 1] = re.sub(r"[^ \t]+", lambda _: _escaped(source), lines[line.number - 1], count=1)
     return "\n".join(lines)
 
 

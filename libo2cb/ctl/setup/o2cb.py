@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final
 from uuid import UUID
 
-from libo2cb.check import fstab
 from libo2cb.check.o2cb import CONTROL_OPTIONS, control_line
 from libo2cb.config import ConfigError, parse
 from libo2cb.ctl.setup import fstab_edit
@@ -21,6 +20,8 @@ from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.superblock import NotOcfs2, Superblock, read_superblock
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.tools.common import Failure
+from libo2cb.volumes import fstab
+from libo2cb.volumes.mount_units import MountUnits
 
 _DAEMONS: Final = ("o2cb_controld", "ocfs2_controld")
 _USE_LVMLOCKD: Final = re.compile(r'(?m)^([^#\n]*?)\buse_lvmlockd[ \t]*=[ \t]*"?\d+"?')
@@ -61,6 +62,10 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
     if (other := control_line(lines, point) or own) and (other is not own or Path(other.mount_point) != point):
         what = f"/etc/fstab line {other.number} mounts {other.source} on {other.mount_point}"
         raise Failure(f"{what}: correct that line, or choose another --mount-point")
+    for entry in MountUnits(root).in_force(lines):
+        if entry.unit and (Path(entry.mount_point) == point or fstab_edit.mounts(entry, device, volume)):
+            what = f"{entry.origin} mounts {entry.source} on {entry.mount_point}"
+            raise Failure(f"{what}, and this setup writes a line in fstab for the control volume: remove that unit")
     configuration = edit_file(config_path, lambda text: cluster.fitted(_configuration(text, point), config_path))
     config = parse(configuration.text, config_path)
     if (driver := running_stack.running(config).kernel.driver) != config.kernel.driver:

@@ -4,17 +4,18 @@ import os
 import re
 import shlex
 import stat
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Fencing, system_files
 from libo2cb.config.system_files import Assignment
+from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
+from libo2cb.ctl.setup.guard import guarded
 from libo2cb.ctl.usage.fence_setup_sbd import MULTIPATH_WATCHDOG_SECONDS, WATCHDOG_SECONDS
 from libo2cb.fence import sbd, sbd_settings, shared_disk
-from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
@@ -66,6 +67,7 @@ def plan(
     *,
     watchdog: str = "",
     seconds: int | None = None,
+    has_lock: Callable[[], bool] = lambda: False,
 ) -> list[Change]:
     """The changes on this node. A disk that has an sbd header is left as it is.
 
@@ -77,6 +79,7 @@ def plan(
         disks: their stable paths.
         watchdog: the device; by default /dev/watchdog, which is softdog if the machine has none.
         seconds: the watchdog's time-out, for new disks.
+        has_lock: see `guarded`.
 
     Raises:
         Failure: sbd cannot be set up this way.
@@ -109,12 +112,7 @@ def plan(
         edit_file(ENVIRONMENT, lambda text: with_settings(text, settings, header)),
         edit_file(UNIT, lambda _: unit),
     ]
-    create = ("-1", str(header.watchdog), "-4", str(header.msgwait), "create")
-    changes: list[Change] = [
-        Command(f"Write sbd's header and slots to the blank disk {disk}", (sbd.PROGRAM, "-d", disk, *create))
-        for disk in disks
-        if headers[disk] is None
-    ]
+    changes: list[Change] = [_initialize(disk, header, has_lock) for disk in disks if headers[disk] is None]
     changes += files
     watched = {watcher.disk for watcher in sbd.watchers()}
     if watched and (why := _unlike_plan(watched, disks, watchdog, header, files[0].old_text)):
@@ -129,6 +127,16 @@ def plan(
     delay = {"delay": round(max(header.msgwait + DELAY_MARGIN_SECONDS, fencing.delay or 0))}
     changes.append(edit_configuration(configuration, device, lambda old: "fence_sbd" in old["agent"], delay))
     return changes
+
+
+def _initialize(disk: str, header: sbd.Header, has_lock: Callable[[], bool]) -> Command:
+    def require_blank() -> None:
+        if _header_or_blank(disk) is not None:
+            raise Failure(f"another node has prepared {disk} for sbd in the meantime: run this again to use it")
+
+    words = (sbd.PROGRAM, "-d", disk, "-1", str(header.watchdog), "-4", str(header.msgwait), "create")
+    command = Command(f"Write sbd's header and slots to the blank disk {disk}", words)
+    return guarded(command, disk, require_blank, has_lock)
 
 
 def stable_path(device: str) -> str:
@@ -267,12 +275,10 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
         raise Failure(f"{disk} has an sbd header, but sbd cannot read it: see `sbd -d {disk} dump`")
     if len(start) < USED_BYTES:
         raise Failure(f"{disk} is too small: sbd needs {USED_BYTES >> 20} MiB")
-    signatures = execute("wipefs", ("wipefs", "--no-act", "--noheadings", "--output=TYPE", disk), 60.0)
-    if not signatures.ok:
-        raise Failure(f"cannot tell whether {disk} holds data: {signatures.text}")
-    if found := " and ".join(dict.fromkeys(signatures.output.split())):
+    if found := " and ".join(layers.signatures(disk)):
         raise Failure(f"{disk} holds data ({found}), and is not overwritten: sbd needs a small shared disk of its own")
     if any(start):
+        layers.require_current(disk)  # never advise erasing a part of another volume
         erase = f"dd if=/dev/zero of={shlex.quote(disk)} bs=1M count={USED_BYTES >> 20} oflag=direct"
         raise Failure(f"{disk} holds data of an unknown kind, and is not overwritten. If nothing needs it: {erase}")
     return None

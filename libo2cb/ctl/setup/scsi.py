@@ -1,7 +1,7 @@
 """Plans the setup of fencing by SCSI reservations. It only reads the disks: the daemons register and reserve."""
 
+import os
 import re
-import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -15,13 +15,15 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
 from libo2cb.fence.agent import FenceAgent, install_advice
-from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
 from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, maps, wwid
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.kernel import block
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
+from libo2cb.volumes.fstab import device_path
+from libo2cb.volumes.table import mounted, read_table
 from protocol.frozen import frozen
 
 BY_ID: Final = Path("/dev/disk/by-id")
@@ -29,7 +31,6 @@ MULTIPATH_CONF: Final = Path("/etc/multipath.conf")
 MULTIPATH_FILE: Final = Path("/etc/multipath/conf.d/ocfs2-controld.conf")
 _STABLE_NAMES: Final = ("dm-uuid-mpath-*", "wwn-*", "scsi-3*", "scsi-2*")
 """Links that udev makes from the disk's own identifier, best first."""
-_GFS2_LOCK_PROTOCOL: Final = 65536 + 96
 """The offset of sb_lockproto on a GFS2 volume."""
 
 
@@ -198,22 +199,16 @@ def _multipath(wwids: Collection[str]) -> Iterator[Change]:
 
 
 def _shared_volumes(timeout: float) -> Iterator[str]:
-    """The devices of the cluster filesystems that are mounted or in fstab, and of shared volume groups."""
-    for table in ("--kernel", "--fstab"):
-        command = ("findmnt", table, "--evaluate", "--noheadings", "--pairs", "--nofsroot", "--types", "ocfs2,gfs2")
-        result = execute("findmnt", (*command, "--output", "FSTYPE,SOURCE"), timeout, kept=1 << 20)
-        for kind, source in re.findall(r'^FSTYPE="(\w+)" SOURCE=(".+")$', result.output, re.MULTILINE):
-            if _is_clustered(kind, path := shlex.split(source)[0]):
-                yield path
+    """The devices of the cluster filesystems that are mounted or configured, and of shared volume groups."""
+    entries = (*mounted().values(), *read_table())
+    for source in dict.fromkeys(entry.source for entry in entries if entry.is_cluster_volume):
+        if _is_clustered(path := os.path.realpath(device_path(source))):
+            yield path
     with suppress(DeviceError):  # there may be no LVM
         yield from topology.shared_volumes(("vgs",), timeout)
 
 
-def _is_clustered(kind: str, path: str) -> bool:
-    with suppress(O2cbError, OSError):
-        if kind == "ocfs2":
-            return not read_superblock(path).local
-        with Path(path).open("rb") as volume:
-            volume.seek(_GFS2_LOCK_PROTOCOL)
-            return volume.read(len(b"lock_dlm")) == b"lock_dlm"
+def _is_clustered(path: str) -> bool:
+    with suppress(O2cbError):
+        return not (read_gfs2_superblock(path) or read_superblock(path)).local
     return False

@@ -1,30 +1,30 @@
 """Plans `ocfs2_ctl setup volume`: the volume on a disk, its line in fstab, and its mount."""
 
 import os
-import re
 import uuid
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from libo2cb.check import fstab
 from libo2cb.check.volumes import Volume
-from libo2cb.ctl.setup import fstab_edit
-from libo2cb.ctl.setup.changes import Change, Command, FileChange, edit_file, require_programs
+from libo2cb.ctl.setup import boot_entry, fstab_edit
+from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.ctl.setup.mkfs import NewVolume, format_disk
 from libo2cb.ctl.setup.sbd import stable_path
 from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
-from protocol.frozen import frozen
+from libo2cb.volumes import fstab, table
+from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.index import tag_of, tags_of, type_of
+from protocol.frozen import EMPTY, frozen
 
-FSTAB: Final = Path("/etc/fstab")
+MOUNT: Final = "Mount it"
+_KERNEL_STACK: Final = "/sys/fs/ocfs2/cluster_stack"
 _MIGRATION: Final = "/usr/share/doc/ocfs2-controld/docs/migration.md"
 _PACKAGES: Final = {"ocfs2": "ocfs2-tools", "gfs2": "gfs2-utils"}
-_WAIT_FOR_DEVICE: Final = "x-systemd.device-timeout=0"
-_CLUSTER_DEPENDENCY: Final = re.compile(r"x-systemd\.(requires|after|wants)=(ocfs2|o2cb|dlm\b).*")
 
 
 @frozen
@@ -35,12 +35,14 @@ class Request:
         mount_point: an absolute path without links.
         new_type: the filesystem to create; empty to use the one that is there.
         small_files: see NewVolume.
+        shared: the disk is a logical volume that is active in shared mode already.
     """
 
     disk: Disk
     mount_point: Path
     new_type: str = ""
     small_files: bool = False
+    shared: bool = False
 
 
 @frozen
@@ -54,6 +56,11 @@ class Node:
         shared_groups: the shared volume groups that are started here.
         classic_volumes: O2CB serves the OCFS2 volumes, and the daemons only GFS2 and LVM.
         late_disks: disks may appear long after the boot has begun.
+        volumes: all that it can see, by device.
+        kernel_stack: the cluster stack to which the kernel is set, even with nothing mounted; empty if it is not known.
+        disabled: those of the daemons' units that no boot would start.
+        lockless: the devices that are mounted here without cluster locks.
+        filesystems: those of ocfs2 and gfs2 that the kernel has, or can load.
     """
 
     cluster: str
@@ -63,64 +70,97 @@ class Node:
     shared_groups: Collection[str] = ()
     classic_volumes: bool = False
     late_disks: bool = False
+    volumes: Mapping[str, Volume] = EMPTY
+    kernel_stack: str = ""
+    disabled: Sequence[str] = ()
+    lockless: Collection[str] = ()
+    filesystems: Collection[str] = fstab.CLUSTER_TYPES
 
 
-def plan(request: Request, node: Node) -> list[Change]:
-    """Return the changes for this node, in order; none if the volume is set up. Nothing is changed.
+class Plan(NamedTuple):
+    """The changes for this node, in order, and what they are to achieve."""
+
+    changes: list[Change]
+    wanted: boot_entry.Wanted
+
+
+def plan(request: Request, node: Node) -> Plan:
+    """Plan the setup; it has no changes if the volume is set up. All that can be checked beforehand is checked here.
 
     Raises:
-        Failure, O2cbError: the disk, its volume or the mount point does not fit.
+        Failure, O2cbError: the disk, its volume, the mount point or an existing entry does not fit.
     """
     disk, point = request.disk, request.mount_point
     volume = disk.volume()
-    old = edit_file(FSTAB, str)
-    own = _own_line(fstab.parse(old.text), request, volume)
+    old = edit_file(table.FSTAB, str)
+    entries = table.table_for(old.text)
+    own = boot_entry.own_entry(entries, disk.path, point, volume)
+    others = [entry for entry in entries if entry is not own]
     changes: list[Change] = []
     if volume is None:
-        new = _new_volume(request, node)
-        fstype, identity = new.fstype, new.identity
+        new = _new_volume(request, node, others)
+        volume = new.superblock
+        if new.fstype == "ocfs2" and node.kernel_stack not in {"", new.stack}:  # mkfs.ocfs2 would refuse
+            changes.append(Command("Select the cluster stack", ("sh", "-c", f"echo {new.stack} >{_KERNEL_STACK}")))
         changes.append(format_disk(disk, new))
     else:
-        _check_volume(disk, volume, node)
+        _check_volume(disk, volume, node, _stack_in_use(node, [entry for entry in others if entry.automatic]))
         if request.new_type and own is None:  # with its own line, this is a repetition of the command
             what = f"{disk.title} is not formatted: it holds the volume {volume.label or volume.uuid} of this cluster"
             raise Failure(f"{what}. To mount that, leave out --format")
-        fstype, identity = "ocfs2" if isinstance(volume, Superblock) else "gfs2", uuid.UUID(volume.uuid)
-    if own is not None and own.fstype not in {fstype, "auto"}:
-        raise Failure(f"{FSTAB} line {own.number} mounts {disk.path} as {own.fstype}: correct that line, or remove it")
-    mounted = _is_mounted(request, node)
+    if type_of(volume) not in node.filesystems:
+        raise Failure(f"this kernel has no module {type_of(volume)}: install the standard kernel, and reboot")
+    mounted = _is_mounted(request, node, others)
 
-    group, name = disk.logical_volume
-    shared = group if group in node.shared_groups else ""
-    # The disk's own identifier is preferred to the volume's UUID, which a snapshot of the disk would have too.
-    source = portable_path(disk)
-    if not group and not source.startswith("/dev/disk/by-id/"):
-        source = f"UUID={identity}"
-    text = _fstab(old.text, own, (source, point, fstype), shared, late=node.late_disks)
-    changes.append(FileChange(FSTAB, old.before, text))
-    if text != old.text or not mounted:
-        changes.append(Command("Read the new fstab", ("systemctl", "daemon-reload")))
+    wanted = _wanted(request, node, volume)
+    at_boot, entry = boot_entry.plan(old, own, wanted)
+    _require_unambiguous(entry, wanted, node)
+    changes += at_boot
+    if node.disabled:
+        changes.append(Command("Start the daemons at every boot", ("systemctl", "enable", *node.disabled)))
+    if at_boot or not mounted:
+        changes.append(Command(f"Have systemd read {entry.origin}", ("systemctl", "daemon-reload")))
+    if wanted.group and not request.shared:  # lvcreate leaves a volume active in exclusive mode
+        name = "/".join(disk.logical_volume)
+        changes.append(Command("Share the logical volume", ("lvchange", "--activate", "sy", name)))
     if not mounted:
-        if shared:  # lvcreate leaves a volume active in exclusive mode
-            changes.append(Command("Share the logical volume", ("lvchange", "--activate", "sy", f"{group}/{name}")))
         changes.append(Command("Let udev see the volume", ("udevadm", "trigger", "--settle", disk.path)))
-        changes.append(Command("Mount it", ("systemctl", "start", str(point))))
-    return changes
+        changes.append(Command(MOUNT, ("systemctl", "start", str(point))))
+    return Plan(changes, wanted)
 
 
-def _own_line(lines: list[fstab.FstabLine], request: Request, volume: Volume | None) -> fstab.FstabLine | None:
-    """The line that mounts this disk at this mount point. One that has only one of the two is refused."""
-    own = None
-    for line in lines:
-        same_disk = fstab_edit.mounts(line, request.disk.path, volume)
-        if same_disk != (Path(line.mount_point) == request.mount_point):
-            what = f"{FSTAB} line {line.number} mounts {line.source} on {line.mount_point}"
-            raise Failure(f"{what}: remove that line, or name {'that' if same_disk else 'another'} mount point")
-        own = own or (line if same_disk else None)
-    return own
+def _wanted(request: Request, node: Node, volume: Volume) -> boot_entry.Wanted:
+    group, source = request.disk.logical_volume[0], portable_path(request.disk)
+    # The disk's own identifier is preferred to the volume's UUID, which a snapshot of the disk would have too.
+    if not group and not source.startswith("/dev/disk/by-id/"):
+        source = f"UUID={uuid.UUID(volume.uuid)}"
+    shared = group if group in node.shared_groups else ""
+    return boot_entry.Wanted(request.disk.path, source, request.mount_point, volume, shared, node.late_disks)
 
 
-def _new_volume(request: Request, node: Node) -> NewVolume:
+def _require_unambiguous(entry: FstabLine, wanted: boot_entry.Wanted, node: Node) -> None:
+    for path, other in node.volumes.items():
+        if tag_of(entry.source) in tags_of(other) and not fstab_edit.same_device(path, wanted.device):
+            what = f"{path} has {entry.source} too, so a boot might mount it in place of {wanted.device}"
+            raise Failure(f"{what}: hide that disk from this node, or name the right one by its path in fstab")
+
+
+def _own_volumes(node: Node) -> dict[str, Superblock]:
+    """The OCFS2 volumes of this cluster, by device."""
+    found = ((path, it) for path, it in node.volumes.items() if isinstance(it, Superblock))
+    return {path: it for path, it in found if it.cluster == node.cluster and it.stack in traits("dlm").stacks}
+
+
+def _stack_in_use(node: Node, entries: Sequence[FstabLine]) -> str:
+    """The cluster stack of the volumes that are mounted, or else of these entries. The kernel uses one at a time."""
+    stacks: dict[object, str] = {}
+    for path, it in _own_volumes(node).items():
+        stacks |= dict.fromkeys(filter(None, (path, table.device_of(path), *tags_of(it))), it.stack)
+    found = (stacks.get(tag_of(entry.source)) or stacks.get(table.device_of(entry.source)) for entry in entries)
+    return node.stack or next(filter(None, found), "")
+
+
+def _new_volume(request: Request, node: Node, others: Sequence[FstabLine]) -> NewVolume:
     disk, fstype = request.disk, request.new_type
     if not fstype:
         do = "if it is a new disk, add --format on one node; otherwise make sure that it is the disk that you mean"
@@ -129,21 +169,22 @@ def _new_volume(request: Request, node: Node) -> NewVolume:
         raise Failure("O2CB itself serves OCFS2 here: create such a volume with mkfs.ocfs2, or add --type gfs2")
     require_programs({f"mkfs.{fstype}": _PACKAGES[fstype], "wipefs": "util-linux"})
     disk.require_blank()
-    stack = node.stack or traits("dlm").stacks[0]
-    return NewVolume(fstype, request.mount_point, node.cluster, stack, node.nodes, request.small_files, uuid.uuid4())
+    elsewhere = (it.stack for it in _own_volumes(node).values())  # another node may mount those
+    stack = _stack_in_use(node, others) or next(elsewhere, traits("dlm").stacks[0])
+    taken = {tag_of(entry.source) for entry in others} | {tag for it in node.volumes.values() for tag in tags_of(it)}
+    point, small_files = request.mount_point, request.small_files
+    return NewVolume(fstype, point, node.cluster, stack, node.nodes, small_files, uuid.uuid4(), frozenset(taken))
 
 
-def _check_volume(disk: Disk, volume: Volume, node: Node) -> None:
+def _check_volume(disk: Disk, volume: Volume, node: Node, in_use: str) -> None:
     """Refuse a volume that this cluster must not mount: nodes that it knows nothing of may be using it."""
     stack = volume.stack if isinstance(volume, Superblock) else ""
     if stack and node.classic_volumes:
-        raise Failure(
-            f"{disk.path} holds an OCFS2 volume, which O2CB itself serves here: add it to {FSTAB} with _netdev"
-        )
+        raise Failure(f"{disk.path} holds an OCFS2 volume, which O2CB itself serves here: add it to fstab with _netdev")
     if volume.local:
         why = "a volume for a single node, without cluster locks"
-    elif stack and stack not in ((node.stack,) if node.stack else traits("dlm").stacks):
-        why = f"a volume of the cluster stack {stack}" + (f", and this node uses {node.stack}" if node.stack else "")
+    elif stack and stack not in ((in_use,) if in_use else traits("dlm").stacks):
+        why = f"a volume of the cluster stack {stack}" + (f", and this node uses {in_use}" if in_use else "")
     elif volume.cluster != node.cluster:
         why = f"a volume of the cluster {volume.cluster or 'with no name'}, and this is {node.cluster}"
     else:
@@ -151,9 +192,16 @@ def _check_volume(disk: Disk, volume: Volume, node: Node) -> None:
     raise Failure(f"{disk.title} holds {why}. It is left as it is; to take it over, see {_MIGRATION}")
 
 
-def _is_mounted(request: Request, node: Node) -> bool:
+def _is_mounted(request: Request, node: Node, others: Sequence[FstabLine]) -> bool:
     """Whether the disk is mounted at the mount point. Refuses one at which the mount would hide something."""
     point = request.mount_point
+    if any(fstab_edit.same_device(source, request.disk.path) for source in node.lockless):
+        why = "without the cluster's locks, and a second node's mount would destroy it"
+        raise Failure(f"{request.disk.path} is mounted {why}: unmount it, and run this again")
+    above = {str(each) for each in point.parents[:-1]} - node.mounts.keys()
+    for entry in (entry for entry in others if entry.mount_point in above):
+        what = f"{point} lies within {entry.mount_point} of {entry.origin}, which is not mounted"
+        raise Failure(f"{what}: mount that first, or name another mount point")
     if (source := node.mounts.get(str(point))) is not None:
         if not fstab_edit.same_device(source, request.disk.path):
             raise Failure(f"{source} is mounted on {point}: name another mount point")
@@ -171,13 +219,3 @@ def portable_path(disk: Disk) -> str:
     """The path that names the disk on every node and after every boot, if it has one."""
     group, name = disk.logical_volume
     return f"/dev/{group}/{name}" if group else stable_path(disk.path)
-
-
-def _fstab(text: str, own: fstab.FstabLine | None, fields: tuple[str, Path, str], group: str, *, late: bool) -> str:
-    unit = f"ocfs2-lvm@{group}.service" if group else fstab.CLUSTER_UNIT
-    options = ("_netdev", "nofail", *([_WAIT_FOR_DEVICE] if group or late else []), f"x-systemd.requires={unit}")
-    if own is None:
-        return fstab_edit.with_line(text, *fields, options)
-    waits = unit in own.required_units and not any(fstab.ordering_mistakes(own, driver="dlm"))
-    kept = (option for option in own.options if not _CLUSTER_DEPENDENCY.fullmatch(option))
-    return text if waits else fstab_edit.with_options(text, own, (*kept, *options))

@@ -24,7 +24,9 @@ ocfs2_ctl setup volume --format --type gfs2 /dev/shared/web /srv/web"""
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    parser.add_argument("device", metavar="DEVICE", type=nonempty, help="a shared disk or logical volume")
+    parser.add_argument(
+        "device", metavar="DEVICE", type=nonempty, help="a shared disk or logical volume, LABEL=... or UUID=..."
+    )
     parser.add_argument("directory", metavar="MOUNTPOINT", type=nonempty, help="an empty or new directory")
     parser.add_argument("--format", action="store_true", help="first create the volume, if the disk is blank")
     parser.add_argument("--type", choices=("ocfs2", "gfs2"), help="with --format: the filesystem (default: ocfs2)")

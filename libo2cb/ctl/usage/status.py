@@ -41,7 +41,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     volume.add_argument("-d", dest="device", type=nonempty, help="show only the OCFS2 volume on this device")
     volume.add_argument("-u", dest="uuid", type=nonempty, help="the same as VOLUME")
-    parser.add_argument("--strict", action="store_true", help="exit with 1 instead of 0 if the cluster is degraded")
+    parser.add_argument(
+        "--strict", action="store_true", help="exit with 1 instead of 0 if degraded, or a volume is not mounted"
+    )
     parser.add_argument("--details", action="store_true", help="show every volume, and the daemons' internal state")
     form = parser.add_mutually_exclusive_group()
     add_json(form)

@@ -38,6 +38,11 @@ TRACKED: Final = ("config.", "nodelist.", "runtime.votequorum.two_node")
 MAX_RING_MEMBERS: Final = 128
 """The largest ring that libcpg supports (CPG_MEMBERS_MAX)."""
 TWO: Final = 2
+TWO_NODE_LEFT: Final = (
+    "two_node is set although there are more than two nodes, so a node that is cut off keeps quorum",
+    "delete two_node from corosync.conf on all nodes; then on one: corosync-cfgtool -R",
+)
+"""The cause and the remedy."""
 _KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|name|dlm_addr|ring(\d+)_addr)")
 
 
@@ -145,6 +150,8 @@ def read(
     renumbered = votes.renumbered(keys, local)
     notes.extend(_common_notes(configured, renumbered or local))
     flag = keys.get("runtime.votequorum.two_node", keys.get("quorum.two_node", 0))
+    if flag == 1 and len(configured) > TWO:
+        notes.append(": ".join(TWO_NODE_LEFT))
     return Configuration(
         cluster=cluster if isinstance(cluster, str) else "",
         nodes=configured,

@@ -35,12 +35,16 @@ def _load() -> ctypes.CDLL:
     request = (c_void_p, c_uint32, ctypes.POINTER(_StatusBlock), c_uint32, c_char_p, c_uint32)
     libdlm.dlm_ls_lock_wait.argtypes = (*request, c_uint32, c_void_p, c_void_p, c_void_p)
     libdlm.dlm_ls_unlock_wait.argtypes = (c_void_p, c_uint32, c_uint32, ctypes.POINTER(_StatusBlock))
+    libdlm.dlm_ls_get_fd.argtypes = (c_void_p,)
     return libdlm
 
 
 @contextmanager
-def exclusive_lock(lockspace: str, resource: str) -> Iterator[None]:
+def exclusive_lock(lockspace: str, resource: str) -> Iterator[int]:
     """Hold an exclusive lock. A process that is killed meanwhile keeps the lockspace from ending with the unmount.
+
+    Yields:
+        The lock's descriptor. If this process dies, the lock lasts until the children that have inherited it end.
 
     Raises:
         BlockingIOError: somebody else holds the lock.
@@ -57,7 +61,7 @@ def exclusive_lock(lockspace: str, resource: str) -> Iterator[None]:
         if code := ctypes.get_errno() if failed else block.status:
             raise OSError(code, os.strerror(code), resource)
         try:
-            yield
+            yield libdlm.dlm_ls_get_fd(handle)
         finally:
             libdlm.dlm_ls_unlock_wait(handle, block.lock_id, 0, block)
     finally:

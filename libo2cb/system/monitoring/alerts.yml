@@ -42,6 +42,13 @@ groups:
         annotations:
           summary: "The cluster status on {{ $labels.instance }} is {{ $labels.verdict }}"
           description: "`ocfs2_ctl status` on that node names the cause and the remedy."
+      - alert: Ocfs2VolumeNotMounted
+        expr: ocfs2_volume_mounted == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.mount_point }} is not mounted on {{ $labels.instance }}"
+          description: "Programs may be writing into the bare directory. Run `ocfs2_ctl check` on that node."
       - alert: Ocfs2FenceDeviceFailing
         expr: ocfs2_fence_device_ok == 0
         labels: {severity: warning}

@@ -1,13 +1,12 @@
 """Debian's sbd on loop devices. The daemon is never started here: it would reset this machine."""
 
 import os
-import subprocess
 
 import pytest
 
 from libo2cb.config import Fencing
 from libo2cb.ctl.setup import sbd as setup
-from libo2cb.ctl.setup.changes import Command
+from libo2cb.ctl.setup.changes import Command, apply
 from libo2cb.fence import sbd
 from libo2cb.tools.common import Failure
 from tests.process.lab import OCFS2, Lab, NodeSettings
@@ -58,7 +57,7 @@ def creations(directory, disk):
     path = directory / "controld.toml"
     path.write_text('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
     changes = setup.plan(path, Fencing(), "n1", [disk], seconds=1)
-    return [each.words for each in changes if isinstance(each, Command) and "create" in each.words]
+    return [each for each in changes if isinstance(each, Command) and "create" in each.words]
 
 
 @pytest.mark.apart
@@ -78,7 +77,7 @@ def test_a_disk_that_holds_data_is_not_overwritten(tmp_path, disk):
 @pytest.mark.apart
 def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk, program):
     (create,) = creations(tmp_path, disk)
-    subprocess.run(create, check=True, capture_output=True)
+    apply([create], yes=True)
     assert not creations(tmp_path, disk)
     table = device("*", agent("fence_sbd", tmp_path), devices=disk, sbd_path=program, power_timeout=3)
     assert not fence(tmp_path, table).ok, "the sbd of n2 has never run, so it has no slot"
@@ -94,6 +93,17 @@ def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk,
     script(program, "exit 127")
     with pytest.raises(Failure, match="has an sbd header, but sbd cannot read it"):
         creations(tmp_path, disk)
+
+
+@pytest.mark.usefixtures("program")
+def test_a_disk_that_was_taken_while_the_question_was_open_is_not_overwritten(tmp_path, disk):
+    plan = creations(tmp_path, disk)
+    apply(plan, yes=True)
+    with pytest.raises(Failure, match="another node has prepared"):
+        apply(plan, yes=True)
+    cache.run("mkswap", "--force", disk)
+    with pytest.raises(Failure, match=r"holds data \(swap\)"):
+        apply(plan, yes=True)
 
 
 @pytest.mark.long

@@ -174,7 +174,7 @@ def test_lvm_mounts_what_can_be_shared_and_an_update_of_lvm2_lockd_unmounts_noth
     run(n1, f"{MKFS} /dev/vg/vm; lvchange -an vg/vm; systemctl start {POINT}; lvcreate -y -L 4M -n mine vg")
     n2.until("sleep 2; journalctl -u ocfs2-lvm@vg | grep 'waiting for volume group'")
     run(n2, "sed -i /global_filter/d /etc/lvm/lvmlocal.conf")
-    n2.until("sleep 2; journalctl -u ocfs2-lvm@vg | grep 'not activated: vg/mine. '")
+    n2.until("sleep 2; journalctl -u ocfs2-lvm@vg | grep 'vg/mine stays inactive'")
     with undisturbed(pair):
         both(pair, lambda node: run(node, "dpkg -i lvm2-lockd.deb </dev/null"))
         for node in pair:

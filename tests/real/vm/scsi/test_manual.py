@@ -107,9 +107,7 @@ def test_gfs2_is_set_up_on_a_shared_logical_volume(pair):
     both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status --strict"))
     run(n1, f"vgcreate --shared my-vg {SECOND_DISK}; lvcreate -y -L 100M -n web my-vg")
     print(run(n1, "ocfs2_ctl setup volume --format --type gfs2 --yes /dev/my-vg/web /srv/web; echo 1 >/srv/web/file"))
-    again = "ocfs2_ctl setup volume --yes /dev/my-vg/web /srv/web"
-    assert "systemctl start ocfs2-lvm@my-vg" in n2.run(again, PATIENCE).out
-    run(n2, f"systemctl start ocfs2-lvm@my-vg; {again}; grep -x 1 /srv/web/file; sync -f /")
+    run(n2, "ocfs2_ctl setup volume --yes /dev/my-vg/web /srv/web; grep -x 1 /srv/web/file; sync -f /")
 
 
 def test_a_node_that_is_fenced_on_request_resets_and_returns_by_itself(pair):

@@ -9,11 +9,12 @@ from tempfile import NamedTemporaryFile
 
 import pytest
 
-from libo2cb.check import fstab
-from libo2cb.check.volumes import check_volumes, identities, parse_fstab, read_all, read_fstab
+from libo2cb.check.volumes import check_volumes, identities, parse_fstab, read_all
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import NotOcfs2, Superblock
+from libo2cb.volumes import fstab
+from libo2cb.volumes.table import read_table
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 VM = Superblock("AB" * 16, "my vm", 4096, 4096, 4, "cman", "prod", False)
@@ -179,7 +180,7 @@ def test_the_volume_group_of_any_filesystem_is_read_from_sysfs(tmp_path, monkeyp
     sysfs.mapped("1234", "LVM-x")  # the fake sysfs looks devices up by the last path component
     (sysfs.sys / "1234" / "dm" / "name").write_text("my--vg-data\n")
     (tmp_path / "fstab").write_text("UUID=1234 /data ext4 defaults\nUUID=5678 / ext4 defaults\n")
-    assert [line.volume_group for line in read_fstab(tmp_path / "fstab")] == ["my-vg", ""]
+    assert [line.volume_group for line in read_table(tmp_path / "fstab") if line.number] == ["my-vg", ""]
 
 
 @pytest.mark.parametrize(

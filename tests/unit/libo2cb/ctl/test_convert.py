@@ -35,6 +35,10 @@ def test_the_nodelist_and_the_configuration_are_printed(convert):
     assert (config.cluster.name, config.cluster.port, config.kernel.driver) == ("demo", 7100, "dlm")
 
 
+def test_the_network_of_o2cb_is_offered_to_a_corosync_that_runs_already(convert):
+    assert re.findall(r"for (\w+): +dlm_addr: (\S+)", convert(CONF)) == [("n1", "10.99.0.1"), ("n2", "10.99.0.2")]
+
+
 @pytest.mark.parametrize(
     ("old", "new"),
     [

@@ -49,6 +49,7 @@ def everything():
     locks = (PosixLocks(lockspace=samples.VM, held=4, waiting=1),)
     problems = (KernelProblem(kind="disk_failed", node="n2", seconds=9, what="", why=""),)
     facts = with_recoveries(with_tests(samples.dead(), False, True), 2)
+    facts = replace(facts, expected_mounts=(("/srv/vm", True),))
     return changed(facts, driver="dlm", posix_locks=locks, kernel_problems=problems)
 
 
@@ -146,6 +147,7 @@ def scenarios():
         (silent, ["DaemonDown"]),
         (with_tests(healthy, False), ["FenceDeviceFailing", "NeedsAction"]),
         (with_recoveries(healthy, 1), ["NodeRecovered"]),
+        (replace(healthy, expected_mounts=(("/srv/vm", False),)), ["VolumeNotMounted"]),
         (None, ["MetricsStale"]),
     ]
 

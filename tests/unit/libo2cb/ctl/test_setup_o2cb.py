@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.check import fstab
 from libo2cb.check.o2cb import check_control_volume
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.volumes import check_volumes
@@ -18,6 +17,8 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
+from libo2cb.volumes import fstab
+from libo2cb.volumes.mount_units import unit_name
 from tests.support.manual import DOCS, ROOT, blocks, rows
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
@@ -105,6 +106,12 @@ def test_the_manual_shows_the_file_that_is_written_and_options_that_pass(machine
 def test_a_control_volume_that_would_not_be_mounted_at_boot_fails_the_check(options, found):
     [what] = failures(f"/dev/sdb {POINT} ocfs2 {options}" if options else "")
     assert found in what
+
+
+def test_a_mount_unit_that_would_override_the_line_is_named(machine):
+    machine.write(f"etc/systemd/system/{unit_name(str(POINT))}", "[Mount]\nWhat=/dev/other")
+    with pytest.raises(Failure, match="remove that unit"):
+        machine.plan()
 
 
 def test_the_o2cb_service_is_required_and_does_not_conflict(machine):

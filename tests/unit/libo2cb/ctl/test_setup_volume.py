@@ -17,18 +17,20 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.check import fstab
 from libo2cb.check.volumes import check_volumes
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import disk, mkfs, proxmox, volume
+from libo2cb.ctl.setup import disk, guard, locate, mkfs, outcome, proxmox, volume
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.kernel import block
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.status.check_line import CheckLine, Grade
 from libo2cb.status.facts import NoAnswer
 from libo2cb.status.schema import ListedNode
 from libo2cb.tools import common
+from libo2cb.volumes import fstab, table
+from libo2cb.volumes.mount_units import unit_name
+from tests.real.fence.agents import script
 from tests.support.manual import ROOT
 from tests.unit import samples
 
@@ -47,7 +49,7 @@ node = "*"
 agent = "fence_scsi"
 options = { devices = "/dev/another" }
 """
-CHECK_NODE, ASK_ENGINE = setup_volume._check_node, setup_volume._engine
+CHECK_NODE, ASK_ENGINE, VERIFY = setup_volume._check_node, setup_volume._engine, outcome.verify
 
 
 class Terminal(io.StringIO):
@@ -63,6 +65,7 @@ class Machine:
         self.facts = samples.healthy()
         self.node = volume.Node("prod", len(NODES), "", {})
         self.on_lock = lambda: None
+        self.peers = {}
 
     def run(self, *words):
         """The exit code and the output. `words` may end with another device and mount point."""
@@ -138,14 +141,22 @@ def equip(machine, monkeypatch):
     @contextmanager
     def lock(*_):
         machine.on_lock()
-        yield
+        yield 0
+
+    async def peer_settings(*_):
+        return machine.peers
 
     monkeypatch.setenv("PATH", f"{home}/bin:{os.environ['PATH']}")
     monkeypatch.setattr(block, "BY_NUMBER", home / "numbers")
     monkeypatch.setattr(disk, "UDEV_DATA", home)
-    monkeypatch.setattr(volume, "FSTAB", machine.fstab)
+    monkeypatch.setattr(table, "FSTAB", machine.fstab)
+    monkeypatch.setattr(table, "UNITS_ROOT", home)
+    monkeypatch.setattr(outcome, "verify", lambda _: None)
+    monkeypatch.setattr(locate.volumes, "block_devices", lambda: [machine.device])
+    monkeypatch.setattr(locate.Storage, "logical_volumes", ())
+    monkeypatch.setattr(setup_volume, "peer_settings", peer_settings)
     monkeypatch.setattr(proxmox, "PVESM", home / "pvesm")
-    monkeypatch.setattr(mkfs, "exclusive_lock", lock)
+    monkeypatch.setattr(guard, "exclusive_lock", lock)
     monkeypatch.setattr(common, "facts", lambda *_: machine.facts)
     monkeypatch.setattr(setup_volume, "_check_node", lambda *_: None)
     monkeypatch.setattr(setup_volume, "_engine", lambda _: EngineUp("prod", 1, NODES))
@@ -247,7 +258,7 @@ def test_a_disk_that_is_open_exclusively_is_not_formatted(machine):
 
 def test_a_file_and_a_missing_device_are_refused(machine):
     assert "not a block device" in machine.refuses("--format", machine.image, machine.point)
-    assert "systemctl start ocfs2-lvm@no-vg" in machine.refuses("--format", "/dev/no-vg/vm", machine.point)
+    assert "check its name" in machine.refuses("--format", "/dev/no-vg/vm", machine.point)
 
 
 @pytest.mark.parametrize(("number", "message"), [(errno.EAGAIN, "another node is formatting"), (errno.EIO, "status")])
@@ -335,7 +346,7 @@ def test_ocfs2_is_left_to_o2cb_where_o2cb_manages_it(machine):
 
 def test_a_line_of_another_type_is_refused(machine):
     machine.fstab.write_text(f"{machine.device} {machine.point} ext4 defaults 0 0\n")
-    assert "as ext4: correct that line" in machine.refuses("--format")
+    assert "the type is ext4" in machine.refuses("--format")
 
 
 def test_a_missing_package_is_named(machine, monkeypatch):
@@ -399,3 +410,111 @@ def test_large_clusters_are_chosen_where_they_fit(tmp_path, gib, small_files, la
     (tmp_path / "size").write_text(str(gib << 21))
     new = mkfs.NewVolume("ocfs2", Path("/srv/vm"), "prod", "cman", 2, small_files, uuid.uuid4())
     assert ("vmstore" in new.command(disk.Disk("/dev/sdb", tmp_path))) == large
+
+
+@pytest.mark.parametrize("small_files", [False, True])
+def test_mkfs_accepts_the_options_for_18_tib(machine, small_files):
+    machine.attributes(size=18 << 31)
+    new = mkfs.NewVolume("ocfs2", Path("/srv/vm"), "prod", "cman", 2, small_files, uuid.uuid4())
+    with os.fdopen(os.memfd_create("sparse"), "wb") as image:
+        image.truncate(18 << 40)
+        command = new.command(disk.Disk(f"/proc/{os.getpid()}/fd/{image.fileno()}", machine.sysfs))
+        done = subprocess.run([*command, "--dry-run", "-F"], capture_output=True, text=True, check=True)
+    assert f"Volume size: {18 << 40}" in done.stdout
+
+
+def test_a_small_disk_with_4k_sectors_is_formatted(machine):
+    subprocess.run(["losetup", "--sector-size=4096", machine.device], check=True)
+    assert machine.run("--yes", "--format")[0] == 0
+
+
+def test_all_that_mkfs_says_is_shown(machine):
+    script(machine.home / "bin" / "mkfs.ocfs2", "echo the cause >&2; echo the advice >&2; exit 1")
+    assert "the cause\n" in machine.refuses("--format")
+
+
+@pytest.mark.parametrize(
+    ("lines", "message"),
+    [
+        ("{disk} {point} ocfs2 nocluster", "turns off cluster locking"),
+        ("{disk} {point} ocfs2 heartbeat=local", "remove heartbeat=local"),
+        ("{disk} {point} ocfs2 defaults 0 2", "fsck would run"),
+        ("{disk} {point} ocfs2 defaults\n{disk} {point} ocfs2 defaults", "same mount point"),
+        ("/dev/other {point}/inner ext4 defaults", "depends on the cluster mount"),
+        ("{point}/a /b none bind", "depends on the cluster mount"),
+        ("/dev/other {point}/.. ext4 noauto", "mount that first"),
+    ],
+)
+def test_what_would_not_mount_at_boot_is_refused_before_the_format(machine, lines, message):
+    machine.fstab.write_text(lines.format(disk=machine.device, point=machine.point))
+    assert message in machine.refuses("--format")
+
+
+def test_a_mount_unit_for_another_disk_is_named(machine):
+    unit = machine.home / "etc/systemd/system" / unit_name(str(machine.point))
+    unit.parent.mkdir(parents=True)
+    unit.write_text("[Mount]\nWhat=/dev/other\n")
+    assert ".mount mounts /dev/other" in machine.refuses("--format")
+
+
+def test_noauto_is_removed_only_with_a_confirmation_and_the_daemons_are_enabled(machine, monkeypatch):
+    machine.make(*ocfs2())
+    machine.node = replace(machine.node, disabled=["ocfs2_controld.service"])
+    machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 noauto,{fstab.FSTAB_OPTIONS}\n")
+    for answer in "ny":
+        monkeypatch.setattr("sys.stdin", Terminal(f"{answer}\n"))
+        assert "This removes noauto" in machine.run()[1]
+        assert machine.line().noauto == (answer == "n")
+    assert "systemctl enable ocfs2_controld.service" in machine.calls()
+
+
+def test_a_new_volume_has_the_stack_of_an_unmounted_one_but_not_its_label(machine):
+    old = Superblock("AB" * 16, "vm", 4096, 4096, 4, "pcmk", "prod", False)
+    machine.node = replace(machine.node, volumes={"/dev/old": old})
+    machine.fstab.write_text("LABEL=vm /srv/old ocfs2 _netdev\n")
+    assert machine.run("--yes", "--format")[0] == 0
+    new = read_superblock(machine.image)
+    assert (new.stack, new.label != "vm") == ("pcmk", True)
+    machine.node = replace(machine.node, volumes={"/dev/old": replace(old, stack="cman")})
+    assert "and this node uses cman" in machine.run("--yes")[1]
+    machine.node = replace(machine.node, volumes={"/dev/snapshot": new})
+    assert "a boot might mount it in place of" in machine.run("--yes")[1]
+
+
+def test_the_device_is_found_by_label_or_uuid(machine):
+    machine.make(*ocfs2())
+    assert "no OCFS2 or GFS2 volume here has LABEL=new" in machine.refuses("LABEL=new", machine.point)
+    for name in ('LABEL="old"', f"UUID={read_superblock(machine.image).uuid}"):
+        assert machine.run("--yes", name, machine.point)[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("mount", "lockspace", "message"),
+    [
+        ("{disk} {point} ocfs2 rw", True, "is mounted. Checking"),
+        ("", True, "nothing is mounted on"),
+        ("/dev/other {point} ocfs2 rw", True, "/dev/other is mounted on"),
+        ("{disk} {point} ocfs2 rw", False, "without the cluster's locks"),
+        ("{disk} {point} ocfs2 ro", True, "read-only"),
+    ],
+)
+def test_success_depends_on_what_the_kernel_has_mounted(machine, monkeypatch, mount, lockspace, message):
+    machine.make(*ocfs2())
+    monkeypatch.setattr(outcome, "verify", VERIFY)
+    monkeypatch.setattr(outcome, "LOCKSPACES", machine.home)
+    monkeypatch.setattr(table, "MOUNTS", machine.home / "mounts")
+    table.MOUNTS.write_text(mount.format(disk=machine.device, point=machine.point))
+    (machine.home / (read_superblock(machine.image).uuid if lockspace else "another")).mkdir()
+    code, output = machine.run("--yes")
+    assert (code, message in output) == ("Checking" not in message, True), output
+
+
+def test_a_node_without_the_fencing_of_its_peers_is_refused(machine):
+    machine.peers = {"n2": {"fencing.kind": "agents"}}
+    assert "fencing is set up on n2, but not on this node" in machine.refuses("--format")
+
+
+def test_a_failed_mount_names_the_lack_of_slots(machine):
+    machine.make(*ocfs2())
+    script(machine.home / "bin" / "systemctl", "[ $1 != start ]")
+    assert "has 2 slots for 3 nodes" in machine.run("--yes")[1]

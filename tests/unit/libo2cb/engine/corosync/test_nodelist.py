@@ -165,7 +165,9 @@ def test_node_without_a_nodeid_gets_the_invalid_number_0() -> None:
 )
 def test_two_node_mode_is_detected(nodes: int, keys: dict[str, Value], two: bool) -> None:
     entries = (entry(i, i + 1, f"n{i + 1}", f"10.0.0.{i + 1}") for i in range(nodes))
-    assert nodelist.read(cluster(*entries, **keys), 1, "n1", {}).two_node is two
+    found = nodelist.read(cluster(*entries, **keys), 1, "n1", {})
+    assert found.two_node is two
+    assert any("delete two_node" in note for note in found.notes) == (nodes == 3)
 
 
 def test_missing_nodelist_or_missing_local_node_is_noted() -> None:

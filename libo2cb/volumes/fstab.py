@@ -1,8 +1,10 @@
 """Parses /etc/fstab, and judges what a line says by itself: its options, and what it makes systemd wait for. Pure."""
 
+import os
+import posixpath
 import re
+import shlex
 from collections.abc import Collection, Iterator
-from pathlib import PurePosixPath
 from typing import Final
 
 from libo2cb.drivers import traits
@@ -13,7 +15,10 @@ from protocol.frozen import frozen
 CLUSTER_TYPES: Final = ("ocfs2", "gfs2")
 CLUSTER_UNIT: Final = "ocfs2-cluster.service"
 FSTAB_OPTIONS: Final = f"_netdev,nofail,x-systemd.requires={CLUSTER_UNIT}"
+AUTOMOUNT: Final = "x-systemd.automount"
 
+_LOCKLESS: Final = ("lockproto=lock_nolock", "nocluster")
+_MISSPELT_TYPE: Final = re.compile(r"(?i)(?:(?P<ocfs2>o[cfs]{3})|(?P<gfs2>g(?:fs|sf)))[-_v]?\d?")
 _NETWORK_TYPES: Final = (*CLUSTER_TYPES, "nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "fuse.sshfs")
 _LVM_UNIT: Final = re.compile(r"ocfs2-lvm@(.+)\.service")
 _DAEMON_UNITS: Final = frozenset({"o2cb_controld.service", "ocfs2_controld.service"})
@@ -32,9 +37,10 @@ Mistake = tuple[str, str]
 
 @frozen
 class FstabLine:
-    """One entry of fstab.
+    """One entry of fstab, or a mount unit in the form of one.
 
     Attributes:
+        number: that of its line; 0 for a unit that has none.
         source: LABEL=..., UUID=..., or a path.
         options: the fourth field, split at its commas.
         fstype: the third field.
@@ -42,6 +48,9 @@ class FstabLine:
         numbers: the remaining fields, which should be the dump frequency and the fsck pass.
         garbled: why its fields are not where its author means them to be; None if they are.
         group: the volume group of its device, where that is known otherwise than by the source's spelling.
+        unit: the file of its mount unit; empty if systemd generates that from the line.
+        drop_ins: the files that change its unit.
+        masked: its unit is masked.
     """
 
     number: int
@@ -52,6 +61,16 @@ class FstabLine:
     numbers: tuple[str, ...] = ()
     garbled: Mistake | None = None
     group: str = ""
+    unit: str = ""
+    drop_ins: tuple[str, ...] = ()
+    masked: bool = False
+
+    @property
+    def origin(self) -> str:
+        """Where it is configured."""
+        line = f"/etc/fstab line {self.number}"
+        main = f"{self.unit} (which overrides {line})" if self.unit and self.number else self.unit or line
+        return f"{main} with {' and '.join(self.drop_ins)}" if self.drop_ins else main
 
     def values(self, *names: str) -> list[str]:
         """The values of all options NAME=VALUE with one of these names."""
@@ -70,7 +89,7 @@ class FstabLine:
     @property
     def started_groups(self) -> list[str]:
         """The shared volume groups that are activated for it."""
-        return [found[1] for unit in self.required_units if (found := _LVM_UNIT.fullmatch(unit))]
+        return [hex_unescaped(found[1]) for unit in self.required_units if (found := _LVM_UNIT.fullmatch(unit))]
 
     @property
     def volume_group(self) -> str:
@@ -80,13 +99,46 @@ class FstabLine:
     @property
     def automatic(self) -> bool:
         """Whether systemd mounts it without being told: at boot, or at the first access."""
-        return "noauto" not in self.options or "x-systemd.automount" in self.options
+        return not self.noauto or AUTOMOUNT in self.options
+
+    @property
+    def noauto(self) -> bool:
+        """Whether it has noauto, or is a unit that is not enabled. Of auto and noauto, the last counts."""
+        return [option for option in self.options if option in {"auto", "noauto"}][-1:] == ["noauto"]
+
+    @property
+    def lockless(self) -> str:
+        """The option that turns off cluster locking; empty if it has none."""
+        return next((option for option in self.options if option in _LOCKLESS), "")
+
+    @property
+    def meant_type(self) -> str:
+        """ocfs2 or gfs2 if its type is one of these, or a misspelling such as OCFS2 or ocfs; otherwise empty."""
+        found = filter(None, map(_MISSPELT_TYPE.fullmatch, self.fstype.split(",")))
+        return next((each.lastgroup or "" for each in found), "")
+
+    @property
+    def is_cluster_volume(self) -> bool:
+        """Whether it mounts OCFS2 or GFS2, as far as that shows without reading the disk."""
+        if self.garbled or self.is_bind:
+            return False
+        return bool(self.meant_type) or (self.fstype == "auto" and self.names_the_cluster)
+
+    @property
+    def is_bind(self) -> bool:
+        """Whether its source is a directory."""
+        return "bind" in self.options or "rbind" in self.options
 
     @property
     def names_the_cluster(self) -> bool:
         """Whether its type or its options show that it needs the cluster."""
-        by_type = any(fstype in CLUSTER_TYPES for fstype in self.fstype.lower().split(","))
-        return by_type or bool(self.garbled) or any(map(_CLUSTER_UNIT_PREFIX.match, self.named_units))
+        return bool(self.meant_type or self.garbled) or any(map(_CLUSTER_UNIT_PREFIX.match, self.named_units))
+
+    @property
+    def needed_paths(self) -> list[str]:
+        """The directories whose mounts systemd orders before this one."""
+        paths = [normal_path(self.mount_point).rpartition("/")[0], *([normal_path(self.source)] * self.is_bind)]
+        return [path[: slash.start()] or "/" for path in paths for slash in re.finditer("/", f"{path}/")]
 
     @property
     def is_remote(self) -> bool:
@@ -95,9 +147,29 @@ class FstabLine:
 
     def is_below(self, other: "FstabLine") -> bool:
         """Whether it is mounted inside the other's filesystem, or is a bind mount of a part of it."""
-        inside = PurePosixPath(other.mount_point) in PurePosixPath(self.mount_point).parents
-        bound = {"bind", "rbind"} & {*self.options} and PurePosixPath(self.source).is_relative_to(other.mount_point)
-        return inside or bool(bound)
+        return normal_path(other.mount_point) in self.needed_paths
+
+
+def normal_path(path: str) -> str:
+    """A path without doubled or trailing slashes, and without dots."""
+    return posixpath.normpath(path).replace("//", "/")
+
+
+def normal_source(source: str) -> str:
+    """A source without quotes, and with a path in place of any tag but LABEL= and UUID=."""
+    source = re.sub(r"""^(\w+=)(["'])(.*)\2$""", r"\1\3", source)
+    return re.sub(r"^(PARTUUID|PARTLABEL|ID)=(.*)", lambda m: udev_link(m[1], m[2]), source)
+
+
+def device_path(source: str) -> str:
+    """The path of a source. That of a label or a UUID is udev's link."""
+    tag, _, value = source.partition("=")
+    return udev_link(tag, value) if tag in {"LABEL", "UUID"} else source
+
+
+def hex_unescaped(name: str) -> str:
+    r"""A name without the \xNN escapes of systemd and udev."""
+    return os.fsdecode(re.sub(rb"\\x([0-9a-fA-F]{2})", lambda m: bytes([int(m[1], 16)]), os.fsencode(name)))
 
 
 def group_of(path: str) -> str:
@@ -123,8 +195,7 @@ def parse(text: str) -> list[FstabLine]:
             continue
         source, point, fstype, options, *rest = [*fields, "", "", ""]
         if (garbled := _garbled(fields)) or fstype:
-            source = re.sub(r"""^(\w+=)(["'])(.*)\2$""", r"\1\3", _unescaped(source))
-            source = re.sub(r"^(PARTUUID|PARTLABEL|ID)=(.*)", lambda m: udev_link(m[1], m[2]), source)
+            source = normal_source(_unescaped(source))
             numbers = tuple(fields_of(" ".join(rest).partition("#")[0]))
             found.append(
                 FstabLine(number, source, tuple(options.split(",")), fstype, _unescaped(point), numbers, garbled)
@@ -141,7 +212,7 @@ def udev_link(tag: str, value: str) -> str:
 def _garbled(fields: list[str]) -> Mistake | None:
     """Judge a line that has the word ocfs2 or gfs2, but not as its type."""
     text = " ".join(fields).partition(" #")[0]
-    words = "".join(c for c in text if c.isprintable() or c.isspace()).split()
+    words = (text if text.isprintable() else "".join(c for c in text if c.isprintable() or c.isspace())).split()
     at = next((index for index, word in enumerate(words) if index and word.lower() in CLUSTER_TYPES), 0)
     if not at or words[0].startswith("#") or (fields[2:3] == [words[at]] and text[0].isprintable()):
         return None
@@ -164,6 +235,8 @@ def syntax_mistakes(line: FstabLine) -> Iterator[Mistake]:
     """What makes mount(8) and systemd skip the line, or check the volume while other nodes have it mounted."""
     if not line.mount_point.startswith("/"):
         yield f"the mount point {line.mount_point} is not an absolute path", "correct the second field"
+    if line.masked and not line.noauto:
+        yield "its mount unit is masked", f"systemctl unmask {shlex.quote(line.mount_point)}"
     if not all(map(str.isdecimal, line.numbers[:2])):
         yield "the fields after the options are not numbers", "remove all spaces from the options, and end with 0 0"
     elif line.fstype in CLUSTER_TYPES and any(map(int, line.numbers[1:2])):
@@ -192,7 +265,7 @@ def option_mistakes(line: FstabLine, fstype: str, *, driver: str, stack: str) ->
     else:
         return
     for option in refused:
-        if option in {"lockproto=lock_nolock", "nocluster"}:
+        if option in _LOCKLESS:
             yield f"{option} turns off cluster locking: a second node's mount destroys the volume", f"remove {option}"
         else:
             yield f"{fstype} does not mount with the option {option} in this cluster", f"remove {option}"
@@ -219,7 +292,9 @@ def ordering_mistakes(line: FstabLine, *, driver: str, shared_groups: Collection
         # x-systemd.after= only orders: it waits for nothing unless something else happens to start the unit.
         waits = CLUSTER_UNIT in line.required_units or bool(line.started_groups)
     ours = [unit for unit in line.required_units if _CLUSTER_UNIT_PREFIX.match(unit) and not _LVM_UNIT.fullmatch(unit)]
-    do = f"use the options {options}"
+    do = _as_unit_settings(options) if line.unit else f"use the options {options}"
+    if group and not line.meant_type and line.fstype != "auto":
+        do += f", on this node only: {line.fstype} is not a cluster filesystem, so its volume is activated exclusively"
     if _DAEMON_UNITS.intersection(ours):
         yield "systemd would unmount it whenever the daemon is restarted", do
     elif unknown := [unit for unit in ours if unit not in known]:
@@ -228,3 +303,9 @@ def ordering_mistakes(line: FstabLine, *, driver: str, shared_groups: Collection
         yield f"at boot the mount would not wait for {f'volume group {group}' if group else 'the cluster'}", do
     elif line.automatic and "_netdev" not in line.options:
         yield "without _netdev the mount would not wait for the network", do
+
+
+def _as_unit_settings(options: str) -> str:
+    key, _, unit = options.rpartition("x-systemd.")[2].replace("+", r"\x2b").partition("=")
+    settings = f"Requires={unit} and After={unit}" if key == "requires" else f"After={unit}"
+    return f"write {settings} under [Unit], in place of other cluster services, and _netdev in Options="

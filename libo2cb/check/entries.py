@@ -1,0 +1,109 @@
+"""Checks the lines of fstab and the mount units that need the cluster, against the disks and each other. Pure."""
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from uuid import UUID
+
+from libo2cb.kernel.superblock import NotOcfs2, SuperblockError, Unreadable
+from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.volumes import fstab
+from libo2cb.volumes.fstab import FstabLine, Mistake
+from libo2cb.volumes.index import Seen, Volume, VolumeIndex, type_of
+from protocol.frozen import replace
+
+
+def check_entries(
+    table: Sequence[FstabLine],
+    index: VolumeIndex,
+    cluster: str,
+    shared_groups: Collection[str],
+    *,
+    driver: str,
+    ocfs2_driver: str,
+) -> Iterator[CheckLine]:
+    """A line for each mistake. `ocfs2_driver` differs from `driver` where O2CB serves the OCFS2 volumes."""
+    clustered: dict[str, FstabLine] = {}
+    for typed in table:
+        if typed.garbled:
+            yield failed("fstab", f"{typed.origin}: {typed.garbled[0]}", typed.garbled[1])
+            continue
+        found = index.matching(typed.source)
+        volume = found[0] if found else None
+        # A UUID, a label or /dev/dm-3 names no volume group, but another path to the same volume does.
+        group = index.group_of(volume) if volume and not typed.volume_group else ""
+        line = replace(typed, group=group) if group else typed
+        if not (found or line.names_the_cluster or line.volume_group in shared_groups):
+            continue
+        if volume is None:
+            yield from _missing_source(line, index.seen)
+        mistakes = [*fstab.syntax_mistakes(line), *_source_mistakes(line, found, cluster)]
+        if volume is None or not volume.local:
+            fstype, stack = type_of(volume) if volume else line.fstype, getattr(volume, "stack", "")
+            mistakes += fstab.option_mistakes(line, fstype, driver=ocfs2_driver, stack=stack)
+            # The o2cb service alone serves a classic volume on a plain disk.
+            if ocfs2_driver == driver or fstype != "ocfs2" or line.started_groups or line.volume_group in shared_groups:
+                mistakes += fstab.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
+            clustered.setdefault(fstab.normal_path(line.mount_point), typed)
+        yield from (failed("fstab", f"{line.origin}: {what}", do) for what, do in mistakes)
+    yield from check_overlaps(table, clustered)
+    if any("nofail" in line.options and line.fstype == "ocfs2" for line in table):
+        what = "a manual mount may fail: ocfs2-tools 1.8.7 passes nofail to the kernel, which refuses it"
+        yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
+
+
+def check_overlaps(table: Iterable[FstabLine], clustered: Mapping[str, FstabLine]) -> Iterator[CheckLine]:
+    """Conflicts of any entry with those that need the cluster, which are given by mount point."""
+    for line in (each for each in table if not each.garbled):
+        if (other := clustered.get(fstab.normal_path(line.mount_point), line)) is not line:
+            what = f"line {other.number} has the same mount point, and systemd uses only the first"
+            yield failed("fstab", f"{line.origin}: {what}", "remove one of them")
+        elif not line.is_remote and line.automatic and (below := clustered.keys() & line.needed_paths):
+            what = f"it depends on the cluster mount {min(below)}, but systemd orders it before the network"
+            yield failed("fstab", f"{line.origin}: {what}", "add the options _netdev,nofail")
+
+
+def check_mounted(expected: Iterable[tuple[FstabLine, bool]]) -> Iterator[CheckLine]:
+    """A line for each volume that should be mounted, and is not."""
+    for entry in (entry for entry, is_mounted in expected if not is_mounted):
+        what = f"{entry.source} is not mounted on {entry.mount_point}: programs may be writing into the bare directory"
+        otherwise = f"disable {entry.unit}" if not entry.number else f"add noauto to /etc/fstab line {entry.number}"
+        yield failed(
+            "mounts", what, f"systemctl start {shlex.quote(entry.mount_point)}; if it is intended, {otherwise}"
+        )
+
+
+def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:
+    """Superblocks of other types than ocfs2 and gfs2 are not read, so of those only a missing device is known."""
+    error = seen.get(fstab.device_path(line.source))
+    if line.fstype not in fstab.CLUSTER_TYPES and not isinstance(error, Unreadable):
+        return
+    if isinstance(error, NotOcfs2):
+        why = f"{line.source} contains no {line.fstype} filesystem"
+    elif isinstance(error, SuperblockError) and line.source.startswith("/"):
+        why = error.head()
+    else:
+        why = f"no device here has {line.source}"
+    inactive = bool(line.started_groups) and not isinstance(error, NotOcfs2)
+    do = "attach the storage"
+    if inactive:
+        setup = shlex.join(("ocfs2_ctl", "setup", "volume", line.source, line.mount_point))
+        do = setup if line.meant_type else "activate it with lvchange -aey"
+    grade = failed if line.automatic and not inactive else note
+    yield grade("fstab", f"{line.origin}: {why}", f"{do}, or correct the {'unit' if line.unit else 'line'}")
+
+
+def _source_mistakes(line: FstabLine, found: Sequence[Volume], cluster: str) -> Iterator[Mistake]:
+    types, field = line.fstype.split(","), "in Type=" if line.unit else "in the third field"
+    if len(found) > 1:
+        yield f"{len(found)} volumes have {line.source}", "write UUID=, as blkid shows it"
+    elif found:
+        fstype, uuid = type_of(found[0]), str(UUID(found[0].uuid))
+        if line.source.startswith(("UUID=", "/dev/disk/by-uuid/")) and not line.source.endswith(uuid):
+            yield "blkid and udev recognize a UUID only in lower case, with hyphens", f"write UUID={uuid}"
+        if not {fstype, "auto"} & {*types}:
+            yield f"the type is {line.fstype}, but the volume is {fstype}", f"write {fstype} {field}"
+    elif line.meant_type not in {"", *types}:
+        yield f"the kernel has no filesystem of the type {line.fstype}", f"write {line.meant_type} {field}"
+    for table in line.values("locktable"):
+        if cluster and table.partition(":")[0] != cluster:
+            yield f"locktable={table} does not name cluster {cluster}", "remove the option, or correct it"

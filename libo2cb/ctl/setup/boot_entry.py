@@ -1,0 +1,104 @@
+"""Plans what mounts a volume at boot: its line in fstab, or the mount unit that it already has."""
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from libo2cb.check.entries import check_entries, check_overlaps
+from libo2cb.ctl.setup import fstab_edit
+from libo2cb.ctl.setup.changes import Change, Command, FileChange
+from libo2cb.status.check_line import Grade
+from libo2cb.tools.common import Failure
+from libo2cb.volumes import fstab, table
+from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.index import Volume, VolumeIndex, type_of
+from protocol.frozen import frozen, replace
+
+_WAIT_FOR_DEVICE: Final = "x-systemd.device-timeout=0"
+_CLUSTER_DEPENDENCY: Final = re.compile(r"x-systemd\.(requires|after|wants)=(ocfs2|o2cb|dlm\b).*")
+_KERNEL_NAME: Final = re.compile(r"/dev/(sd[a-z]+\d*|dm-\d+|nvme\w+)")
+"""These are handed out anew at each boot."""
+
+
+@frozen
+class Wanted:
+    """The mount that a boot is to make.
+
+    Attributes:
+        device: its path now.
+        source: its name for fstab.
+        volume: what it holds, or will hold once it is formatted.
+        group: its shared volume group; empty if it has none.
+        late: it may appear long after the boot has begun.
+    """
+
+    device: str
+    source: str
+    mount_point: Path
+    volume: Volume
+    group: str = ""
+    late: bool = False
+
+
+def own_entry(entries: Sequence[FstabLine], device: str, point: Path, volume: Volume | None) -> FstabLine | None:
+    """The entry that mounts this disk at this mount point. One that has only one of the two is refused."""
+    own = None
+    for entry in entries:
+        same_disk = fstab_edit.mounts(entry, device, volume)
+        if same_disk != (entry.mount_point == str(point)):
+            what = f"{entry.origin} mounts {entry.source} on {entry.mount_point}"
+            do = f"remove that {'unit' if entry.unit else 'line'}, or name {'that' if same_disk else 'another'}"
+            raise Failure(f"{what}: {do} mount point")
+        own = own or (entry if same_disk else None)
+    return own
+
+
+def plan(old: FileChange, own: FstabLine | None, wanted: Wanted) -> tuple[list[Change], FstabLine]:
+    """The changes, and the entry that is in force after them. A mount unit is never rewritten.
+
+    Raises:
+        Failure: that entry would not work, or would break another.
+    """
+    text = old.text if own and own.unit else _fstab(old.text, own, wanted)
+    entry = require_working(table.table_for(text), wanted)
+    if entry.unit and entry.noauto:
+        words = ("systemctl", "add-wants", "remote-fs.target", Path(entry.unit).name)
+        return [Command(f"Enable {entry.unit}, so that a boot mounts the volume", words)], entry
+    if text == old.text:
+        return [], entry
+    why = "This removes noauto: every boot will mount the volume. Answer no if a script or Pacemaker is to mount it."
+    return [FileChange(old.path, old.before, text, why if own and own.noauto else "")], entry
+
+
+def require_working(entries: Sequence[FstabLine], wanted: Wanted) -> FstabLine:
+    """Return the volume's entry, or raise Failure with all that `ocfs2_ctl check` would find wrong with it."""
+    first = next((each for each in entries if each.mount_point == str(wanted.mount_point)), None)
+    by_our_name = first is not None and first.source == wanted.source
+    entry = first if by_our_name else own_entry(entries, wanted.device, wanted.mount_point, wanted.volume)
+    if entry is None:
+        raise Failure(f"nothing mounts {wanted.mount_point} at boot: something else has changed fstab; run this again")
+    enabled = replace(entry, options=(*entry.options, "auto"), group=wanted.group)
+    index, groups = VolumeIndex({entry.source: wanted.volume}), [wanted.group] if wanted.group else []
+    lines = [
+        *check_entries([enabled], index, wanted.volume.cluster, groups, driver="dlm", ocfs2_driver="dlm"),
+        *check_overlaps(entries, {entry.mount_point: entry}),
+    ]
+    if wrong := [f"{line.what}: {line.do}" for line in lines if line.grade is Grade.WRONG]:
+        raise Failure("\n".join((*wrong, f"Correct that, and run this again to set up {wanted.mount_point}")))
+    return entry
+
+
+def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
+    unit = f"ocfs2-lvm@{wanted.group}.service" if wanted.group else fstab.CLUSTER_UNIT
+    patience = [_WAIT_FOR_DEVICE] if wanted.group or wanted.late else []
+    ours = ("_netdev", "nofail", *patience, f"x-systemd.requires={unit}")
+    if own is None:
+        return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), ours)
+    line = next(each for each in fstab.parse(text) if each.number == own.number)  # without what drop-ins add
+    options = [option for option in line.options if option != "noauto" or not own.noauto]
+    automatic = replace(own, options=(*own.options, "auto"))
+    if unit not in own.required_units or any(fstab.ordering_mistakes(automatic, driver="dlm")):
+        options = [*(option for option in options if not _CLUSTER_DEPENDENCY.fullmatch(option)), *ours]
+    text = fstab_edit.with_options(text, line, options or ["defaults"])
+    return fstab_edit.with_source(text, line, wanted.source) if _KERNEL_NAME.fullmatch(line.source) else text

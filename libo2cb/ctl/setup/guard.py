@@ -1,0 +1,73 @@
+"""The one guard around every command that formats or initialises a disk.
+
+Fencing and unfencing never come here: the lock is not granted while a fence is pending.
+"""
+
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from libo2cb.config import Config
+from libo2cb.ctl.setup import layers
+from libo2cb.ctl.setup.changes import Command
+from libo2cb.drivers import traits
+from libo2cb.kernel.dlm.user_lock import exclusive_lock
+from libo2cb.status.redundancy import NodeState, node_states
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+
+LOCKSPACE: Final = "ocfs2_setup"
+"""It has one lock for all disks, because the nodes may know one disk by different names."""
+
+
+def guarded(
+    command: Command, path: str, require_blank: Callable[[], None], has_lock: Callable[[], bool] = lambda: True
+) -> Command:
+    """The command, made to run under the cluster's lock, and only if the disk is still blank by then.
+
+    Args:
+        path: the device that it writes to.
+        require_blank: reads that device afresh, and raises Failure if it holds anything.
+        has_lock: whether there is a cluster lock to take. It is called after the operator's answer.
+
+    Raises:
+        Failure: the device is outdated already.
+    """
+    layers.require_current(path)
+    return replace(command, guard=partial(_alone_with, path, require_blank, has_lock))
+
+
+def cluster_has_lock(config: Config) -> bool:
+    """For a command that also has to work before the cluster does, as the setup of fencing has.
+
+    While a node is unfenced or has no daemon, no node is granted the lock, and asking for it would fence that node.
+    """
+    facts = common.facts(config, common.REPORT_TIMEOUT)
+    if (report := facts.ocfs2) is None or not traits(report.driver).lockspaces:
+        return False
+    if not report.engine.quorate or any(group.fs == LOCKSPACE and group.members for group in facts.groups):
+        return True  # another node may hold it
+    return {NodeState.UNCLEAN, NodeState.NO_DAEMON}.isdisjoint(node_states(facts).values()) and report.ready
+
+
+@contextmanager
+def _alone_with(path: str, require_blank: Callable[[], None], has_lock: Callable[[], bool]) -> Iterator[list[int]]:
+    """Keep other nodes from formatting, and only then look at the disk: of two nodes, the second finds it used."""
+    with ExitStack() as held:
+        # An interrupted mkfs leaves a disk that is neither blank nor a volume, and a killed holder its lockspace.
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM):
+            held.callback(signal.signal, number, signal.signal(number, signal.SIG_IGN))
+        try:
+            descriptors = [held.enter_context(exclusive_lock(LOCKSPACE, "format"))] if has_lock() else []
+        except BlockingIOError:
+            do = "run this again when that has finished, unless it is the same disk"
+            raise Failure(f"{path} is not formatted, because another node is formatting a disk: {do}") from None
+        except OSError as error:
+            why = f"the cluster lock cannot be taken: {error.strerror}"
+            raise Failure(f"{path} is not formatted, because {why}; see why: ocfs2_ctl status") from None
+        layers.require_current(path)
+        require_blank()
+        yield descriptors

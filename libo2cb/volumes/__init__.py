@@ -1,0 +1,1 @@
+"""This node's cluster volumes: where they are configured, and what activates and mounts them at boot."""
