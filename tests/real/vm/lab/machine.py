@@ -43,6 +43,7 @@ class Hardware:
         environ: QEMU: NAME=VALUE, if those need modules that are not installed.
         cards: User-Mode Linux: how many network cards. eth1 is on another network than eth0, and so on.
         tree: User-Mode Linux: files that it has in addition to this machine's.
+        systemd: User-Mode Linux: its first process becomes systemd when it gets SIGUSR1.
     """
 
     name: str
@@ -58,6 +59,7 @@ class Hardware:
     environ: Sequence[str] = ()
     cards: int = 1
     tree: Path | None = None
+    systemd: bool = False
 
 
 @dataclass(frozen=True, slots=True)

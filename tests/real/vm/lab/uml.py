@@ -38,6 +38,7 @@ COMMAND_LINE: Final = (
 )
 _LOADER: Final = b"/lib64/ld-linux-x86-64.so.2\0"
 _UBD_MAJOR: Final = 98
+_SYSTEMD: Final = "& trap 'exec /lib/systemd/systemd --unit=multi-user.target' USR1; wait"
 _TRIAL_SECONDS: Final = 300
 # The guest's memory is a file in TMPDIR. The shell stays as the first process of the namespace, because that one gets
 # no signal for which it has no handler.
@@ -232,5 +233,5 @@ def _begin(hardware: Hardware, kernel: Kernel, cards: range) -> str:
         {"; ".join(disks)}
         modprobe configfs
         mount -t configfs none /sys/kernel/config
-        {shlex.quote(sys.executable)} -IS {shlex.quote(str(AGENT))} /dev/ttyS0
+        {shlex.quote(sys.executable)} -IS {shlex.quote(str(AGENT))} /dev/ttyS0 {_SYSTEMD * hardware.systemd}
     """

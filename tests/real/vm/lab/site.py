@@ -1,0 +1,127 @@
+"""Nodes with the real systemd and udev in User-Mode Linux, on LUNs of an iSCSI target.
+
+    with site(nodes=2) as cluster:        corosync has formed and the daemons run; fencing and fstab are not set up
+        cluster.run(1, "ocfs2_ctl status")
+        cluster.reboot(1)
+        cluster.power_off(2)
+        cluster.power_on(2)
+
+A boot takes a fraction of one in system.py. In return, the product is installed from the checkout and not from its
+package, the network and iSCSI are up before systemd starts, and only the files in KEPT outlast a boot.
+"""
+
+import shlex
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from tests.real.vm.lab import cache, uml
+from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.scsi.lab import ScsiCluster, Storage
+from tests.support.stock_guests import PACKAGES
+
+KEPT: Final = "etc/{fstab,corosync,default,dlm,lvm,ocfs2,rc?.d,systemd/system} var/lib/{corosync,ocfs2-controld}"
+INSTALL: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
+"""What is left of the package's installation: every machine has its files."""
+_EVERY_BOOT: Final = f"""
+    set -e
+    # Nothing that the host runs at its own boot is started here.
+    rm -rf /.dockerenv /dev/misc /etc/systemd/system /etc/rc?.d /etc/rc.local /lib/systemd/system/*.target.wants
+    mkdir -p /etc/systemd/system /etc/rc{{0..6}}.d /etc/dlm /var/lib/ocfs2-controld
+    cd /lib/systemd/system; mkdir {{sysinit,multi-user}}.target.wants
+    ln -s ../systemd-{{journald,udevd,udev-trigger}}.service sysinit.target.wants
+    ln -s ../remote-fs.target multi-user.target.wants
+    ln -sf /dev/null iscsid.service  # one is running already
+    : >/etc/fstab; hostname >/etc/hostname
+    {shlex.quote(sys.executable)} -m libo2cb.system / >/dev/null
+    echo 'global {{ use_lvmlockd = 1 }} activation {{ monitoring = 0 }}' >/etc/lvm/lvm.conf
+    mkdir -p /run/systemd/{{journald.conf.d,system/systemd-udev-trigger.service.d}} /run/lvm /run/lock/lvm
+    printf '[Journal]\\nStorage=volatile\\nReadKMsg=no\\n' >/run/systemd/journald.conf.d/lab.conf
+    printf '[Service]\\nExecStart=\\nExecStart=udevadm trigger --action=add -s block -s misc\\n' \\
+      >/run/systemd/system/systemd-udev-trigger.service.d/lab.conf
+"""
+
+
+class Site(ScsiCluster):
+    """The cluster. Made by `site`."""
+
+    def _hardware(self, number: int) -> Hardware:
+        return replace(super()._hardware(number), memory=768, systemd=True)
+
+    def _prepare(self, number: int) -> None:
+        super()._prepare(number)
+        self.run(number, _EVERY_BOOT).check()
+        if (kept := self.lab.home / f"n{number}.tar").exists():
+            (self.guests[number].out / "kept.tar").write_bytes(kept.read_bytes())
+            self.run(number, "tar -C / -xf /out/kept.tar").check()
+        self.run(number, "kill -USR1 1; until [ -S /run/systemd/private ]; do sleep 0.2; done").check()
+
+    def enter(self, *numbers: int) -> None:
+        """Systemd starts what is enabled, and on a new machine nothing is."""
+        self.each(lambda number: self.wait(number, "systemctl is-active basic.target"), numbers)
+
+    def write_corosync_conf(self, number: int) -> None:
+        """Give a node the file for the present `members`."""
+        self._configure(number)
+
+    def preload(self, number: int) -> None:
+        """For this boot, run `ocfs2_ctl` from a process that has imported it. That saves seconds each time."""
+        self._manager(number)
+        script = r"""printf '#!/bin/sh\nexec ours ocfs2_ctl "$@"' | install /dev/fd/0 /usr/local/sbin/ocfs2_ctl"""
+        self.run(number, script).check()
+
+    def wait(self, number: int, command: str) -> None:
+        """Repeat a command until it succeeds."""
+        self.until(f"n{number}: {command}", lambda: self.run(number, f"{command} || ! sleep 2").code == 0)
+
+    def save(self, number: int) -> None:
+        """Make its next boot find the files as they are now."""
+        self.run(number, f"tar -C / -cf /out/kept.tar {KEPT}").check()
+        (self.lab.home / f"n{number}.tar").write_bytes((self.guests[number].out / "kept.tar").read_bytes())
+
+    def discard(self, number: int) -> None:
+        """Make its next boot that of a new machine."""
+        (self.lab.home / f"n{number}.tar").unlink(missing_ok=True)
+
+    def shut_down(self, *numbers: int) -> None:
+        """Have systemd power them off."""
+        for number in numbers:
+            self.save(number)
+            with suppress(GuestDied):
+                self.run(number, "systemctl --no-block start poweroff.target --job-mode=replace-irreversibly")
+            self.until(f"n{number} is off", lambda number=number: number not in self.on)
+
+    def reboot(self, *numbers: int) -> None:
+        """Their services are still starting when this returns."""
+        self.shut_down(*numbers)
+        self.power_on(*numbers)
+
+
+@contextmanager
+def site(nodes: int = 2, luns: int = 1) -> Iterator[Site]:
+    """A cluster as after step 3 of docs/install.md, with blank LUNs and the default time-outs.
+
+    Raises:
+        Unavailable: this machine cannot run it.
+    """
+    storage = Storage()
+    packages = tuple(dict.fromkeys((*storage.packages, *PACKAGES, "dmsetup", *cache.lacking("systemd", "udev"))))
+    rig = Rig(nodes, 0, luns, 100, kind="uml", suite=uml.FASTEST, control="nobody", packages=packages, transport="knet")
+    with stock(rig, partial(Site, storage)) as cluster:
+        assert isinstance(cluster, Site)
+        try:
+            cluster.each(cluster.preload, cluster.on)
+            cluster.each(cluster.write_corosync_conf, cluster.on)
+            cluster.each(
+                lambda it: cluster.run(it, f"systemctl enable --now corosync && {INSTALL}").check(), cluster.on
+            )
+            cluster.each(lambda it: cluster.wait(it, "ocfs2_ctl status --strict"), cluster.on)
+            yield cluster
+        finally:
+            with suppress(AssertionError):
+                cluster.each(lambda it: cluster.run(it, "journalctl >/out/journal"), cluster.on)

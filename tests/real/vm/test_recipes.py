@@ -1,0 +1,162 @@
+"""The recipes of docs/recipes.md and docs/migration.md, with their commands taken from the pages.
+
+The tests supply what a step says in prose, such as the edit of a file. Guests have the packages' files from the start.
+"""
+
+import re
+import shlex
+
+import pytest
+
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.pair import DISK
+from tests.real.vm.lab.site import INSTALL, site
+from tests.support.recipes import steps
+from tests.support.stock_guests import everywhere, typed
+
+pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+SETUP = "ocfs2_ctl setup volume --yes"
+
+
+def follow(cluster, title, by_hand=None, *, subject=0, names=None):
+    """Run a recipe, and return the output of its last step.
+
+    Args:
+        by_hand: for a step's number, what is done on each of its nodes before its commands: a command or a function.
+        subject: the new or the old node.
+        names: what to type for words of the page.
+    """
+    output = []
+    for step in steps(title):
+        others = [node for node in cluster.on if node != subject]
+        places = {"every node": cluster.on, "the other nodes": others, "one node": others[:1]}
+        places |= {"one other node": others[:1], "the new node": [subject], "the old node": [subject]}
+        nodes, prose = places[step.where], (by_hand or {}).get(step.number)
+        for node in nodes if prose else ():
+            prose(node) if callable(prose) else typed(cluster, node, prose)
+        for line in step.text:
+            everywhere(cluster, f"echo {renamed(cluster, line, names)} >/etc/fstab")
+        for line in step.commands:
+            command = f"cd /run/tmp; {as_typed(renamed(cluster, line, names))}"
+            if line == "reboot":
+                cluster.reboot(*nodes)
+            else:
+                output = cluster.each(lambda node, command=command: typed(cluster, node, command), nodes)
+    return "".join(output)
+
+
+def renamed(cluster, line, names):
+    for word, value in {DISK: cluster.disks[0].device, "prod": NAME, **(names or {})}.items():
+        line = line.replace(word, value)
+    return line
+
+
+def as_typed(line):
+    if line.startswith("apt-get install"):
+        return INSTALL if "ocfs2-controld" in line else "true"
+    return f"{line} --yes" if " setup " in line else f"echo y | {line}"
+
+
+def install(cluster):
+    """Steps 4 and 5 of the installation, and a file on the volume."""
+    everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {' '.join(disk.device for disk in cluster.disks)}")
+    for node in cluster.on:
+        typed(cluster, node, f"{SETUP} {'--format' * (node == 1)} {cluster.disks[0].device} /srv/vm")
+    typed(cluster, 1, "echo kept | dd of=/srv/vm/file conv=fsync")
+
+
+def new_machine(cluster, node):
+    """Boot one, with the files of n1 in its working directory. The lab's corosync does not use its key."""
+    cluster.discard(node)
+    cluster.power_on(node)
+    cluster.preload(node)
+    for path in ("/etc/corosync/corosync.conf", "/etc/ocfs2/controld.toml"):
+        text = shlex.quote(cluster.run(1, f"cat {path}").check())
+        cluster.run(node, f"cd /run/tmp; touch authkey; printf %s {text} >$(basename {path})").check()
+
+
+def all_share_the_volume(cluster, *nodes):
+    for node in nodes:
+        typed(cluster, node, f"grep kept /srv/vm/file; echo $$ | dd of=/srv/vm/n{node} conv=fsync")
+
+
+def test_a_node_is_added_and_removed_and_each_forgotten_step_is_named():
+    with site(nodes=2) as cluster:
+        install(cluster)
+        disk, keys = cluster.disks[0].device, {"OWN": "", "OLD": ""}
+        cluster.members[3] = cluster.rig.member(3)
+        cluster.each(cluster.write_corosync_conf, cluster.on)
+        everywhere(cluster, r"sed -i '/two_node/d; s/^quorum {/&\ntwo_node: 1/' /etc/corosync/corosync.conf")
+        assert "delete two_node" in typed(cluster, 1, "corosync-cfgtool -R; ocfs2_ctl check", fails=True)
+        assert "delete two_node" in typed(cluster, 1, "ocfs2_ctl ok-to-stop", fails=True)
+
+        def forget_fencing(node):
+            assert "fence setup" in typed(cluster, node, f"{SETUP} {disk} /srv/vm", fails=True)
+            assert "on a new node, repeat" in typed(cluster, node, "test ! -s /etc/fstab; ocfs2_ctl check", fails=True)
+
+        prose = {1: cluster.write_corosync_conf, 3: lambda node: new_machine(cluster, node), 4: forget_fencing}
+        follow(cluster, "Adding a node", prose, subject=3)
+        all_share_the_volume(cluster, 1, 2, 3)
+
+        def read_keys(node):
+            assert "keeps its SCSI key" in typed(cluster, node, "ocfs2_ctl fence now n3", fails=True)
+            found = re.search(
+                r"--param-rk=(\w+) --param-sark=(\w+)", typed(cluster, node, "ocfs2_ctl check", fails=True)
+            )
+            keys.update(OWN=found[1], OLD=found[2])
+
+        del cluster.members[3]
+        prose = {1: ": >/etc/fstab", 2: cluster.write_corosync_conf, 4: read_keys}
+        follow(cluster, "Removing a node", prose, subject=3, names=keys)
+        typed(cluster, 3, f"dd if=/dev/zero of={disk} count=1 oflag=direct", fails=True)
+        all_share_the_volume(cluster, 1, 2)
+
+
+def test_a_dead_node_is_replaced():
+    with site(nodes=2) as cluster:
+        install(cluster)
+        cluster.power_off(2)
+        prose = {
+            1: lambda node: cluster.wait(node, "ocfs2_ctl status >/run/status && grep 'n2.*offline' /run/status"),
+            2: lambda node: new_machine(cluster, node),
+        }
+        follow(cluster, "Replacing a dead node", prose, subject=2)
+        all_share_the_volume(cluster, 1, 2)
+
+
+def test_volumes_are_removed_and_a_missing_journal_is_named():
+    with site(nodes=2, luns=2) as cluster:
+        kept, old = (disk.device for disk in cluster.disks)
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {kept} {old}")
+        typed(cluster, 1, f"{SETUP} --format {old} /srv/old")
+        typed(cluster, 2, f"{SETUP} LABEL=old /srv/old")
+        typed(cluster, 1, f"systemctl start lvmlocks; vgcreate --shared vg {kept}; lvcreate -l 100%FREE -n web vg")
+        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:web -j 1 -J 8 /dev/vg/web; {SETUP} /dev/vg/web /srv/web")
+        refusal = typed(cluster, 2, f"{SETUP} /dev/vg/web /srv/web", fails=True)
+        typed(cluster, 1, re.findall(r"gfs2_jadd .*", refusal)[-1].replace("-j", "-J 32 -j"))
+        typed(cluster, 2, f"{SETUP} /dev/vg/web /srv/web")
+
+        prose = {1: "sed -i /old/d /etc/fstab", 2: f"sed -i 's|,{old}||' /etc/ocfs2/controld.toml"}
+        follow(cluster, "Removing a volume", prose)
+        assert "NO registered" in follow(cluster, "Clearing a reservation", names={"DISK": old})
+        everywhere(cluster, "touch /srv/web/$HOSTNAME; sync /srv/web")
+        follow(cluster, "Removing a volume on shared LVM", {1: "sed -i /web/d /etc/fstab"})
+        assert everywhere(cluster, "lvs --noheadings; ! findmnt -t ocfs2,gfs2") == ["", ""]
+
+
+DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails here
+
+
+@pytest.mark.parametrize("stack", ["dlm_controld", "o2cb"])
+def test_the_cluster_goes_back(stack):
+    with site(nodes=2) as cluster:
+        install(cluster)
+        title, names = f"Going back to {stack}", {"10.0.0.": cluster.rig.networks[0], "DISK": cluster.disks[0].device}
+        prose = {
+            2: lambda _: follow(cluster, "Clearing a reservation", names=names),
+            4: DLM_CONF if stack == "dlm_controld" else None,
+            len(steps(title)): lambda node: cluster.wait(node, "mountpoint /srv/vm"),
+        }
+        follow(cluster, title, prose, names=names)
+        all_share_the_volume(cluster, 1, 2)
+        everywhere(cluster, "! systemctl is-active o2cb_controld ocfs2_controld")
