@@ -5,7 +5,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from libo2cb.check import volumes
-from libo2cb.check.fstab import CLUSTER_TYPES
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError
 from libo2cb.drivers import traits
@@ -13,6 +12,8 @@ from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.fence.stuck import advised_seconds, fences_members
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.check_line import CheckLine, note, passed
+from libo2cb.volumes.fstab import CLUSTER_TYPES
+from libo2cb.volumes.table import read_table
 
 
 def advised_here(disks: Iterable[str] = ()) -> int:
@@ -21,7 +22,7 @@ def advised_here(disks: Iterable[str] = ()) -> int:
     with suppress(OSError):
         devices += (x.source for x in parse_mountinfo(Path("/proc/self/mountinfo").read_bytes(), CLUSTER_TYPES))
     with suppress(ConfigError):
-        devices += volumes.fstab_devices(line for line in volumes.read_fstab() if line.fstype in CLUSTER_TYPES)
+        devices += volumes.fstab_devices(line for line in read_table() if line.is_cluster_volume)
     return advised_seconds(devices)
 
 

@@ -81,7 +81,7 @@ class Site(ScsiCluster):
 
     def save(self, number: int) -> None:
         """Make its next boot find the files as they are now."""
-        self.run(number, f"tar -C / -cf /out/kept.tar {KEPT}").check()
+        self.run(number, f"cd /; tar -cf /out/kept.tar {KEPT}").check()
         (self.lab.home / f"n{number}.tar").write_bytes((self.guests[number].out / "kept.tar").read_bytes())
 
     def discard(self, number: int) -> None:
