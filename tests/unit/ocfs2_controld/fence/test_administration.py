@@ -286,7 +286,10 @@ def test_a_scsi_fence_stops_when_its_caller_loses_quorum():
     assert cluster.cluster.san.disks[0].keys == {1, 2, 3}
 
 
-def test_a_scsi_fence_that_is_slow_to_end_does_not_remove_the_key_of_the_next_boot():
+@pytest.mark.parametrize("older_target", [False, True])
+def test_a_scsi_fence_that_is_slow_to_end_does_not_remove_the_key_of_the_next_boot(monkeypatch, older_target):
+    if older_target:  # it ignores the calls in a Statement
+        monkeypatch.setattr("ocfs2_controld.fence.calls.targets", lambda _: ())
     cluster = Cluster(3, Method.SCSI)
     cluster.on_slow_disk(1, 10)
     cluster.on_power_loss(3, connecting=False)
