@@ -91,6 +91,13 @@ class MixedReleases(HealthyNodes):
     def _cluster_view(self, state, *keys, now):
         return (released().view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
 
+    def _lose(self, number, how, call=None):
+        """An older daemon cannot be told that a member waits for its own devices, and expels it."""
+        state = self.nodes[number].ocfs2
+        if isinstance(state, State) and state.fencing.self_check.silence and not state.features.self_check:
+            self.harm(number, "silent devices beside an older release")
+        super()._lose(number, how, call)
+
     # What that release does outside its controller.
 
     def _has_answer(self, node):

@@ -404,6 +404,7 @@ def heal_after_replacing_the_isolated_daemons(cluster, *nodes):
 @pytest.mark.parametrize("restarted", [(2, 3), (1, 2, 3)])
 def test_a_recovered_node_resets_although_all_daemons_that_recovered_it_were_replaced(restarted):
     cluster = Cluster(3, Method.PORT)
+    cluster.on_silent_ports(1, "ab", 1000)  # or it would find out by itself
     cluster.on_partition((1,))
     cluster.on_seconds(20)
     heal_after_replacing_the_isolated_daemons(cluster, *restarted)
