@@ -139,6 +139,9 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
     ),
     Mutation("one-closed-port-is-a-fence", "invariant 24", PROOF, "answers == {Verdict.YES}", "Verdict.YES in answers"),
     Mutation(
+        "a-resumed-node-fences-at-once", "invariant 24", TIMING, "if event.quorate and event.joined and", "if False and"
+    ),
+    Mutation(
         "an-updated-survivor-loses-its-head-start",
         "invariant 23",
         TIMING,
