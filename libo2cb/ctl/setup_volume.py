@@ -7,6 +7,7 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
+from libo2cb.check import errors_panic
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.check.peers import peer_settings
@@ -34,6 +35,7 @@ from libo2cb.tools import common
 from libo2cb.tools.common import Failure, UsageError
 from libo2cb.volumes import lvm, table
 from libo2cb.volumes.fstab import CLUSTER_TYPES, CLUSTER_UNIT
+from libo2cb.volumes.index import type_of
 from libo2cb.wording import describe_invisible
 
 
@@ -72,9 +74,10 @@ def _set_up(
         locate.require_shareable(logical)
     shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
     new_type = (options.type or "ocfs2") if options.format else ""
-    request = volume.Request(disk, point, new_type, options.small_files, shared)
-    plan, wanted = volume.plan(request, _this_node(config, engine, storage))
-    for remark in _remarks(config, report, engine, disk):
+    request = volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
+    plan, wanted, entry = volume.plan(request, _this_node(config, engine, storage))
+    of_gfs2 = errors_panic.remarks(config.fencing, entry) if type_of(wanted.volume) == "gfs2" else []
+    for remark in (*_remarks(config, report, engine, disk), *of_gfs2):
         common.print_result(f"{clean(remark)}\n")
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
@@ -196,7 +199,8 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
 
 
 def _next_steps(report: Ocfs2Report, request: volume.Request) -> list[str]:
-    again = shlex.join((COMMAND, "setup", "volume", volume.portable_path(request.disk), str(request.mount_point)))
+    command = (COMMAND, "setup", "volume", *[errors_panic.FLAG] * request.panics)
+    again = shlex.join((*command, volume.portable_path(request.disk), str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if report.fencing.kind == "command":
         steps.append(f"Then prove fencing once, before the volume holds data:  {COMMAND} fence now NODE")

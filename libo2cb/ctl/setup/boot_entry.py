@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from libo2cb.check import errors_panic
 from libo2cb.check.entries import check_entries, check_overlaps
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, FileChange
@@ -31,6 +32,7 @@ class Wanted:
         volume: what it holds, or will hold once it is formatted.
         group: its shared volume group; empty if it has none.
         late: it may appear long after the boot has begun.
+        panics: it is to have errors=panic.
     """
 
     device: str
@@ -39,6 +41,7 @@ class Wanted:
     volume: Volume
     group: str = ""
     late: bool = False
+    panics: bool = False
 
 
 def own_entry(entries: Sequence[FstabLine], device: str, point: Path, volume: Volume | None) -> FstabLine | None:
@@ -78,6 +81,8 @@ def require_working(entries: Sequence[FstabLine], wanted: Wanted) -> FstabLine:
     entry = first if by_our_name else own_entry(entries, wanted.device, wanted.mount_point, wanted.volume)
     if entry is None:
         raise Failure(f"nothing mounts {wanted.mount_point} at boot: something else has changed fstab; run this again")
+    if wanted.panics and not errors_panic.is_set(entry):
+        raise Failure(f"{entry.origin} sets the options: add {errors_panic.OPTION} there, and run this again")
     enabled = replace(entry, options=(*entry.options, "auto"), group=wanted.group)
     index, groups = VolumeIndex({entry.source: wanted.volume}), [wanted.group] if wanted.group else []
     lines = [
@@ -92,7 +97,7 @@ def require_working(entries: Sequence[FstabLine], wanted: Wanted) -> FstabLine:
 def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     unit = f"ocfs2-lvm@{wanted.group}.service" if wanted.group else fstab.CLUSTER_UNIT
     patience = [_WAIT_FOR_DEVICE] if wanted.group or wanted.late else []
-    ours = ("_netdev", "nofail", *patience, f"x-systemd.requires={unit}")
+    ours = ("_netdev", "nofail", *patience, f"x-systemd.requires={unit}", *[errors_panic.OPTION] * wanted.panics)
     if own is None:
         return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), ours)
     line = next(each for each in fstab.parse(text) if each.number == own.number)  # without what drop-ins add
@@ -100,5 +105,7 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     automatic = replace(own, options=(*own.options, "auto"))
     if unit not in own.required_units or any(fstab.ordering_mistakes(automatic, driver="dlm")):
         options = [*(option for option in options if not _CLUSTER_DEPENDENCY.fullmatch(option)), *ours]
+    if wanted.panics and not errors_panic.is_set(line):
+        options = errors_panic.with_option(options)
     text = fstab_edit.with_options(text, line, options or ["defaults"])
     return fstab_edit.with_source(text, line, wanted.source) if _KERNEL_NAME.fullmatch(line.source) else text

@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Final
 
+from libo2cb.check import errors_panic
 from libo2cb.ctl.setup import boot_entry, fstab_edit
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
@@ -25,5 +26,7 @@ def verify(wanted: boot_entry.Wanted) -> None:
     lockspace = volume.uuid if isinstance(volume, Superblock) else lock_table.partition(":")[2]
     if mount.lockless or not (LOCKSPACES / lockspace).is_dir():
         raise Failure(f"{point} is mounted without the cluster's locks: unmount it now, and run this again")
+    if wanted.panics and not errors_panic.is_set(mount):
+        raise Failure(f"{point} is mounted without {errors_panic.OPTION}: unmount it, and run this again")
     if "ro" in mount.options and {"ro", "spectator", "norecovery"}.isdisjoint(entry.options):
         raise Failure(f"{point} is mounted read-only: see why in dmesg; then unmount it, and run this again")

@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from libo2cb.check import errors_panic
 from libo2cb.check.volumes import Volume
 from libo2cb.ctl.setup import boot_entry, fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
@@ -36,6 +37,7 @@ class Request:
         new_type: the filesystem to create; empty to use the one that is there.
         small_files: see NewVolume.
         shared: the disk is a logical volume that is active in shared mode already.
+        panics: mount GFS2 with errors=panic.
     """
 
     disk: Disk
@@ -43,6 +45,7 @@ class Request:
     new_type: str = ""
     small_files: bool = False
     shared: bool = False
+    panics: bool = False
 
 
 @frozen
@@ -78,10 +81,11 @@ class Node:
 
 
 class Plan(NamedTuple):
-    """The changes for this node, in order, and what they are to achieve."""
+    """The changes for this node, in order, what they are to achieve, and the volume's entry after them."""
 
     changes: list[Change]
     wanted: boot_entry.Wanted
+    entry: FstabLine
 
 
 def plan(request: Request, node: Node) -> Plan:
@@ -126,16 +130,29 @@ def plan(request: Request, node: Node) -> Plan:
     if not mounted:
         changes.append(Command("Let udev see the volume", ("udevadm", "trigger", "--settle", disk.path)))
         changes.append(Command(MOUNT, ("systemctl", "start", str(point))))
-    return Plan(changes, wanted)
+    return Plan([*changes, *_remount(wanted)], wanted, entry)
+
+
+def _remount(wanted: boot_entry.Wanted) -> list[Change]:
+    mount = table.mounted().get(str(wanted.mount_point)) if wanted.panics else None
+    if mount is None or errors_panic.is_set(mount):
+        return []
+    # With the options of fstab, a volume that was made read-only by hand would become writable.
+    words = ("mount", "--options-source", "mtab", "-o", f"remount,{errors_panic.OPTION}", mount.mount_point)
+    return [Command("Apply the option to the mounted volume", words)]
 
 
 def _wanted(request: Request, node: Node, volume: Volume) -> boot_entry.Wanted:
+    if request.panics and type_of(volume) != "gfs2":
+        raise Failure(f"{errors_panic.FLAG} is only for GFS2, and this volume is OCFS2: leave it out")
     group, source = request.disk.logical_volume[0], portable_path(request.disk)
     # The disk's own identifier is preferred to the volume's UUID, which a snapshot of the disk would have too.
     if not group and not source.startswith("/dev/disk/by-id/"):
         source = f"UUID={uuid.UUID(volume.uuid)}"
     shared = group if group in node.shared_groups else ""
-    return boot_entry.Wanted(request.disk.path, source, request.mount_point, volume, shared, node.late_disks)
+    return boot_entry.Wanted(
+        request.disk.path, source, request.mount_point, volume, shared, node.late_disks, request.panics
+    )
 
 
 def _require_unambiguous(entry: FstabLine, wanted: boot_entry.Wanted, node: Node) -> None:

@@ -33,4 +33,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--small-files", action="store_true", help="with --format: lay out OCFS2 for many small files, not disk images"
     )
+    parser.add_argument(
+        "--errors-panic",
+        action="store_true",
+        help="GFS2: panic after an I/O error, so that fsync acknowledges no write that a fence has refused",
+    )
     add_confirmation(parser)

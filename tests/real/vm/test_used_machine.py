@@ -55,6 +55,15 @@ def node(cluster):
 
 
 @pytest.mark.apart
+def test_errors_panic_is_applied_to_a_mounted_volume_and_to_the_next_mount(node):
+    disk = node.disk("200M")
+    node(f"{SETUP} --format --type gfs2 {disk} /srv/web")
+    node(f"{SETUP} --errors-panic {disk} /srv/web")
+    assert "errors=panic" in node("findmnt -no OPTIONS /srv/web")
+    assert "errors=panic" in node("systemctl restart /srv/web; findmnt -no OPTIONS /srv/web")
+
+
+@pytest.mark.apart
 def test_only_cluster_volumes_and_tagged_or_recorded_ones_are_shared(node):
     node(f"""systemctl start lvmlocks; vgcreate --shared my+vg {node.disk("200M")} {node.disk("200M")}
         lvcreate -an -Zn -i 2 -L 100M -n vm my+vg; lvcreate -an -Zn -L 8M --addtag ocfs2_shared -n tagged my+vg

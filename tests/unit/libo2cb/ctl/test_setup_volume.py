@@ -4,6 +4,7 @@ The cluster, its lock and systemd are stand-ins. tests/real/vm/scsi/test_manual.
 """
 
 import errno
+import gzip
 import io
 import os
 import shutil
@@ -17,7 +18,9 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.check.errors_panic import check_errors_panic
 from libo2cb.check.volumes import check_volumes
+from libo2cb.config import load
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.setup import disk, guard, locate, mkfs, outcome, proxmox, volume
@@ -163,6 +166,29 @@ def equip(machine, monkeypatch):
     monkeypatch.setattr(setup_volume, "_this_node", lambda *_: machine.node)
     monkeypatch.setattr(setup_volume, "shared_volume_groups", lambda: machine.node.shared_groups)
     monkeypatch.setattr(setup_volume, "check", lambda *_, **__: 0)
+
+
+def test_errors_panic_is_offered_with_its_price_and_applied_only_on_request(machine, monkeypatch):
+    assert "only for GFS2" in machine.refuses("--format", "--errors-panic")
+    machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
+    assert "--errors-panic" not in machine.run("--dry-run")[1], "this fence refuses no writes"
+    config = machine.home / "reservations.toml"
+    config.write_text(RESERVATIONS.replace("/dev/another", machine.device))
+    fencing = load(config).fencing
+    code, output = machine.run("--config", config, "--yes")
+    assert (code, machine.line().values("errors")) == (0, []), output
+    assert "with --errors-panic. The price: if the whole array fails" in output
+    assert [line.grade for line in check_errors_panic(fencing, [machine.line()])] == [Grade.NOTE]
+
+    machine.fstab.write_text(machine.fstab.read_text().replace("nofail", "nofail,errors=withdraw"))
+    machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
+    monkeypatch.setattr(table, "MOUNTS", machine.fstab)
+    script(machine.home / "bin/mount", f'echo mount "$@" >>{machine.home}/calls')
+    assert "ocfs2_ctl setup volume --errors-panic " in machine.run("--errors-panic", "--yes")[1]
+    assert machine.line().values("errors") == ["panic"]
+    assert machine.calls()[-1].endswith(f"remount,errors=panic {machine.point}")
+    assert list(check_errors_panic(fencing, [machine.line()])) == []
+    assert "Nothing needs to change" in machine.run("--errors-panic")[1]
 
 
 def test_a_blank_disk_is_formatted_and_mounted_and_the_command_can_be_repeated(machine, monkeypatch):
