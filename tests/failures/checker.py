@@ -23,6 +23,7 @@ _STATUS_PAUSE: Final = 15
 _STARVED: Final = 0.75
 _WINDOW: Final = 10
 """A guest is starved if it has waited for a processor for that share of so many seconds."""
+_GFS2_REPLAY: Final = re.compile(r"fsid=(\S+)\.\d+: jid=(\d+): Replaying journal\.\.\.(\w+) to")
 _LOST_ITS_DISK: Final = re.compile(r"I/O error|reservation conflict")
 
 
@@ -37,8 +38,12 @@ class Finding:
 def known_causes(findings: Iterable[Finding], kernel_log: Iterable[str]) -> list[str]:
     """Hints for whoever reads the record of a round that has damaged data. They excuse nothing."""
     damaged = any(finding.kind in _DAMAGE for finding in findings)
-    skipped = damaged and any("recover_slot jid -2" in line for line in kernel_log)
-    return ["GFS2 logged 'recover_slot jid -2' in this series, and may have skipped a journal"] if skipped else []
+    log, hints = "\n".join(kernel_log) if damaged else "", []
+    if "recover_slot jid -2" in log:
+        hints.append("GFS2 logged 'recover_slot jid -2' in this series, and may have skipped a journal")
+    if len(replays := _GFS2_REPLAY.findall(log)) > len(set(replays)):
+        hints.append("GFS2 replayed a journal twice from the same block in this series, perhaps because of a gap in it")
+    return hints
 
 
 class Checker:

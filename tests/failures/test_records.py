@@ -85,6 +85,13 @@ def test_lost_increments_are_counted_from_duplicates_and_the_disk_value(fsynced,
     assert lost_increments(fsynced, on_disk) == lost
 
 
+def test_a_second_replay_of_a_gfs2_journal_is_named():
+    line = "6,gfs2: fsid=demo:v0.{}: jid=2: Replaying journal...{}"
+    log, damage = [line.format(0, "0x9b to 0x207"), line.format(0, "0x20b to 0x334")], [Finding("files lost", "20")]
+    assert known_causes(damage, log) == []
+    assert "twice" in known_causes(damage, [*log, line.format(2, "0x9b to 0x209")])[0]
+
+
 def test_a_skipped_gfs2_journal_is_named_only_beside_damaged_data():
     log = ["3,gfs2: fsid=demo:v0.2: recover_slot jid -2 gen 15 short size 16"]
     damage = [Finding("fsck", "/mnt/0 (gfs2) is damaged")]

@@ -33,18 +33,27 @@ def next_commit_sector(image):
     return (newest + 3) * BLOCK // 512
 
 
-def overwrite_with_a_refused_commit(cluster, errors):
-    """Return whether fsync has succeeded, the console, and the file's content after a reset."""
+def mount_with_a_fault(cluster, option, blocks, target):
+    """Mount a new volume, and give a target of device-mapper some blocks, counted from the next commit record."""
     guest = cluster.guests[1]
     guest.run(f"""
         set -e; modprobe -a dm_mod gfs2; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 -r 32 /dev/vda
         mount -t gfs2 /dev/vda /mnt/0; printf old >/mnt/0/file; umount /mnt/0
         dmsetup create --noudevsync lun --table "0 $(blockdev --getsz /dev/vda) linear /dev/vda 0"; dmsetup mknodes
-        mount -t gfs2 -o noatime,errors={errors} /dev/mapper/lun /mnt/0
+        mount -t gfs2 -o noatime,{option} /dev/mapper/lun /mnt/0
     """).check()
-    bad, end = next_commit_sector(cluster.disks[0].image), cluster.disks[0].image.stat().st_size // 512
-    table = f"0 {bad} linear /dev/vda 0\n{bad} 8 error\n{bad + 8} {end - bad - 8} linear /dev/vda {bad + 8}\n"
+    commit, size = next_commit_sector(cluster.disks[0].image), cluster.disks[0].image.stat().st_size // 512
+    first, end = (commit + block * BLOCK // 512 for block in (blocks.start, blocks.stop))
+    table = f"0 {first} linear /dev/vda 0\n{first} {end - first} {target.format(first)}\n"
+    table += f"{end} {size - end} linear /dev/vda {end}\n"
     guest.run("dmsetup load lun && dmsetup resume --nolockfs --noudevsync lun", text=table).check()
+    return commit
+
+
+def overwrite_with_a_refused_commit(cluster, errors):
+    """Return whether fsync has succeeded, the console, and the file's content after a reset."""
+    guest = cluster.guests[1]
+    mount_with_a_fault(cluster, f"errors={errors}", range(1), "error")
     acknowledged = False
     with suppress(GuestDied):
         acknowledged = guest.run("printf new | dd of=/mnt/0/file conv=notrunc,fsync").code == 0
@@ -64,6 +73,19 @@ def test_fsync_acknowledges_a_refused_commit_unless_errors_is_panic(suite):
         assert (acknowledged, "writing to journal" in console, content) == (True, True, "old")
         acknowledged, console, content = overwrite_with_a_refused_commit(cluster, "panic")
         assert (acknowledged, PANIC in console, content) == (False, True, "old")
+
+
+def test_a_commit_record_reaches_the_disk_before_its_transaction():
+    """A further fault: log_write_header does not wait for the blocks that it commits. Here they never arrive."""
+    rig = Rig(1, volumes=0, blank=1, control="nobody", packages=("gfs2-utils", "dmsetup", "libdevmapper1.02.1"))
+    slow_writes = "delay /dev/vda {0} 0 /dev/vda {0} 3600000 /dev/vda {0} 0"
+    with stock(rig) as cluster:
+        cluster.run(1, "modprobe dm_delay").check()
+        commit = mount_with_a_fault(cluster, "rw", range(-2, 0), slow_writes)
+        cluster.begin(1, "dd if=/dev/zero of=/mnt/0/file bs=3 count=1 conv=notrunc,fsync", "write")
+        cluster.until("the record is on the disk", lambda: next_commit_sector(cluster.disks[0].image) > commit, 60)
+        assert "delay 0 1 0" in cluster.run(1, "dmsetup status lun").check(), "one write is still held back"
+        cluster.power_off(1)
 
 
 def test_errors_panic_costs_the_node_when_the_whole_array_fails():
