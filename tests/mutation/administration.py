@@ -87,6 +87,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "            disks_announced(s, life, ())",
         "            pass",
     ),
+    Mutation("a-disk-is-reserved-at-once-without-a-handover", "invariant 24", VIEW, " or early)", ")"),
     Mutation("a-disk-is-reserved-beside-a-restarting-node", "invariant 24", VIEW, "now < hold.until", "False"),
     Mutation(
         "a-replaced-daemon-is-never-patient",

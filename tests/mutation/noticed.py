@@ -255,6 +255,7 @@ NOTICED: dict[str, str] = {
     "a-stopped-sbd-is-not-announced": "unit ocfs2_controld/fence/test_administration",
     "an-earlier-release-must-announce-sbd": "unit ocfs2_controld/fence/test_administration",
     "an-announcement-outlasts-its-boot": "unit ocfs2_controld/fence/test_administration",
+    "a-disk-is-reserved-at-once-without-a-handover": "unit ocfs2_controld/fence/test_administration",
     "a-disk-is-reserved-beside-a-restarting-node": "unit ocfs2_controld/fence/test_administration",
     "a-replaced-daemon-is-never-patient": "unit ocfs2_controld/fence/test_administration",
     "a-hold-delays-the-reservation-for-ever": "unit ocfs2_controld/fence/test_administration",

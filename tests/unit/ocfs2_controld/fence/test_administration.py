@@ -210,8 +210,10 @@ def test_sbd_does_not_count_for_a_later_boot_of_a_fenced_node():
 
 
 @pytest.mark.parametrize("returns", [True, False])
-def test_no_disk_is_reserved_while_the_corosync_of_a_mounted_node_may_be_restarting(returns):
+@pytest.mark.parametrize(("hands_over", "join_delay"), [(True, 0.0), (False, 30.0)])
+def test_no_disk_is_reserved_while_the_corosync_of_a_mounted_node_may_be_restarting(returns, hands_over, join_delay):
     cluster = Cluster(3, Method.POWER, mounted=(3,))
+    cluster.cluster.hands_over, cluster.cluster.join_delay = hands_over, join_delay
     cluster.on_set_up_reservations((1, 1, 1))
     cluster.on_restart_corosync(3, 10)
     cluster.on_seconds(5)
