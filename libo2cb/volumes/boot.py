@@ -13,9 +13,9 @@ from libo2cb.config import ConfigError
 from libo2cb.daemon.notify import notify
 from libo2cb.status.human import some
 from libo2cb.status.schema import Ocfs2Report
-from libo2cb.tools import common
+from libo2cb.tools import admitted, common
 from libo2cb.volumes import table
-from libo2cb.volumes.retry import Attempt, Watch, decide, is_disturbed
+from libo2cb.volumes.retry import Attempt, Watch, awaits_fence, decide, is_disturbed
 from libo2cb.volumes.systemd_mounts import SystemdMounts
 
 COMMAND: Final = "ocfs2-mount-retry"
@@ -56,6 +56,13 @@ def see_through(mounts: Mounts, points: Collection[str], pause: float = PAUSE) -
     return failed
 
 
+def wait_for_recovery() -> int:
+    """Wait outside mount(8), where a wait is cancelled cleanly and has no time limit. Returns an exit code."""
+    while (report := _report()) is None or awaits_fence(report):
+        time.sleep(PAUSE)
+    return admitted.main([])
+
+
 def _report() -> Ocfs2Report | None:
     with suppress(ConfigError):
         return common.group_facts(common.configuration(None), common.REPORT_TIMEOUT).ocfs2
@@ -64,9 +71,12 @@ def _report() -> Ocfs2Report | None:
 
 def main() -> int:
     """Run the command and return its exit code."""
+    if sys.argv[1:] == ["--wait"]:
+        return wait_for_recovery()
+    wait = (sys.executable, "-I", "-m", "libo2cb.volumes.boot", "--wait")
     try:
         points = {entry.mount_point for entry in table.read_table() if entry.is_cluster_volume}
-        mounts = SystemdMounts(sorted(point for point in points if point.startswith("/")))
+        mounts = SystemdMounts(sorted(point for point in points if point.startswith("/")), wait)
     except (ConfigError, OSError) as error:
         common.print_stderr(COMMAND, f"no failed mount will be tried again: {error}")
         return 1

@@ -49,10 +49,15 @@ def is_disturbed(before: Ocfs2Report | None, now: Ocfs2Report | None, seconds: f
     return refused or _is_recovering(before) or _is_recovering(now)
 
 
+def awaits_fence(report: Ocfs2Report) -> bool:
+    """Whether a volume waits for a fence. One that is put off until somebody mounts holds nothing up."""
+    lost = (*report.unfenced, *(each for group in report.groups for each in group.lost))
+    return any(not (each.fenced or each.deferred) for each in lost)
+
+
 def _is_recovering(report: Ocfs2Report) -> bool:
-    unfenced = any(not lost.fenced for lost in report.unfenced) or any(group.lost for group in report.groups)
     absent = any(peer.up is None and peer.number in report.engine.members for peer in report.nodes)
-    return unfenced or absent or not (report.ready and report.engine.quorate)
+    return awaits_fence(report) or absent or not (report.ready and report.engine.quorate)
 
 
 def decide(watched: Mapping[str, Watch], attempts: Mapping[str, Attempt], now: float, *, disturbed: bool) -> Decision:

@@ -1,7 +1,6 @@
 """Observes and repeats the mounts that systemd is about to make."""
 
-import sys
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from libo2cb.programs import run_program
@@ -16,11 +15,15 @@ _BEGUN_AT: Final = "InactiveExitTimestampMonotonic"
 class SystemdMounts:
     """Mounts by their mount points. Each method raises OSError if systemd does not answer.
 
+    Args:
+        wait: a command that ends when the cluster has recovered.
+
     Attributes:
         due: those of the given mount points for which a start was queued.
     """
 
-    def __init__(self, points: Collection[str]) -> None:
+    def __init__(self, points: Collection[str], wait: Sequence[str]) -> None:
+        self._wait = wait
         jobs = _start_jobs()
         shown = dict(zip(points, _show(points, "Id", _MOUNTED_AT, _BEGUN_AT), strict=True))
         self._when_queued = {point: unit for point, unit in shown.items() if unit["Id"] in jobs}
@@ -47,7 +50,7 @@ class SystemdMounts:
         settings = ("Type=oneshot", f"PartOf={CLUSTER_UNIT}", *(f"Before={_quoted(unit)}" for unit in units))
         gate = ("--description=Wait until the cluster admits mounts again", *(f"--property={it}" for it in settings))
         waiting = _dependents(units, {unit for point in points for unit in self._queued_with[point]})
-        _run("systemd-run", "--no-block", "--collect", *gate, sys.executable, "-I", "-m", "libo2cb.tools.admitted")
+        _run("systemd-run", "--no-block", "--collect", *gate, *self._wait)
         # With the default mode, this would cancel a stop of corosync that is under way.
         _run("systemctl", "start", "--no-block", "--job-mode=fail", "--", *units, *waiting)
         self._when_queued |= {point: self._seen[point] for point in points}
