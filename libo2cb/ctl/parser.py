@@ -42,7 +42,7 @@ SUBCOMMANDS: Final = {
     "setup o2cb": "add shared LVM and GFS2 to a running O2CB cluster",
     "grow": "grow a shared logical volume and its filesystem",
     "convert": "translate the configuration of another cluster stack",
-    "replace": "make the daemons exit for an update, keeping all mounts",
+    "replace": "restart the daemons after an update or a change, keeping mounts",
     "history": "list past failures and recoveries, and where the time went",
     "metrics": "print this node's status as Prometheus metrics",
     "report": "write one archive for a bug report",

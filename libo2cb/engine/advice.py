@@ -120,6 +120,6 @@ def partition_advice(name: str, link: int, address: str) -> tuple[str, str, str]
     """Return finding, reason and remedy for when the network link that the DLM uses to a member is down."""
     return (
         f"link {link} to {name} is down: locks and mounts that need {name} wait",
-        f"the DLM talks to {address} only; corosync uses another link, so {name} stays a member and is not fenced",
+        f"the DLM talks to {address} only; corosync uses another link, so {name} stays a member",
         f"repair the network to {address} (corosync-cfgtool -n shows the links); or power off the isolated node",
     )

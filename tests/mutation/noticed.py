@@ -198,7 +198,7 @@ NOTICED: dict[str, str] = {
     "two-nodes-are-never-lowered": "transcript fencing/lowered_votes_two_node",
     "only-dlm-acknowledges-joins": "seed 7318",
     "a-fenced-node-fences": "transcript fencing/fenced_in_a_partition",
-    "a-fenced-node-keeps-its-mount": "transcript fencing/now_with_reservations",
+    "a-fenced-node-keeps-its-mount": "transcript fencing/two_luns",
     "a-node-joins-before-it-is-unfenced": "transcript fencing/not_unfenced",
     "the-fence-of-a-fenced-node-counts": "transcript fencing/fenced_by_its_own_call",
     "all-wait-for-a-node-that-cannot-fence": "transcript fencing/fenced_without_a_mount",

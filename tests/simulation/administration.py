@@ -183,7 +183,7 @@ class Administration(StuckFaults, StorageFaults):
         w = self.cluster
         # A paused peer does not see the clean stop. To that node this is a partition, and it has quorum by itself.
         paused = any(w.harmed.get(w.life(other)) == "paused" for other in w.configured if other != n)
-        if paused and w.engine.two_node and len(w.configured) == 2:
+        if paused and (w.engine.two_node or isinstance(w.engine, QuorumDevice)) and len(w.configured) == 2:
             w.harm(n, "two_node")
         w.engine.stop_engine(n)
         self._later(n, seconds, lambda: self.on_engine_start(n, singleton=True))

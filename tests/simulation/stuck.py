@@ -1,7 +1,8 @@
 """The administration simulation's episodes with lost disks and DLM links. cluster/stuck.py checks each fence."""
 
-from tests.cluster.hosts import MSGWAIT, Method
+from tests.cluster.hosts import CONNECT_TIMEOUT, MSGWAIT, Method
 from tests.cluster.invariants import InvariantViolation
+from tests.cluster.simulated import O2CB
 from tests.cluster.stuck import HARMLESS, LIMIT, LOST, StuckNodes
 
 
@@ -48,6 +49,8 @@ class StuckFaults:
         self.on_seconds(seconds)
         if w.nodes[n].power and w.life(n) == life:
             raise InvariantViolation(f"invariant 26: n{n} is stuck, and still runs after {seconds} s")
+        if any(O2CB in w.nodes[x].paused for x in others):  # nothing can cut the kernel's TCP connect short
+            self.on_seconds(CONNECT_TIMEOUT)
         if not all(it.running and n not in it.links for x in others for it in w.nodes[x].ocfs2.locals.values()):
             raise InvariantViolation(f"invariant 26: the others do not write {seconds} s after n{n} got stuck")
         return True
