@@ -349,6 +349,13 @@ OF_DLM = (
         "",
     ),
     Mutation(
+        "a-removed-nodes-entry-is-overlooked",
+        "invariant 19, rule inherited",
+        FORGETTING,
+        " | since_start(local).unlinked",
+        "",
+    ),
+    Mutation(
         "only-a-table-knows-of-a-loss",
         "invariant 19, rule inherited",
         FORGETTING,

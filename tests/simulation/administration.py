@@ -223,6 +223,8 @@ class Administration(StuckFaults, StorageFaults):
         w = self.cluster
         if n not in w.configured or len(w.configured) < 3 or not self._is_whole(besides=n):
             return False
+        if not w.hands_over and any(w.nodes[x].o2cb is None for x in w.versions):
+            return False  # the previous release then overlooks the node's entry
         w.remove_host(n)
         return True
 

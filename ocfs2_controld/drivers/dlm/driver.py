@@ -59,7 +59,7 @@ class DlmDriver(Driver):
     def adopt(self, s: Step, found: KernelFound) -> None:
         """Take over each lockspace."""
         for space in found.lockspaces:
-            lockspaces.adopt(s, space, found.sources.get(space.name, ("", "")))
+            lockspaces.adopt(s, space, found.sources.get(space.name, ("", "")), found.entries)
 
     def handle(self, s: Step, event: Event) -> bool:
         """Handle uevents, results of kernel calls, port tests and FORGOTTEN."""

@@ -55,9 +55,10 @@ class LockspaceCalls:
             for number in space.links if space.running is Running.STOPPED else ():
                 with contextlib.suppress(KernelRefusal):
                     self._spaces.link(space.name, number)  # completes a link left half-made by a killed daemon
-        ours = (n for n in self._nodes.nodes() if n.local and n.complete)
+        entries = [n for n in self._nodes.nodes() if n.complete]
+        ours = (n for n in entries if n.local)
         local = next((NodeIdentity(n.number, n.addresses[0], self._port, "") for n in ours), None)
-        return KernelFound(EMPTY, local, lockspaces=spaces)
+        return KernelFound(EMPTY, local, lockspaces=spaces, entries=frozenset(n.number for n in entries))
 
     def carry_out(self, _cluster: str, calls: Iterable[CallKernel]) -> list[KernelDone]:
         """Make the calls in order and return their results. A successful STOP or ANSWER has no result."""

@@ -235,12 +235,13 @@ def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = No
     s.do(CallKernel(Call.ANSWER, fs, errno), line)
 
 
-def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
+def adopt(s: Step, space: Lockspace, source: tuple[str, str], entries: frozenset[int]) -> None:
     """Take over a lockspace from an earlier run, without clearing anything that is running (invariant 5).
 
     Args:
         space: the lockspace, as the kernel shows it.
         source: device path and label, if it is mounted.
+        entries: the nodes that have a comms entry.
     """
     fs = space.name
     if space.waits is Waits.JOIN and not space.links:
@@ -250,7 +251,8 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
     local.held = space.held
     local.found_running = space.running in (Running.STARTING, Running.RUNNING)
-    local.driver_state, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
+    local.driver_state = SinceStart(inherited=frozenset(space.links), unlinked=entries.difference(space.links))
+    local.stopped_at = s.now
     local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source
     s.do(log(Event.ADOPTED, fs=fs, links=list(space.links)))
     if space.running is Running.STOPPED:

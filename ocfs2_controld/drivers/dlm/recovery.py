@@ -36,7 +36,8 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
         return []
     lives = [x for x in g.lost if not x.unknown]
     if since_start(local).inherited:
-        nodes = {*since_start(local).inherited, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
+        found = since_start(local).inherited | since_start(local).unlinked
+        nodes = {*found, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
         lives += [Life(n, UNKNOWN_BOOT) for n in sorted(nodes) if MIN_NODE <= n <= MAX_DLM_NODE]
     # If another boot of the node shares a group with this node, `blocking_lockspace` has admitted it.
     # Nothing needs removing then, whatever a merged table says, and its link would keep the entry forever.

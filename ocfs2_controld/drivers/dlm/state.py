@@ -23,12 +23,14 @@ class SinceStart:
 
     Attributes:
         inherited: the nodes that it linked when this daemon found it, kept while its lost members are unknown.
+        unlinked: the other nodes that had an entry then. One may be a former member that has left the nodelist.
         forgotten: boots whose entry o2cb_controld has removed for it.
         left_cleanly: the nodes, possibly including this one, whose leave is known not to be a GFS2 withdraw.
         delayed: the last START that was delayed.
     """
 
     inherited: frozenset[int] = frozenset()
+    unlinked: frozenset[int] = frozenset()
     forgotten: frozenset[Life] = frozenset()
     left_cleanly: frozenset[int] = frozenset()
     delayed: DelayedStart | None = None

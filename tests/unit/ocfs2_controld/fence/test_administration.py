@@ -599,6 +599,22 @@ def test_the_check_names_a_peer_of_an_earlier_release():
     assert [line.do for line in lines if "earlier release" in line.what] == ["update ocfs2-controld on n2"]
 
 
+def test_a_new_daemon_waits_for_the_entry_of_a_node_that_has_left_the_nodelist():
+    cluster = Cluster(3, Method.POWER)
+    cluster.cluster.hands_over = False
+    cluster.on_kill(1, O2CB)
+    cluster.on_power_loss(3, connecting=False)
+    cluster.on_seconds(15)
+    cluster.cluster.remove_host(3)
+    for node in (1, 2):
+        cluster.on_replace(node, (OCFS2,), 1.0)
+    cluster.on_seconds(10)
+    assert not cluster.runs(1)
+    cluster.on_start(1, O2CB)
+    cluster.on_seconds(10)
+    assert all(map(cluster.runs, (1, 2)))
+
+
 # Slow kernels.
 
 
