@@ -90,7 +90,7 @@ def _set_up(
         common.print_result(f"\n{clean(str(point))} does not mount. Checking this node:")
         check(options.config, as_json=False)
         if shortage := too_few_slots(wanted.volume, volume.portable_path(disk), len(engine.nodes)):
-            why = f"the volume {shortage[0]}; do: {shortage[1]}. For any other cause see: journalctl -xe"
+            why = f"the volume {shortage[0]} (journalctl -xe shows any other cause); do: {shortage[1]}"
             raise changes.CommandFailed(failure.command, why) from None
         raise
     outcome.verify(wanted)

@@ -11,6 +11,7 @@ import pytest
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.pair import DISK
 from tests.real.vm.lab.site import INSTALL, site
+from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.support.recipes import steps
 from tests.support.stock_guests import everywhere, typed
 
@@ -149,7 +150,8 @@ DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails her
 
 @pytest.mark.parametrize("stack", ["dlm_controld", "o2cb"])
 def test_the_cluster_goes_back(stack):
-    with site(nodes=2) as cluster:
+    # The page warns of O2CB's crash on the newest kernel.
+    with site(nodes=2, suite=STABLE if stack == "o2cb" else FASTEST) as cluster:
         install(cluster)
         title, names = f"Going back to {stack}", {"10.0.0.": cluster.rig.networks[0], "DISK": cluster.disks[0].device}
         prose = {
