@@ -37,7 +37,7 @@ def check_keys(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[Ch
 def foreign_reservation(fencing: Fencing, path: str) -> str:
     """Why a node without fencing cannot write to a device; empty if it is not known to be reserved."""
     device = block.in_sysfs(path)
-    for leaf in block.leaves(device) if device and fencing.kind == "manual" else ():
+    for leaf in block.leaves(device) if device and fencing.mode == "manual" else ():
         disk = block.device_node(leaf.name)
         if block.identity(disk) and read(disk, "sg_persist", SG_PERSIST, fencing.timeout).reserved:
             do = f"ocfs2_ctl fence setup scsi {shlex.quote(path)}"

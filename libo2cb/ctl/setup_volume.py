@@ -141,7 +141,7 @@ def _engine(config: Config) -> EngineUp:
 
 def _require_fencing(config: Config, engine: EngineUp, report: Ocfs2Report) -> None:
     """Refuse on a node that was added without the cluster's fencing. It could not fence, and may not be fenceable."""
-    if config.fencing.kind != "manual" or len(report.engine.members) == 1:
+    if config.fencing.mode != "manual" or len(report.engine.members) == 1:
         return
     peers = asyncio.run(peer_settings(config, engine, report.engine.members))
     if fencing := [name for name, settings in peers.items() if settings.get("fencing.kind", "manual") != "manual"]:
