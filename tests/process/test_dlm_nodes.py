@@ -146,6 +146,7 @@ def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
     # It returns at the same address, and is requested by a client that has seen a newer ring.
     dlm.lab.power_on("n2", daemons=False)
     until("n2's entry is created", lambda: 2 in dlm.entries())
+    until("the daemon knows that", lambda: (r := dlm.n1.o2cb()) and all(n.tree == "ok" for n in r.nodes))
     report = dlm.n1.o2cb()
     assert report is not None
     n2 = next(n for n in report.nodes if n.number == 2)
