@@ -88,7 +88,7 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
         lab.stop_engine("n2")
         lab.rings(["n1"])
         names(n2, "engine: ", alone=False)
-        # Once the daemons know that n2 cannot write, its absence is only a note.
+        # Once nothing waits for n2, its absence is only a note.
         assert "quorum: quorate with 1 of 2 nodes, missing: n2" in (*check(n1), *check(n1, "note"))
 
         # n2 comes back with another corosync.conf.
