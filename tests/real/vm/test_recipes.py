@@ -143,7 +143,7 @@ def test_volumes_are_removed_and_a_missing_journal_is_named():
         assert "NO registered" in follow(cluster, "Clearing a reservation", names={"DISK": old})
         everywhere(cluster, "touch /srv/web/$HOSTNAME; sync /srv/web")
         follow(cluster, "Removing a volume on shared LVM", {1: "sed -i /web/d /etc/fstab"})
-        assert everywhere(cluster, "lvs --noheadings; ! findmnt -t ocfs2,gfs2") == ["", ""]
+        assert everywhere(cluster, "lvs --noheadings; ! grep -Ew 'ocfs2|gfs2' /proc/mounts") == ["", ""]
 
 
 DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails here

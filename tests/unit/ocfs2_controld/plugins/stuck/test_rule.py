@@ -111,9 +111,10 @@ def test_a_daemon_that_has_just_started_vouches_for_no_earlier_time(n):
     assert it.fenced_after(15) == [3]
 
 
-def test_evidence_that_has_waited_in_a_queue_fences_nobody():
+@pytest.mark.parametrize("lag", [5.0, 20.0], ids=["the answers are late", "the proposal is late"])
+def test_evidence_that_has_waited_in_a_queue_fences_nobody(lag):
     it = Scene()
-    it.on_evidence_lags(20.0, EVER)
+    it.on_evidence_lags(lag, EVER)
     it.on_disk_fault(3, "F", "stalls", 70.0)
     assert it.fenced_after(120) == []
 
