@@ -69,8 +69,9 @@ def test_a_killed_lab_leaves_no_guest_and_no_file(vms: VmLab, tmp_path: Path) ->
     )
 
     def qemu() -> psutil.Process | None:
-        children = psutil.Process(lab.pid).children()
-        return next((child for child in children if child.name().startswith(QEMU[:15])), None)
+        # process_iter skips the lab's short-lived children that end while they are read.
+        children = (it for it in psutil.process_iter(["ppid", "name"]) if it.info["ppid"] == lab.pid)
+        return next((child for child in children if (child.info["name"] or "").startswith(QEMU[:15])), None)
 
     guest = until("a guest runs", qemu, PATIENCE)
     assert any(tmp_path.iterdir())
