@@ -7,16 +7,15 @@ A daemon of release 0.1 is not in the group at all.
 import json
 from dataclasses import asdict
 from enum import StrEnum
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from protocol.frozen import frozen
+from protocol.json_messages import decode_versioned, typed
 
 CHANNEL: Final = "ocfs2_controld.health"
 VERSION: Final = 1
 MAX_BYTES: Final = 60_000
 MAX_TEXT: Final = 200
-
-T = TypeVar("T")
 
 
 class Kind(StrEnum):
@@ -118,11 +117,7 @@ def encode(message: Message) -> bytes:
 
 def decode(payload: bytes) -> Message | None:
     """Parse a payload. Return None if this version does not understand it."""
-    try:
-        fields = json.loads(payload)
-        return _message(fields) if fields["version"] == VERSION else None
-    except (ValueError, TypeError, KeyError, RecursionError):
-        return None
+    return decode_versioned(payload, VERSION, _message)
 
 
 def _message(fields: dict[str, Any]) -> Message | None:
@@ -132,30 +127,24 @@ def _message(fields: dict[str, Any]) -> Message | None:
         case "Joining":
             return Joining(_text(fields["lockspace"]))
         case "Ping":
-            return Ping(_typed(fields["serial"], int))
+            return Ping(typed(fields["serial"], int))
         case "ProbeMe":
-            return ProbeMe(_typed(fields["node"], int), _typed(fields["serial"], int))
+            return ProbeMe(typed(fields["node"], int), typed(fields["serial"], int))
         case "Probed":
-            return Probed(_typed(fields["node"], int), _typed(fields["serial"], int), _typed(fields["blocked"], bool))
+            return Probed(typed(fields["node"], int), typed(fields["serial"], int), typed(fields["blocked"], bool))
         case _:
             return None
 
 
 def _problem(fields: dict[str, Any]) -> Problem:
-    lockspaces, seconds = tuple(map(_text, _typed(fields["lockspaces"], list))), _typed(fields["seconds"], float)
+    lockspaces, seconds = tuple(map(_text, typed(fields["lockspaces"], list))), typed(fields["seconds"], float)
     if not lockspaces or not 0 <= seconds < float("inf"):
         raise ValueError("a problem needs a lockspace and a duration")
-    peer, port = _typed(fields["peer"], int), _typed(fields["port"], int)
+    peer, port = typed(fields["peer"], int), typed(fields["port"], int)
     return Problem(
         Kind(fields["kind"]), lockspaces, peer, _text(fields["place"]), port, _text(fields["detail"]), seconds
     )
 
 
-def _typed(value: object, kind: type[T]) -> T:
-    if not isinstance(value, kind):
-        raise TypeError(f"expected {kind.__name__}")
-    return value
-
-
 def _text(value: object) -> str:
-    return "".join(char if char.isprintable() else "?" for char in _typed(value, str)[:MAX_TEXT])
+    return "".join(char if char.isprintable() else "?" for char in typed(value, str)[:MAX_TEXT])

@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from protocol.frozen import frozen
+from protocol.json_messages import decode_versioned, typed
 
 CHANNEL: Final = "ocfs2_controld.stuck"
 VERSION: Final = 1
@@ -133,11 +134,7 @@ def encode(message: Message) -> bytes:
 
 def decode(payload: bytes) -> Message | None:
     """Parse a payload. Return None if this version does not understand it."""
-    try:
-        fields = json.loads(payload)
-        return _message(fields) if fields["version"] == VERSION else None
-    except (ValueError, TypeError, KeyError, RecursionError):
-        return None
+    return decode_versioned(payload, VERSION, _message)
 
 
 def _message(fields: dict[str, Any]) -> Message | None:
@@ -145,36 +142,36 @@ def _message(fields: dict[str, Any]) -> Message | None:
         case "Evidence":
             return _evidence(fields)
         case "Proposal":
-            return Proposal(_typed(fields["name"], str)[:100])
+            return Proposal(typed(fields["name"], str)[:100])
         case "Fencing":
-            return Fencing(_typed(fields["node"], int), _typed(fields["boot"], str), Cause(fields["cause"]))
+            return Fencing(typed(fields["node"], int), typed(fields["boot"], str), Cause(fields["cause"]))
         case "Barred":
-            return Barred(_typed(fields["incarnation"], str), Cause(fields["cause"]))
+            return Barred(typed(fields["incarnation"], str), Cause(fields["cause"]))
         case _:
             return None
 
 
 def _evidence(fields: dict[str, Any]) -> Evidence:
     def each(key: str, kind: type[T]) -> tuple[T, ...]:
-        return tuple(_typed(value, kind) for value in _typed(fields[key], list))
+        return tuple(typed(value, kind) for value in typed(fields[key], list))
 
     if not 0 < fields["limit"] < MAX_SECONDS:
         raise ValueError("not a time-out")
     return Evidence(
-        incarnation=_typed(fields["incarnation"], str),
+        incarnation=typed(fields["incarnation"], str),
         limit=float(fields["limit"]),
-        disks={name: _path(path) for name, path in _typed(fields["disks"], dict).items()},
-        links={int(node): _path(path) for node, path in _typed(fields["links"], dict).items()},
+        disks={name: _path(path) for name, path in typed(fields["disks"], dict).items()},
+        links={int(node): _path(path) for node, path in typed(fields["links"], dict).items()},
         troubled=each("troubled", str),
         recovering=each("recovering", str),
         spectator=each("spectator", str),
         unreached=each("unreached", int),
         jammed=each("jammed", int),
-        able=_typed(fields["able"], bool),
-        unrest="".join(filter(str.isprintable, _typed(fields["unrest"], str)[:200])),
-        fencing=_typed(fields["fencing"], int),
-        failures=_typed(fields["failures"], int),
-        answers=_typed(fields["answers"], str),
+        able=typed(fields["able"], bool),
+        unrest="".join(filter(str.isprintable, typed(fields["unrest"], str)[:200])),
+        fencing=typed(fields["fencing"], int),
+        failures=typed(fields["failures"], int),
+        answers=typed(fields["answers"], str),
     )
 
 
@@ -190,9 +187,3 @@ def _span(values: list[float] | None) -> Span | None:
     if not -MAX_SECONDS < since <= until <= 0:
         raise ValueError("not a time in the past")
     return Span(since, until)
-
-
-def _typed(value: object, kind: type[T]) -> T:
-    if not isinstance(value, kind):
-        raise TypeError(f"expected {kind.__name__}")
-    return value
