@@ -63,4 +63,4 @@ def table_for_statement(state: State) -> GroupTable | None:
 
 def _has_effect(state: State, life: Life) -> bool:
     fence = state.fences.get(life)
-    return fence is not None and fence.phase in (FencePhase.RUNNING, FencePhase.DONE)
+    return fence is not None and fence.is_acting

@@ -67,7 +67,6 @@ def begun_elsewhere(state: State, life: Life) -> bool:
 
 def busy_nodes(state: State, besides: Life | None = None) -> set[int]:
     """Nodes that some member is fencing, or that this one has fenced and is about to announce."""
-    acting = (FencePhase.RUNNING, FencePhase.DONE)
-    here = {x.node for x, f in state.fences.items() if f.phase in acting and x != besides}
+    here = {x.node for x, f in state.fences.items() if f.is_acting and x != besides}
     begun = state.table.begun if state.table is not None else {}
     return here | {x.node for x in begun if begun_elsewhere(state, x)}

@@ -4,7 +4,6 @@ import shlex
 
 from libo2cb.status.reason import FENCE_HELD, Reason, action, waiting
 from ocfs2_controld.core import votes
-from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.fencing import CALL, Hold, HoldCause
 from ocfs2_controld.core.machines import is_displaced, name_of
@@ -103,8 +102,7 @@ def deferred_notes(state: State, now: float) -> list[str]:
 
 
 def _under_way(state: State, life: Life) -> bool:
-    acting = (FencePhase.RUNNING, FencePhase.DONE)
-    here = any(x.node == life.node and fence.phase in acting for x, fence in state.fences.items())
+    here = any(x.node == life.node and fence.is_acting for x, fence in state.fences.items())
     return here or (state.table is not None and any(x.node == life.node for x in state.table.begun))
 
 
