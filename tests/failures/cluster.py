@@ -248,16 +248,20 @@ class Cluster(StockCluster):
     def _mount(self, number: int) -> None:
         """A failure of another node may fail a mount. In a cluster that does no work, none is to be expected."""
 
-        def mounted() -> bool:
-            done = self.run(number, self.volumes.activate() + self.volumes.mount())
+        def activated() -> bool:  # ocfs2-lvm@.service repeats this too
+            done = self.run(number, self.volumes.activate())
             if done.code != 0 and self.works:
-                self.notes.append(f"n{number} had to mount again: {' '.join(done.out.split())[-200:]}")
+                self.notes.append(f"n{number} had to activate again: {' '.join(done.out.split())[-200:]}")
                 time.sleep(2)
                 return False
             done.check()
             return True
 
-        self.until(f"n{number} mounts", mounted)
+        self.until(f"n{number} has its devices", activated)
+        output = self.run(number, self.volumes.mount_as_at_boot(), 2 * PATIENCE).check()
+        if "trying again" in output:
+            assert self.works, output
+            self.notes.append(f"n{number} had to mount again: {' '.join(output.split())[-200:]}")
 
     def _corosync(self, number: int) -> None:
         library = cache.program(Path(__file__).with_name("corosync_preload.c"), "-shared", "-fPIC")

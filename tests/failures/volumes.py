@@ -1,6 +1,7 @@
 """The commands that make, mount and check the volumes of a plan. All of them run in a guest."""
 
 import re
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -54,6 +55,11 @@ class Volume:
         """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
         own = ",localalloc=4" if self.filesystem == "ocfs2" else ",errors=panic" * self.panics
         return f"noatime,X-mount.mkdir{own}"
+
+    @property
+    def mount(self) -> str:
+        """The command that mounts it, unless it is mounted."""
+        return f"mountpoint -q {self.point} || mount -t {self.filesystem} -o {self.options} {self.device} {self.point}"
 
     @property
     def fsck(self) -> str:
@@ -119,11 +125,11 @@ class Volumes:
 
     def mount(self) -> str:
         """Mount those that are not mounted."""
-        each = (
-            f"mountpoint -q {it.point} || mount -t {it.filesystem} -o {it.options} {it.device} {it.point}"
-            for it in self.all
-        )
-        return "\n".join(("set -e", *each))
+        return "\n".join(("set -e", *(it.mount for it in self.all)))
+
+    def mount_as_at_boot(self) -> str:
+        """The same, but the product repeats a mount that fails during a recovery."""
+        return shlex.join(("ours", "boot-mounts", *(word for it in self.all for word in (it.point, it.mount))))
 
     def unmount(self) -> str:
         """Unmount them."""

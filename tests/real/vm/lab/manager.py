@@ -42,6 +42,7 @@ PROGRAMS: Final = {
     "umount.ocfs2": "libo2cb.tools.umount",
     "ocfs2_hb_ctl": "libo2cb.ctl.hb_ctl",
     "ocfs2-cluster": "libo2cb.tools.admitted",
+    "boot-mounts": "tests.real.vm.lab.boot_mounts",
     "ocfs2_grow": "libo2cb.ctl.grow",
     "ocfs2_ctl": "libo2cb.ctl.__main__",
 }
