@@ -7,7 +7,7 @@ import socket
 from collections.abc import Iterator
 from dataclasses import replace
 
-from libo2cb.check import cluster, errors_panic, fencing, o2cb, volumes
+from libo2cb.check import barriers, cluster, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.entries import check_mounted
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
@@ -136,7 +136,9 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         found = (*volumes.fstab_devices(entries), *volumes.block_devices())
         paths += sorted(found, key=lambda path: path.startswith(("/dev/disk/by-uuid/", "/dev/disk/by-label/")))
         groups = volumes.shared_volume_groups()
-        yield from errors_panic.check_errors_panic(config.fencing, (*entries, *table.mounted().values()))
+        mounts = table.mounted().values()
+        yield from errors_panic.check_errors_panic(config.fencing, (*entries, *mounts))
+        yield from barriers.check_barriers(mounts)
         if config.engine.volume:
             yield o2cb.TESTED
             yield from o2cb.check_control_volume(entries, config.engine.volume)

@@ -7,7 +7,7 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
-from libo2cb.check import errors_panic
+from libo2cb.check import barriers, errors_panic
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.check.peers import peer_settings
@@ -77,7 +77,7 @@ def _set_up(
     request = volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
     plan, wanted, entry = volume.plan(request, _this_node(config, engine, storage))
     of_gfs2 = errors_panic.remarks(config.fencing, entry) if type_of(wanted.volume) == "gfs2" else []
-    for remark in (*_remarks(config, report, engine, disk), *of_gfs2):
+    for remark in (*_remarks(config, report, engine, disk), *of_gfs2, *[barriers.WHY] * wanted.drops_barriers):
         common.print_result(f"{clean(remark)}\n")
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION

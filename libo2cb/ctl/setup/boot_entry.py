@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check import errors_panic
+from libo2cb.check import barriers, errors_panic
 from libo2cb.check.entries import check_entries, check_overlaps
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, FileChange
@@ -33,6 +33,7 @@ class Wanted:
         group: its shared volume group; empty if it has none.
         late: it may appear long after the boot has begun.
         panics: it is to have errors=panic.
+        drops_barriers: it gets the option that turns GFS2's barriers off.
     """
 
     device: str
@@ -42,6 +43,7 @@ class Wanted:
     group: str = ""
     late: bool = False
     panics: bool = False
+    drops_barriers: bool = False
 
 
 def own_entry(entries: Sequence[FstabLine], device: str, point: Path, volume: Volume | None) -> FstabLine | None:
@@ -98,8 +100,9 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     unit = f"ocfs2-lvm@{wanted.group}.service" if wanted.group else fstab.CLUSTER_UNIT
     patience = [_WAIT_FOR_DEVICE] if wanted.group or wanted.late else []
     ours = ("_netdev", "nofail", *patience, f"x-systemd.requires={unit}", *[errors_panic.OPTION] * wanted.panics)
+    in_order = [barriers.TURN_OFF] * wanted.drops_barriers
     if own is None:
-        return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), ours)
+        return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), (*ours, *in_order))
     line = next(each for each in fstab.parse(text) if each.number == own.number)  # without what drop-ins add
     options = [option for option in line.options if option != "noauto" or not own.noauto]
     automatic = replace(own, options=(*own.options, "auto"))
@@ -107,5 +110,5 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
         options = [*(option for option in options if not _CLUSTER_DEPENDENCY.fullmatch(option)), *ours]
     if wanted.panics and not errors_panic.is_set(line):
         options = errors_panic.with_option(options)
-    text = fstab_edit.with_options(text, line, options or ["defaults"])
+    text = fstab_edit.with_options(text, line, [*options, *in_order] or ["defaults"])
     return fstab_edit.with_source(text, line, wanted.source) if _KERNEL_NAME.fullmatch(line.source) else text

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.check import errors_panic
+from libo2cb.check import barriers, errors_panic
 from libo2cb.check.volumes import Volume
 from libo2cb.ctl.setup import boot_entry, fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
@@ -116,7 +116,7 @@ def plan(request: Request, node: Node) -> Plan:
         raise Failure(f"this kernel has no module {type_of(volume)}: install the standard kernel, and reboot")
     mounted = _is_mounted(request, node, others)
 
-    wanted = _wanted(request, node, volume)
+    wanted = _wanted(request, node, volume, own)
     at_boot, entry = boot_entry.plan(old, own, wanted)
     _require_unambiguous(entry, wanted, node)
     changes += at_boot
@@ -134,15 +134,21 @@ def plan(request: Request, node: Node) -> Plan:
 
 
 def _remount(wanted: boot_entry.Wanted) -> list[Change]:
-    mount = table.mounted().get(str(wanted.mount_point)) if wanted.panics else None
-    if mount is None or errors_panic.is_set(mount):
+    mount = table.mounted().get(str(wanted.mount_point)) if wanted.panics or wanted.drops_barriers else None
+    if mount is None:
         return []
+    options = [errors_panic.OPTION] if wanted.panics and not errors_panic.is_set(mount) else []
+    if not options and (barriers.are_off(mount) or not wanted.drops_barriers):
+        return []
+    # mount passes the present options on, and the kernel would take their "nobarrier" for its opposite.
+    if wanted.drops_barriers or barriers.are_off(mount):
+        options.append(barriers.TURN_OFF)
     # With the options of fstab, a volume that was made read-only by hand would become writable.
-    words = ("mount", "--options-source", "mtab", "-o", f"remount,{errors_panic.OPTION}", mount.mount_point)
+    words = ("mount", "--options-source", "mtab", "-o", ",".join(("remount", *options)), mount.mount_point)
     return [Command("Apply the option to the mounted volume", words)]
 
 
-def _wanted(request: Request, node: Node, volume: Volume) -> boot_entry.Wanted:
+def _wanted(request: Request, node: Node, volume: Volume, own: FstabLine | None) -> boot_entry.Wanted:
     if request.panics and type_of(volume) != "gfs2":
         raise Failure(f"{errors_panic.FLAG} is only for GFS2, and this volume is OCFS2: leave it out")
     group, source = request.disk.logical_volume[0], portable_path(request.disk)
@@ -150,8 +156,9 @@ def _wanted(request: Request, node: Node, volume: Volume) -> boot_entry.Wanted:
     if not group and not source.startswith("/dev/disk/by-id/"):
         source = f"UUID={uuid.UUID(volume.uuid)}"
     shared = group if group in node.shared_groups else ""
+    drops_barriers = type_of(volume) == "gfs2" and barriers.should_turn_off(request.disk.sysfs, own)
     return boot_entry.Wanted(
-        request.disk.path, source, request.mount_point, volume, shared, node.late_disks, request.panics
+        request.disk.path, source, request.mount_point, volume, shared, node.late_disks, request.panics, drops_barriers
     )
 
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.check.barriers import check_barriers
 from libo2cb.check.errors_panic import check_errors_panic
 from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load
@@ -166,6 +167,56 @@ def equip(machine, monkeypatch):
     monkeypatch.setattr(setup_volume, "_this_node", lambda *_: machine.node)
     monkeypatch.setattr(setup_volume, "shared_volume_groups", lambda: machine.node.shared_groups)
     monkeypatch.setattr(setup_volume, "check", lambda *_, **__: 0)
+
+
+def gfs2_on(machine, kind, *caches):
+    """Make the disk a device of device-mapper over disks with these write caches."""
+    machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
+    paths = {f"slaves__sd{number}__queue__write_cache": cache for number, cache in enumerate(caches)}
+    machine.attributes(dm__uuid=f"{kind}-36001405", **paths)
+
+
+@pytest.mark.parametrize(
+    ("kind", "second_cache", "added", "with_barriers", "without"),
+    [
+        ("mpath", "write through", True, ["turn barriers"], []),
+        ("mpath", "write back", False, ["make sure"], ["unless that"]),
+        ("mpath", "", False, ["make sure"], ["unless that"]),
+        ("CRYPT", "write through", False, [], []),
+    ],
+)
+def test_barriers_are_turned_off_on_multipath_only_without_a_volatile_cache(
+    machine, kind, second_cache, added, with_barriers, without
+):
+    def advice(*options):
+        lines = check_barriers([replace(machine.line(), source=machine.device, options=options)])
+        return [" ".join(line.do.split()[:2]) for line in lines]
+
+    gfs2_on(machine, kind, "write through", second_cache)
+    code, output = machine.run("--yes")
+    assert (code, "barrier" in machine.line().options, "in spite of its name" in output) == (0, added, added), output
+    assert (advice("rw"), advice("rw", "nobarrier"), advice("ro")) == (with_barriers, without, [])
+
+
+@pytest.mark.parametrize(
+    ("in_fstab", "mounted", "flags", "remounts"),
+    [
+        ("noatime", "rw", (), ["remount,barrier"]),
+        ("noatime", "nobarrier", (), []),
+        ("nobarrier", "rw", (), []),
+        ("barrier", "nobarrier", ("--errors-panic",), ["remount,errors=panic,barrier"]),
+    ],
+)
+def test_a_remount_turns_barriers_off_and_never_on(machine, monkeypatch, in_fstab, mounted, flags, remounts):
+    gfs2_on(machine, "mpath", "write through")
+    machine.fstab.write_text(f"{machine.device} {machine.point} gfs2 {in_fstab} 0 0\n")
+    machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
+    monkeypatch.setattr(table, "MOUNTS", machine.home / "mounts")
+    table.MOUNTS.write_text(f"{machine.device} {machine.point} gfs2 {mounted} 0 0\n")
+    script(machine.home / "bin/mount", f'echo "$4" >>{machine.home}/calls')
+    assert machine.run(*flags, "--yes")[0] == 0
+    assert [call for call in machine.calls() if call.startswith("remount")] == remounts
+    assert ("barrier" in machine.line().options) == (in_fstab != "nobarrier")
 
 
 def test_errors_panic_is_offered_with_its_price_and_applied_only_on_request(machine, monkeypatch):

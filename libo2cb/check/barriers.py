@@ -1,0 +1,68 @@
+"""Where GFS2 is safer without barriers. For `check` and `setup volume`.
+
+With barriers GFS2 sends a commit record without waiting for the blocks that it commits. On multipath the record can
+overtake them, and a failure of the node then leaves a journal with a gap. Without barriers GFS2 waits, but does not
+flush the disk's cache. That costs no safety on a disk without a volatile cache: the kernel sends it no flush anyway.
+"""
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from libo2cb.kernel import block
+from libo2cb.status.check_line import CheckLine, note
+from libo2cb.status.human import some
+from libo2cb.volumes import table
+from libo2cb.volumes.fstab import FstabLine
+
+TURN_OFF: Final = "barrier"
+"""gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps its default, and `check` says so."""
+WHY: Final = (
+    f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order"
+    " on multipath. This disk reports no volatile write cache; remove the option before you enable one."
+)
+_SHOWN_IF_OFF: Final = "nobarrier"
+_MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/gfs2.md"
+
+
+def are_off(mount: FstabLine) -> bool:
+    """Whether a mount has no barriers. The kernel's table of mounts has the word the right way round."""
+    return _SHOWN_IF_OFF in mount.options
+
+
+def should_turn_off(device: Path, entry: FstabLine | None) -> bool:
+    """Whether a setup adds the option. It leaves the operator's own choice alone, and never rewrites a mount unit."""
+    is_open = entry is None or (not entry.unit and {TURN_OFF, _SHOWN_IF_OFF}.isdisjoint(entry.options))
+    return is_open and _on_multipath(device) and not _may_lose_its_cache(device)
+
+
+def _on_multipath(device: Path) -> bool:
+    return block.attribute(device, "dm/uuid").startswith("mpath-") or any(map(_on_multipath, block.below(device)))
+
+
+def _may_lose_its_cache(device: Path) -> bool:
+    return any(block.attribute(leaf, "queue/write_cache") != "write through" for leaf in block.leaves(device))
+
+
+def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
+    """What can go wrong with this mount, and what to do."""
+    volatile = _may_lose_its_cache(device)
+    if are_off(mount):
+        what = "GFS2 has no barriers, and the disk reports a volatile write cache"
+        return (what, "unless that cache survives a power loss, turn it off on the array") if volatile else None
+    if not _on_multipath(device):
+        return None
+    what = "GFS2 has barriers on multipath, so a node's failure can damage its journal"
+    first = "make sure that the array's write cache is off or survives a power loss; then " * volatile
+    return what, f"{first}turn barriers off as {_MANUAL} describes"
+
+
+def check_barriers(mounts: Iterable[FstabLine]) -> Iterator[CheckLine]:
+    """One note for each risk. Only mounts count, because the meaning of the option in fstab depends on the kernel."""
+    points: dict[tuple[str, str], list[str]] = {}
+    for mount in mounts:
+        device = table.device_of(mount.source) if mount.fstype == "gfs2" and "ro" not in mount.options else None
+        if device and (risk := _risk(mount, device)):
+            points.setdefault(risk, []).append(mount.mount_point)
+    for (what, do), affected in points.items():
+        yield note("volumes", f"{some(affected)}: {what}", do)
