@@ -50,6 +50,7 @@ def _options() -> argparse.Namespace:
     add("--play", nargs="+", choices=rounds.ROUNDS, default=(), metavar="ROUND", help="exactly these, in this order")
     add("--quotas", action="store_true", help=f"end once the release's quotas are met; first play that of {uml.STABLE}")
     add("--no-panic", action="store_true", help="mount GFS2 without errors=panic, also with reservations")
+    add("--barriers", action="store_true", help="mount GFS2 with barriers, also on multipath")
     add("--rounds", type=int, default=ROUNDS, help=f"of each series ({ROUNDS})")
     add("--ledger", type=Path, default=ledger.LEDGER)
     add("--publish", action="store_true", help="run nothing, but put the results into the manual and the README")
@@ -58,6 +59,7 @@ def _options() -> argparse.Namespace:
 
 def _repeat_command(plan: Plan, names: list[str]) -> str:
     words = ["--repeat", plan.seed, "--suite", plan.suite, "--nodes", plan.nodes, "--methods", plan.method]
+    words += ["--barriers"] * (plan.paths > 1 and plan.barriers)
     words += [*["--no-panic"] * (plan.reservations and not plan.panics), "--play", *names]
     return f"python -m tests.failures {shlex.join(map(str, words))}"
 
@@ -93,7 +95,7 @@ def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tu
     quotas = coverage.quotas(records)
     suite = uml.STABLE if options.quotas and not quotas[coverage.STABLE_KERNEL].met else options.suite
     plan = draw(seed, suite, options.nodes, options.methods)
-    plan = replace(plan, panics=plan.panics and not options.no_panic)
+    plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=plan.barriers or options.barriers)
     if options.play:
         return plan, [name for name in options.play if rounds.ROUNDS[name].fits(plan)]
     before, lacking = coverage.played(records) + Counter(begun), not quotas[coverage.RUNNING].met

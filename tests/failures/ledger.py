@@ -69,6 +69,7 @@ class SeriesRecord:
     detection: float = 0.0
     fence: float = 0.0
     panics: bool = False
+    barriers: bool = True
 
     @property
     def played(self) -> list[RoundRecord]:

@@ -36,6 +36,7 @@ class Plan:
         label: the cluster stack of the OCFS2 volumes.
         agents: the release of Debian whose fence_scsi and fence_mpath run.
         panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
+        barriers: GFS2 uses them. On multipath they are off, as the manual advises: the lab's target loses no cache.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
         timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
@@ -51,6 +52,7 @@ class Plan:
     label: str = "pcmk"
     agents: int = 13
     panics: bool = False
+    barriers: bool = True
     token: int = TOKEN
     fencing: str = ""
     timeouts: str = ""
@@ -97,4 +99,5 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         agents=chance.choice((12, 13)),
         timeouts="stuck = 30",  # the shortest, which is the most likely to cost a healthy node
         panics=method in ("scsi", "mpath"),
+        barriers=method != "mpath",
     )

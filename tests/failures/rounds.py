@@ -13,6 +13,7 @@ from typing import Final
 
 from tests.failures.checker import Checker
 from tests.failures.cluster import Boot, Cluster
+from tests.failures.gfs2_journal import has_a_gap
 from tests.failures.plan import Plan
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
@@ -281,6 +282,20 @@ def loss_of_a_path(context: RoundContext) -> None:
     context.cluster.target.cut(context.cluster.members, context.chance.randint(1, context.plan.paths))
     context.checker.await_writes(context.nodes)
     context.power_off(context.nodes[0])
+
+
+@_round(lambda plan: plan.paths > 1, family=Family.STORAGE)
+def failure_during_a_failover(context: RoundContext) -> None:
+    """Some of its writes are still waiting on a lost path, and later ones have reached the disk over the other."""
+    cluster, boot = context.cluster, context.nodes[0]
+    jobs = cluster.workload.begin_busy_counters(boot.guest, 2)
+    cluster.until("the counters run", lambda: all(len(job.promises()) > 2 for job in jobs))
+    cluster.target.cut([boot.number], context.chance.randint(1, context.plan.paths))
+    context.nap(0.5, 1)
+    context.power_off(boot)
+    # Only some gaps damage the data, depending on what those blocks held before.
+    if "gfs2" in context.plan.filesystems and any(has_a_gap(disk.image) for disk in cluster.disks):
+        context.checker.find("journal gap", f"a commit record of n{boot.number} has overtaken its transaction")
 
 
 @_round(lambda plan: plan.sbd_disks, weight=2, family=Family.HANG)

@@ -223,4 +223,5 @@ def run(
             detection=round(plan.detection, 1),
             fence=series.fence_seconds,
             panics=plan.panics,
+            barriers=plan.barriers,
         )

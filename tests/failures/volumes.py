@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from libo2cb.check import barriers
 from tests.failures.plan import Plan
 from tests.real.vm.lab.corosync import NAME
 
@@ -43,17 +44,19 @@ until lvmlockctl --info; do sleep 0.5; done
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A filesystem, its device and its mount point; and whether it has errors=panic if it is GFS2."""
+    """A filesystem, its device and its mount point; for GFS2 also whether it has errors=panic, and barriers."""
 
     filesystem: str
     device: str
     point: str
     panics: bool = False
+    barriers: bool = True
 
     @property
     def options(self) -> str:
         """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
-        own = ",localalloc=4" if self.filesystem == "ocfs2" else ",errors=panic" * self.panics
+        of_gfs2 = ",errors=panic" * self.panics + f",{barriers.TURN_OFF}" * (not self.barriers)
+        own = ",localalloc=4" if self.filesystem == "ocfs2" else of_gfs2
         return f"noatime,X-mount.mkdir{own}"
 
     @property
@@ -97,7 +100,13 @@ class Volumes:
         self._lvmlockd = _LVMLOCKD.format(disk=disks[0]) if plan.lvm else ""
         self.disks = disks
         self.all = [
-            Volume(filesystem, f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index], f"/mnt/{index}", plan.panics)
+            Volume(
+                filesystem,
+                f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index],
+                f"/mnt/{index}",
+                plan.panics,
+                plan.barriers,
+            )
             for index, filesystem in enumerate(plan.filesystems)
         ]
 
