@@ -3,7 +3,12 @@
 Examines the configuration, the kernel, corosync, the other nodes, fencing, the
 volumes and /etc/fstab. It changes nothing. Run it as root on every node.
 
-Exit status: 0 if no check fails, 2 otherwise.
+It compares each peer's nodelist and settings, and tests cluster.port in both
+directions with a single SYN. It finds two disks with one UUID, such as a LUN
+and its snapshot. The volumes in fstab and in mount units must be mounted, wait
+for the cluster, and run no fsck at boot.
+
+Exit status: 0 if no check fails, 2 if one does, 1 if it cannot run.
 """
 
 import argparse

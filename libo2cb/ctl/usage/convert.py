@@ -3,6 +3,10 @@
 For cluster.conf it prints corosync.conf, controld.toml and the steps of the
 migration. For dlm.conf it prints controld.toml, with a comment on each option,
 and names the options that have no equivalent. It changes nothing.
+
+For dlm.conf, run it as root while corosync runs, so that node ids become names.
+As for dlm_controld, the last line of a setting counts, and the first `connect`
+of a node.
 """
 
 import argparse

@@ -4,6 +4,13 @@ Prepares the disk if it is blank, writes /etc/default/sbd and a unit for sbd,
 starts sbd, adds one device table for all nodes to controld.toml, and restarts
 the daemons. It shows its changes and asks first, and never overwrites a disk
 that holds data. Run it on every node, one after the other, while corosync runs.
+
+An sbd disk is kept, unless its time-outs are unsafe. sbd's use of Pacemaker is
+turned off. At boot sbd starts msgwait late, and corosync after it. Options in
+SBD_OPTS that override this are removed, such as -P, -T, -w and -d.
+
+/etc/systemd/system/sbd.service replaces Debian's unit. That one stops sbd with
+corosync, after which a node with mounts could not be fenced.
 """
 
 import argparse

@@ -4,6 +4,15 @@ Run it on one node that has the filesystem mounted. It extends the logical
 volume, has every node refresh it, and then grows the filesystem. Without -L or
 -l it grows the filesystem to the logical volume's current size. For any other
 device, enlarge it, rescan it on every node, and then give --rescanned.
+
+The filesystem grows only if every node confirms the new size. A node refuses
+while it has 16 refreshes queued.
+
+A mounted OCFS2 cannot grow past 16 TiB. Nor can it grow from exactly 4, 16, 64,
+256 or 1024 GiB, where a backup superblock belongs, so those sizes are avoided.
+To grow it unmounted, run tunefs.ocfs2 with --fs-features=nobackup-super, then
+with -S, and then with --fs-features=backup-super. -S alone leaves the new
+backup superblocks unreserved, and this command refuses such a volume.
 """
 
 import argparse

@@ -9,6 +9,13 @@ lock recovery and journal replay. "-" marks a phase that the logs do not show.
 Detection is dated by corosync's log and lock recovery by the kernel's. Both
 are in the journal. Without the kernel's log, lock recovery counts only until
 every node has started it.
+
+The fence includes delays, retries and the wait for an operator. The phase
+"waiting" is a stop that ends without a fence, or with this node's own.
+
+Problems of the kernel and other stops of 5 s or more are listed too. The
+failure of a node with nothing mounted is not. log.level must be info or debug,
+and the lines of corosync and the kernel need an ISO 8601 or Unix time.
 """
 
 import argparse

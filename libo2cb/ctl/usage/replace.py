@@ -1,7 +1,10 @@
-"""Make the daemons exit for an update or a new configuration, keeping all mounts.
+"""Restart the daemons after an update or a change, keeping all mounts.
 
-The daemons leave their state in the kernel, and the next ones take it over.
-Under systemd the next ones are started automatically.
+This is how a change of controld.toml takes effect. If the daemons could not
+start with that file, it refuses, and the old ones keep running.
+
+Under systemd the new daemons start by themselves. Otherwise start them at once:
+the volumes are frozen meanwhile, and after timeouts.grace the node is fenced.
 """
 
 import argparse

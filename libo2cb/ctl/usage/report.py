@@ -6,6 +6,10 @@ answer in time is noted in index.txt and skipped. Run it as root on each node.
 
 Passwords and keys are left out or masked. Host names, addresses, and the names
 of disks and mount points are not.
+
+Secrets files and corosync's key are never included. The arguments of a fence
+command, unknown keys, and the options of fence agents other than addresses,
+plugs and timeouts become REDACTED, in the logs too.
 """
 
 import argparse

@@ -5,7 +5,17 @@ that all nodes see, or a logical volume in a shared volume group. It shows its
 changes and asks first, and can be repeated. Run it on every node, one after the
 other; for a new disk, add --format on the first.
 
---format takes only a blank disk. There is no option to overwrite one.
+An existing line in fstab is made to wait for the cluster, and loses noauto. An
+existing mount unit is enabled, but never rewritten. One that would not work, or
+would break another mount, is refused before the format.
+
+--format takes only a blank disk: one that is not in use, has no signature, and
+has zeros in its first and last 16 MiB. There is no option to overwrite one. The
+volume gets a label of its own, and the cluster stack of the other volumes, or
+else cman. With 512 MiB or more for each slot, it is laid out for disk images.
+
+The disk is read again under a cluster lock, so two nodes cannot both format it.
+Only SIGKILL interrupts the format; then run `dlm_tool leave ocfs2_setup`.
 
 Exit status: 0 on success, 1 on an error, 2 if the volume is mounted but the
 check has failed.

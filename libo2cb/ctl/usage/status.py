@@ -1,5 +1,15 @@
 """Show whether I/O can proceed on this node; if not, why, and what to do.
 
+With --details, CHANGE has each condition of a volume's restart, with OK or
+WAIT. ENTRY compares a node's entry in the kernel with the nodelist, REFS counts
+the volumes that refer to it, and QUEUE says what its change waits for. "signals
+refused" counts attempts to end a daemon that was needed, and "protocol
+violations" counts bad messages.
+
+For one VOLUME, the first line is "UUID: N refs", as in ocfs2-tools; it counts
+references taken by hand. --count asks the kernel if the daemon does not answer.
+--watch redraws in place if the Python package rich is installed.
+
 Exit status: 0 healthy, 1 a change is in progress, 2 I/O is stopped or action
 is needed, 3 a daemon does not answer.
 """
