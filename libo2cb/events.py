@@ -1,8 +1,9 @@
 """The events that the daemons log. They are an interface: status, tests and the invariant checks read them.
 
-Each log line has time, boot, node, daemon, incarnation and event, plus the fields listed here. A group is identified by
-`fs` (its UUID), a node's boot by `life` ("NUMBER/BOOTID"), a START as "RING#COUNT", and a membership change by its
-hash.
+Each log line has time (UTC), level, node, daemon and event, plus the fields listed here. The JSON format adds `mono`
+(monotonic nanoseconds), `boot` (the boot id) and `incarnation` (this run of the daemon). A group is identified by `fs`
+(its UUID), a node's boot by `life` ("NUMBER/BOOTID" or "NUMBER/unknown"), a START as "RING#COUNT", and a membership
+change by its hash.
 """
 
 from enum import StrEnum

@@ -1,6 +1,15 @@
 """ocfs2_controld: manages this node's mount groups and their members. A pure state machine in a thin event loop.
 
 controller.py is the step function, and runtime/daemon.py the loop. Each subpackage's docstring says where to start.
+
+    runtime/   the event loop, sockets and threads
+    drivers/   what dlm and links do differently, behind core/driver.py
+    plugins/   POSIX locks, SCSI reservations, kernel health, stuck nodes, dlm_tool
+    group/     membership changes, STOP and START
+    mount/     checks MOUNT, MRESULT and UNMOUNT; the driver decides when to answer
+    fence/     who fences whom, and when
+    status/    the reasons of waits, and the report
+    core/      state, events, actions and the replicated table
 """
 
 from libo2cb import moved as _moved  # noqa: F401 (makes the old names of modules known)

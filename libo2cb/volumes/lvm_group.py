@@ -1,4 +1,9 @@
-"""`python -m libo2cb.volumes.lvm_group`: the logical volumes of ocfs2-lvm@GROUP.service, for the script lvm-group."""
+"""`python -m libo2cb.volumes.lvm_group`: the logical volumes of ocfs2-lvm@GROUP.service, for the script lvm-group.
+
+A volume that cannot be activated, because it is exclusive elsewhere or its disk is missing, holds up no other. It is
+retried every five seconds while a mount lacks its device. One that is active keeps its lock, unless it is a cluster
+volume. A stop of the unit deactivates only its own volumes; a shutdown deactivates all.
+"""
 
 import argparse
 import sys

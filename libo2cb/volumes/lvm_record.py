@@ -1,6 +1,8 @@
 """The logical volumes that a node goes on activating because a release up to 0.2 did, in a file for each group.
 
 A group that has a file has been migrated, even if the file lists nothing.
+
+If the update could not make the record, the unit makes it when it next stops.
 """
 
 from collections.abc import Iterable

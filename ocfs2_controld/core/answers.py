@@ -1,4 +1,15 @@
-"""How long the members may take to answer, and whether one that is overdue may be expelled. Pure."""
+"""How long the members may take to answer, and whether one that is overdue may be expelled. Pure.
+
+A member is expelled from the view if it owes an answer for the grace time, or sends a message that cannot be parsed.
+One that reports a slow call to its kernel gets 150 s more. One whose vote is needed for quorum is not expelled for
+silence.
+
+Members with a table accept an expulsion only from one of themselves. If none of them answers, a daemon without a table
+continues alone, and starts over when one does; with a mount it fences or expels that one instead.
+
+A node that has to leave is evicted from corosync after two seconds, so that nobody waits for its state, provided that a
+majority of the configured nodes remains.
+"""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,8 @@
-"""What each minor version of the group protocol can do. A membership change uses the lowest among its members."""
+"""What each minor version of the group protocol can do. A membership change uses the lowest among its members.
+
+Besides these, 1.2 added the join acknowledgement, so the dlm driver needs at least that. In 1.4 fence agents are
+announced, and two nodes wait for each other's fence calls. In 1.5 running fence calls are stated.
+"""
 
 from dataclasses import field, fields
 from functools import lru_cache

@@ -17,4 +17,22 @@ before a join.
     joins.py     tests that port before a join
     monitor.py   schedules samples and probes
     plugin.py    shares the problems with the other nodes, and reports them
+
+It shares these problems on a CPG group of its own. problems.py says how long each must last.
+
+    disk_failed       direct reads of a mounted device fail, or the device has been removed
+    disk_stalled      such a read waits, or writes are in flight and no write, discard or flush completes
+    port_blocked      a member's DLM port accepts no SYN at its address in configfs, while corosync reaches it
+    connection_dead   the DLM's connection retransmits, while the port answers
+    node_silent       the port does not answer, and corosync delivers nothing either
+    recovery_stuck    the kernel's lock recovery does not finish
+    replay_failed     OCFS2 keeps logging that its replay of a journal has failed
+    replay_stuck      a journal replay does not finish
+    slot_lost         the daemon keeps a GFS2 volume stopped
+    journal_skipped   GFS2 has logged `recover_slot jid -2`
+    journal_aborted   OCFS2 has logged that its journal was aborted
+    filesystem_error  OCFS2 has found corruption
+    withdrawn         GFS2 has withdrawn
+
+The time of a finished replay comes from polling, and can be a second short.
 """
