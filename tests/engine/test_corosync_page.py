@@ -1,4 +1,4 @@
-"""Checks what docs/corosync.md says about the four libraries, with one program on n1 of three nodes."""
+"""Checks what libo2cb/engine/corosync/README.md says of the four libraries, with one program on n1 of three nodes."""
 
 import os
 import subprocess

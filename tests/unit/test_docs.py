@@ -35,6 +35,7 @@ from tests.support.manual import (
 )
 
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "tests" / "README.md", *sorted(DOCS.glob("*.md"))]
+PAGES.append(ROOT / "libo2cb/engine/corosync/README.md")
 PACKAGES = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 
 

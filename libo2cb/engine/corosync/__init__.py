@@ -20,5 +20,5 @@
     membership.py     MembershipPort
     channel.py        ChannelPort
 
-docs/corosync.md describes how each call and callback actually behaves.
+README.md in this directory describes how each call and callback actually behaves.
 """
