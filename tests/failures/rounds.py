@@ -13,7 +13,6 @@ from typing import Final
 
 from tests.failures.checker import Checker
 from tests.failures.cluster import Boot, Cluster
-from tests.failures.gfs2_journal import has_a_gap
 from tests.failures.plan import Plan
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
@@ -293,9 +292,6 @@ def failure_during_a_failover(context: RoundContext) -> None:
     cluster.target.cut([boot.number], context.chance.randint(1, context.plan.paths))
     context.nap(0.5, 1)
     context.power_off(boot)
-    # Only some gaps damage the data, depending on what those blocks held before.
-    if "gfs2" in context.plan.filesystems and any(has_a_gap(disk.image) for disk in cluster.disks):
-        context.checker.find("journal gap", f"a commit record of n{boot.number} has overtaken its transaction")
 
 
 @_round(lambda plan: plan.sbd_disks, weight=2, family=Family.HANG)

@@ -10,6 +10,7 @@ from contextlib import suppress
 
 import pytest
 
+from libo2cb.check import barriers
 from tests.failures.volumes import PACKAGES
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.guest import GuestDied
@@ -75,16 +76,20 @@ def test_fsync_acknowledges_a_refused_commit_unless_errors_is_panic(suite):
         assert (acknowledged, PANIC in console, content) == (False, True, "old")
 
 
-def test_a_commit_record_reaches_the_disk_before_its_transaction():
+@pytest.mark.parametrize(("option", "overtakes"), [("rw", True), (barriers.TURN_OFF, False)])
+def test_with_barriers_a_commit_record_reaches_the_disk_before_its_transaction(option, overtakes):
     """A further fault: log_write_header does not wait for the blocks that it commits. Here they never arrive."""
     rig = Rig(1, volumes=0, blank=1, control="nobody", packages=("gfs2-utils", "dmsetup", "libdevmapper1.02.1"))
     slow_writes = "delay /dev/vda {0} 0 /dev/vda {0} 3600000 /dev/vda {0} 0"
+    # Only the held write is left in flight once the writer sleeps, and the disk below is idle.
+    settled = "grep -qs log_flush_wait /proc/$(pidof dd)/stack && grep -qx ' *0 *0' /sys/block/vda/inflight"
     with stock(rig) as cluster:
         cluster.run(1, "modprobe dm_delay").check()
-        commit = mount_with_a_fault(cluster, "rw", range(-2, 0), slow_writes)
+        commit = mount_with_a_fault(cluster, option, range(-2, 0), slow_writes)
         cluster.begin(1, "dd if=/dev/zero of=/mnt/0/file bs=3 count=1 conv=notrunc,fsync", "write")
-        cluster.until("the record is on the disk", lambda: next_commit_sector(cluster.disks[0].image) > commit, 60)
+        cluster.until("the commit waits", lambda: cluster.run(1, settled).code == 0)
         assert "delay 0 1 0" in cluster.run(1, "dmsetup status lun").check(), "one write is still held back"
+        assert (next_commit_sector(cluster.disks[0].image) > commit) == overtakes
         cluster.power_off(1)
 
 
