@@ -1,9 +1,10 @@
-"""How `pytest -n` distributes tests: all tests of a file go to one worker, in order.
+"""What holds for all tests, and how `pytest -n` distributes them: all tests of a file go to one worker, in order.
 
 A file's shared fixtures, such as a lab with its daemons, are therefore built once. The slowest folders are scheduled
 first, so that no worker is still busy long after the others have finished.
 """
 
+import signal
 from collections.abc import Generator
 from typing import Final
 
@@ -20,6 +21,24 @@ FIRST: Final = (
 """Folders, in this order; the others follow as they are collected."""
 FAILED: Final = pytest.StashKey[bool]()
 """Whether the test itself has failed."""
+
+
+def _untime_hypothesis() -> None:
+    from hypothesis import HealthCheck, settings  # noqa: PLC0415 (slow in an emulated guest, which runs without it)
+
+    unhurried = {*settings.default.suppress_health_check, HealthCheck.too_slow}
+    settings.register_profile("untimed", settings.default, deadline=None, suppress_health_check=list(unhurried))
+    settings.load_profile("untimed")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """No result may depend on the machine's speed, or on the signals that nohup or a background shell ignores."""
+    if config.pluginmanager.has_plugin("hypothesispytest"):
+        _untime_hypothesis()
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    for number in (signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(number) is signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)  # unlike SIG_IGN, a handler is not inherited by programs
 
 
 def _place(item: pytest.Item) -> int:
