@@ -404,7 +404,7 @@ class StockCluster(Cluster):
         clean = (
             done.returncode == 0
             and "All passes succeeded" in done.stdout
-            and not re.search(r"\[[A-Z_]+\]", done.stdout)
+            and not re.search(r"\[[A-Z_]+\]|Skipping journal replay", done.stdout)
         )
         assert clean, f"fsck.ocfs2: {done.returncode}\n{done.stdout[:3000]}{done.stderr[:1000]}"
 
