@@ -4,6 +4,7 @@
 # make test    every part once, in about 15 minutes; as root on Debian it installs what it needs, and asks first
 # make long    what takes longer: 15 to 40 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
+# make apart   all tests outside CI for MINUTES (60), the longest unrun first, and records which passed: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
 # make bench   timings beside their floor, as JSON: more than an hour
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
@@ -14,7 +15,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: demo demo-kernel kernel test long check bench deb test-deb proofs failures clean venv lint system
+.PHONY: demo demo-kernel kernel test long check bench deb test-deb proofs apart failures clean venv lint system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -69,6 +70,8 @@ lint: $(STAMP)
 	$(BIN)/mypy
 
 check: lint
+	@echo 'Checking that the tests outside CI can be set up'
+	@plan=$$($(BIN)/pytest -q -m apart --setup-plan) || { sed -n '/^=.* ERRORS =/,$$p' <<<"$$plan"; exit 1; }
 	$(PYTEST) -m '(not slow and not process and not long and not apart) or short' \
 	  $(wildcard tests/unit tests/kernel tests/engine tests/transcripts tests/simulation tests/search tests/mutation tests/process)
 
@@ -90,6 +93,9 @@ long: system kernel
 
 proofs: $(STAMP)
 	$(BIN)/pytest -m apart tests/simulation tests/search tests/mutation tests/process/test_soak.py
+
+apart: system kernel
+	@$(BIN)/python -m tests.apart $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
 
 failures: system $(STAMP)
 	@$(BIN)/python -m tests.failures $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)

@@ -1,0 +1,1 @@
+"""Runs the tests that CI leaves out, and keeps the record of their last runs."""
