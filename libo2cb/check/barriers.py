@@ -16,7 +16,7 @@ from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
 
 TURN_OFF: Final = "barrier"
-"""gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps its default, and `check` says so."""
+"""gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps barriers, and `check` says so."""
 WHY: Final = (
     f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order"
     " on multipath. This disk reports no volatile write cache; remove the option before you enable one."

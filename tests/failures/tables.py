@@ -91,7 +91,7 @@ def tables(records: Sequence[SeriesRecord]) -> str:
     parts = (
         f"{summary(records)}\n",
         _markdown(outcomes, _families(records) if records else ()),
-        _markdown(("Rounds", "Played", "Goal"), ((name, *it) for name, it in coverage.quotas(records).items())),
+        _markdown(("Rounds", "Played"), ((name, it.played) for name, it in coverage.quotas(records).items())),
         _markdown(("Method", "Rounds", "Detection", "Fence", "Median pause", "Longest pause"), _pauses(records)),
         _markdown((f"Over {MARGIN} s beyond those times", "Rounds", "By at most", "Why"), _long_pauses(records)),
     )

@@ -7,7 +7,8 @@ other; for a new disk, add --format on the first.
 
 An existing line in fstab is made to wait for the cluster, and loses noauto. An
 existing mount unit is enabled, but never rewritten. One that would not work, or
-would break another mount, is refused before the format.
+would break another mount, is refused before the format. GFS2 on multipath gets
+an option that turns barriers off, if the disk has no volatile write cache.
 
 --format takes only a blank disk: one that is not in use, has no signature, and
 has zeros in its first and last 16 MiB. There is no option to overwrite one. The

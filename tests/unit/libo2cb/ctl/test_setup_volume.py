@@ -186,7 +186,7 @@ def gfs2_on(machine, kind, *caches):
     ],
 )
 def test_barriers_are_turned_off_on_multipath_only_without_a_volatile_cache(
-    machine, kind, second_cache, added, with_barriers, without
+    machine, *, kind, second_cache, added, with_barriers, without
 ):
     def advice(*options):
         lines = check_barriers([replace(machine.line(), source=machine.device, options=options)])
@@ -207,7 +207,7 @@ def test_barriers_are_turned_off_on_multipath_only_without_a_volatile_cache(
         ("barrier", "nobarrier", ("--errors-panic",), ["remount,errors=panic,barrier"]),
     ],
 )
-def test_a_remount_turns_barriers_off_and_never_on(machine, monkeypatch, in_fstab, mounted, flags, remounts):
+def test_a_remount_turns_barriers_off_and_never_on(machine, monkeypatch, *, in_fstab, mounted, flags, remounts):
     gfs2_on(machine, "mpath", "write through")
     machine.fstab.write_text(f"{machine.device} {machine.point} gfs2 {in_fstab} 0 0\n")
     machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
