@@ -23,6 +23,7 @@ class RoundRecord(NamedTuple):
         pause: the longest of a writer on a node that outlived the round, in seconds; None if there was no such node.
         victim_ran: a node died whose power the round had not cut.
         held: a GFS2 volume was kept stopped, and the lab has reset its nodes as status asked.
+        agent: the seconds that the longest fence call of a node that outlived the round took; 0 if none is known.
     """
 
     name: str
@@ -32,6 +33,7 @@ class RoundRecord(NamedTuple):
     pause: float | None = None
     victim_ran: bool = False
     held: bool = False
+    agent: float = 0.0
 
     @property
     def is_round(self) -> bool:

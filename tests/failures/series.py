@@ -17,6 +17,7 @@ from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
 from tests.failures.workload import FILES, LOCKS
 from tests.real.vm.lab import uml
+from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pool import VmLab
 
@@ -60,6 +61,7 @@ class Series:
         checker, began, before, ended = self.checker, time.monotonic(), len(self.checker.findings), False
         checker.starved, spoiled, self._most, self._held = "", "", None, False
         boots = self.cluster.running
+        calls = [(boot, len(self._fence_calls(boot))) for boot in boots]
         try:
             play()
             ended = True
@@ -86,7 +88,8 @@ class Series:
             [text.partition("\n")[0][:160] for text in texts],
             any(not it.unplugged and it in boots for it in died),
         )
-        self.records.append(RoundRecord(name, len(died), outcome, brief, pause, ran, self._held))
+        agent = max((it for boot, old in calls if boot.lives for it in self._fence_calls(boot)[old:]), default=0.0)
+        self.records.append(RoundRecord(name, len(died), outcome, brief, pause, ran, self._held, agent))
         if outcome != "passed":
             self.cluster.keep(self._logs)
             texts.append(f"logs: {self._logs}")
@@ -94,6 +97,10 @@ class Series:
         lines = (f"{name}: {outcome}, {len(died)} died, {time.monotonic() - began:.0f} s{paused}", *texts, *notes[:3])
         self._log("\n    ".join(lines))
         return ended
+
+    def _fence_calls(self, boot: Boot) -> list[float]:
+        """The seconds of each that a running node has made."""
+        return [round(line.get("seconds", 0.0), 1) for line in self.cluster.lines(boot.number, OCFS2, "fence_answered")]
 
     @staticmethod
     def _save_state(boot: Boot) -> None:

@@ -19,6 +19,8 @@ README: Final = SOURCE / "README.md"
 MARGIN: Final = 10
 """Seconds by which a pause may exceed the configured times without an explanation."""
 UNEXPLAINED: Final = "**Not explained yet.**"
+SLOW_AGENT: Final = "The fence agent itself took that much longer."
+_BY_SERIES: Final = dict.fromkeys((3001, 3002, 3200), "Four clusters shared two processors. The agent was not timed.")
 _PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
 _AROUND: Final = "Start of a series, and its fsck"
 
@@ -63,15 +65,23 @@ def _pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
             yield title, len(pauses), *configured, f"{median(pauses):.0f} s", f"{max(pauses):.0f} s"
 
 
+def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
+    if played.name in ROUNDS and ROUNDS[played.name].prolonged:
+        return ROUNDS[played.name].prolonged
+    configured = 0 if record.method.startswith("sbd") else record.fence  # msgwait passes within the call
+    if played.pause - record.detection - configured - played.agent <= MARGIN:
+        return SLOW_AGENT
+    return _BY_SERIES.get(record.seed, UNEXPLAINED)
+
+
 def _long_pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
     excesses = defaultdict(list)
     for record in records:
         for each in record.played:
             if (excess := (each.pause or 0) - record.detection - record.fence) > MARGIN:
-                excesses[each.name].append((excess, record.seed))
-    for name, found in sorted(excesses.items()):
-        why = ROUNDS[name].prolonged if name in ROUNDS else ""
-        yield f"`{name}`", len(found), "{:.0f} s (seed {})".format(*max(found)), why or UNEXPLAINED
+                excesses[each.name, _why_prolonged(record, each)].append((excess, record.seed))
+    for (name, why), found in sorted(excesses.items()):
+        yield f"`{name}`", len(found), "{:.0f} s (seed {})".format(*max(found)), why
 
 
 def summary(records: Sequence[SeriesRecord]) -> str:
