@@ -134,12 +134,17 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
     assert set(page.read_text().splitlines()) >= {
         "| Partitions | 2 | 0 | 0 | 4 | 0 | 0 |",
         "| **All** | 2 | 2 | 2 | 6 | 0 | 2 |",
-        "| on a stable Debian's kernel | 2 | 50 |",
-        "| with a victim that was still running | 2 | 150 |",
+        "| on a stable Debian's kernel | 2 |",
+        "| with a victim that was still running | 2 |",
         "| sbd, one disk | 4 | 6.6 s | 35 s | 52 s | 60 s |",
         f"| `partition` | 2 | 18 s (seed 8) | {tables.UNEXPLAINED} |",
     }
     assert "| `pause` |" not in page.read_text()
+
+
+@pytest.mark.parametrize(("agent", "why"), [(50.0, tables.SLOW_AGENT), (36.0, tables.UNEXPLAINED)])
+def test_an_agent_explains_a_pause_only_by_its_time_beyond_msgwait(agent, why):
+    assert why in tables.tables([replace(SERIES, rounds=[ROUNDS[1]._replace(agent=agent)])])
 
 
 def test_the_committed_ledger_can_be_read():
