@@ -15,7 +15,7 @@ from libo2cb.status.reason import Reason
 from ocfs2_controld.core.events import Event, KernelFound, MountsRead
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Service
 from protocol.frozen import EMPTY, FrozenMap, frozen
-from protocol.group import Group, Leave, Withdraw
+from protocol.group import Group, GroupTable, Leave, Withdraw
 from protocol.identity import Life
 
 if TYPE_CHECKING:
@@ -109,6 +109,9 @@ class Driver(ABC):
 
     def ordering_reset(self, s: "Step") -> None:
         """The connection to o2cb_controld was made or lost, so no earlier request will be answered."""
+
+    def table_replaced(self, s: "Step", old: GroupTable) -> None:
+        """A membership change is complete, and its table has taken the place of this one."""
 
     # The end of each step, in this order.
 

@@ -34,7 +34,7 @@ from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import name_of, o2cb_wait, previous_boot_wait, title
 from protocol.frozen import replace
-from protocol.group import Group, Leave, Started, Withdraw
+from protocol.group import Group, GroupTable, Leave, Started, Withdraw
 from protocol.identity import Life
 from protocol.ordering import Forgotten
 
@@ -100,6 +100,10 @@ class DlmDriver(Driver):
     def ordering_reset(self, s: Step) -> None:
         """Drop the open FORGETs. Those that are still needed are sent again."""
         update(s.state, forgetting=frozenset())
+
+    def table_replaced(self, s: Step, old: GroupTable) -> None:
+        """Keep the failures that the new table has not heard of."""
+        recovery.keep_dropped(s, old)
 
     def before_groups(self, s: Step) -> None:
         """Mark changing lockspaces, which wait for each other, and advance the kernel's join, which waits for them."""

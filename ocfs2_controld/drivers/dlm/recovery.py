@@ -20,7 +20,7 @@ from ocfs2_controld.drivers.dlm.state import dlm_state, since_start, update
 from ocfs2_controld.group import node_locks
 from ocfs2_controld.group.kernel_calls import ask_kernel
 from protocol.frozen import replace
-from protocol.group import Group, Phase
+from protocol.group import Group, GroupTable, Phase
 from protocol.identity import UNKNOWN_BOOT, Life
 from protocol.ordering import Forget, Forgotten
 
@@ -35,6 +35,8 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
     if local.usage is not Usage.USED or g.phase is not Phase.RECOVER:
         return []
     lives = [x for x in g.lost if not x.unknown]
+    if dropped := since_start(local).dropped:
+        lives += [x for x in sorted(dropped.difference(lives)) if _co_member(state, x.node) is None]
     if since_start(local).inherited:
         found = since_start(local).inherited | since_start(local).unlinked
         nodes = {*found, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
@@ -42,6 +44,23 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
     # If another boot of the node shares a group with this node, `blocking_lockspace` has admitted it.
     # Nothing needs removing then, whatever a merged table says, and its link would keep the entry forever.
     return [x for x in lives if x.node != state.engine.local and _co_member(state, x.node) in (None, x)]
+
+
+def keep_dropped(s: Step, old: GroupTable) -> None:
+    """Remember the failed members that the old table knew, and the new one does not.
+
+    F runs on A and B. B dies while A is partitioned. C, whose new daemon has never heard of F, starts another volume,
+    so its table wins the merge. That lists B as unseen at most, but A's kernel still has to replay B's journal.
+    """
+    state = s.state
+    present = {each.life for each in state.present.values()}.difference(old.fenced)
+    for fs, local in state.locals.items():
+        before, g = old.groups.get(fs), state.group(fs)
+        if before is None or local.usage is not Usage.USED or g.phase is not Phase.RECOVER:
+            continue
+        unrecovered = () if local.started == before.start else (x for x in before.lost if not x.unknown)
+        if dropped := {*before.members, *unrecovered}.difference(present, g.members, g.lost):
+            s.local(fs).driver_state = replace(since_start(local), dropped=since_start(local).dropped | dropped)
 
 
 def _co_member(state: State, node: int) -> Life | None:

@@ -24,6 +24,7 @@ class SinceStart:
     Attributes:
         inherited: the nodes that it linked when this daemon found it, kept while its lost members are unknown.
         unlinked: the other nodes that had an entry then. One may be a former member that has left the nodelist.
+        dropped: its failed members that a merged table no longer lists.
         forgotten: boots whose entry o2cb_controld has removed for it.
         left_cleanly: the nodes, possibly including this one, whose leave is known not to be a GFS2 withdraw.
         delayed: the last START that was delayed.
@@ -31,6 +32,7 @@ class SinceStart:
 
     inherited: frozenset[int] = frozenset()
     unlinked: frozenset[int] = frozenset()
+    dropped: frozenset[Life] = frozenset()
     forgotten: frozenset[Life] = frozenset()
     left_cleanly: frozenset[int] = frozenset()
     delayed: DelayedStart | None = None
