@@ -356,6 +356,13 @@ OF_DLM = (
         "",
     ),
     Mutation(
+        "a-merged-table-drops-a-failure",
+        "invariant 19",
+        FORGETTING,
+        "since_start(local).dropped | dropped",
+        "frozenset()",
+    ),
+    Mutation(
         "only-a-table-knows-of-a-loss",
         "invariant 19, rule inherited",
         FORGETTING,

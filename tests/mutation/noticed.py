@@ -150,6 +150,7 @@ NOTICED: dict[str, str] = {
     "an-inherited-lockspace-is-reported-stopped": "transcript dlm/rule_found",
     "the-start-of-an-earlier-try": "transcript dlm/rule_withdrawn",
     "a-removed-nodes-entry-is-overlooked": "unit ocfs2_controld/fence/test_administration",
+    "a-merged-table-drops-a-failure": "transcript dlm/failure_that_the_winning_table_lacks",
     "only-a-table-knows-of-a-loss": "transcript dlm/rule_inherited",
     "a-current-member-is-to-be-forgotten": "transcript dlm/rule_settled",
     "a-fenced-node-that-returned-counts-as-left": "transcript dlm/rule_replay",

@@ -208,6 +208,9 @@ def _revive(run: Run | Replay, n: int) -> None:
         w.engine.start_engine(n)
     elif w.engine.question(n) is not None:
         run.faults.apply("engine asks", n)
+    own = [x.address for x in node.kernel.nodes if x.local and w.life(n) in w.moved]
+    if own and own[0] != w.engine.configured(n).address:
+        w.readdress(n, own[0])  # its daemon had read the old address, but made the entry only after the reload
     if node.o2cb is None:
         w.start_o2cb(n)
     if node.ocfs2 is None:
