@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.group.absent_nodes import Evidence, may_be_writing
 from protocol.frozen import frozen, replace
-from protocol.group import Claim, Group, GroupTable, Inside, Phase, StartName, Statement
+from protocol.group import NO_START, Claim, Group, GroupTable, Inside, Phase, StartName, Statement
 from protocol.group.features import Features
 from protocol.identity import UNKNOWN_BOOT, Life
 
@@ -124,6 +124,16 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
     return members, lost, away
 
 
+def _knows_its_members(g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: Facts) -> bool:
+    """Whether the entry goes back to a START that one of these members made, so that no unseen node can be a member.
+
+    B has F mounted, and is cut off. A has never seen it, fences it off the storage, and mounts. Later A doubts all
+    absent nodes again, so F waits for an unseen B. When B returns, its mount is stale all the same.
+    """
+    made_here = any(x in claims and claims[x].started >= g.made for x in members)
+    return known.features.starts_exclude_unseen and g.made != NO_START and made_here
+
+
 def _stale_claims(
     g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: Facts
 ) -> tuple[tuple[Life, ...], list[Life]]:
@@ -141,7 +151,8 @@ def _stale_claims(
         if known.is_out(x):
             out.append(x)
         elif claims[x].inside is Inside.MEMBER:
-            (unseen if Life(x.node, UNKNOWN_BOOT) in g.lost else out).append(x)
+            awaited = Life(x.node, UNKNOWN_BOOT) in g.lost and not _knows_its_members(g, claims, members, known)
+            (unseen if awaited else out).append(x)
     return tuple(out), unseen
 
 

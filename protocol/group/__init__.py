@@ -51,6 +51,7 @@ to the table, are used only in a change in which all members support it. In 1.5:
 - The target of a Statement's `calls` or `orphans` joins nothing. A FenceFailed for its present boot ends such a call.
 - The groups of an `unsure` member wait for its NotFenced, unless all other configured nodes list it as `unfenced`.
 - The groups of an `opaque` member wait for the fence of the absent nodes that nobody vouches for.
+- If all support it, the claim of an unseen node is stale once a member has made a START without it.
 """
 
 from protocol.group.codec import (

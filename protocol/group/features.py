@@ -41,6 +41,8 @@ class Features:
     """Slow gives its sender more time for a START."""
     self_check: bool = _since(5)
     """A running node is not taken for an unfenced one: NotFenced, attestations, and `opaque`."""
+    starts_exclude_unseen: bool = _since(5)
+    """An unseen node's mount is stale if a member has started the volume without it."""
 
 
 @lru_cache

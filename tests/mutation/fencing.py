@@ -168,6 +168,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "Hold(s.now, HoldCause.QUORUM",
     ),
     Mutation("a-node-lost-before-gets-more-time", "invariant 3", TIMING, " if not _left_a_quorum(state, node))", ")"),
+    Mutation("a-stale-mount-passes-for-unseen", "invariant 9", RECONCILE_GROUP, " and made_here", " and False"),
     Mutation("fence-now-without-quorum", "invariant 6", REQUESTS, "    if not state.has_quorum:", "    if False:"),
     Mutation("a-fenced-member-is-not-told", "invariant 9", COORDINATOR, "_expel_fenced(s, life, fence)", "pass"),
     Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ", Evict(life.node, why))", ")"),
