@@ -39,6 +39,11 @@ class RoundContext:
         self.most: int | None = None
         self._logged = {boot.number: len(cluster.lines(boot.number, OCFS2)) for boot in self.nodes}
 
+    def add(self, boot: Boot) -> None:
+        """Also follow a boot that this round has begun."""
+        self.nodes.append(boot)
+        self._logged[boot.number] = 0
+
     def nap(self, least: float, most: float) -> None:
         time.sleep(self.chance.uniform(least, most))
 
@@ -484,6 +489,7 @@ def update_from_the_last_release(context: RoundContext) -> None:
     cluster.in_background(boot, cluster.join)
     context.checker.await_writes([boot])
     cluster.run(boot.number, f"mv {config}.new {config}").check()
+    context.add(boot)  # it may be the one that fences
     if context.plan.nodes > 2:
         _during_a_failure(context)
     _replace_daemons(context, boot)
