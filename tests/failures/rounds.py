@@ -424,7 +424,7 @@ def crash_of_the_daemons_during_a_failure(context: RoundContext) -> None:
     _replace_daemons(context, _during_a_failure(context)[0], "KILL")
 
 
-@_round(lambda plan: plan.nodes > 2)
+@_round(lambda plan: plan.nodes > 2, prolonged="A daemon runs under strace, and is restarted during the recovery.")
 def crash_of_a_daemon_after_its_rmdir(context: RoundContext) -> None:
     """It has removed the failed node from a lockspace or from the kernel, and has not told anybody yet."""
     cluster, boot, daemon = context.cluster, context.nodes[1], context.chance.choice((O2CB, OCFS2))
