@@ -384,10 +384,12 @@ def declared_off_while_paused(cluster):
 
 @pytest.mark.parametrize("only_the_table_knows", [False, True])
 @pytest.mark.parametrize("restarted", [(), (1,), (1, 2)])
-def test_a_fenced_node_that_returns_before_the_recovery_has_ended_resets(restarted, only_the_table_knows):
+def test_a_fenced_node_that_returns_before_the_recovery_has_ended_resets(restarted, only_the_table_knows, monkeypatch):
     cluster = Cluster(2, Method.MANUAL)
     declared_off_while_paused(cluster)
     if only_the_table_knows:
+        # As beside a daemon of version 1.4, an earlier START decides nothing.
+        monkeypatch.setattr("ocfs2_controld.group.reconcile_group._knows_its_members", lambda *_: False)
         node = cluster.cluster.nodes[1]
         node.ocfs2 = replace(node.ocfs2, fencing=replace(node.ocfs2.fencing, fenced_boots=frozenset()))
     cluster.replace_daemons(*restarted)
