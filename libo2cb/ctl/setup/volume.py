@@ -137,11 +137,13 @@ def _remount(wanted: boot_entry.Wanted) -> list[Change]:
     mount = table.mounted().get(str(wanted.mount_point)) if wanted.panics or wanted.drops_barriers else None
     if mount is None:
         return []
-    options = [errors_panic.OPTION] if wanted.panics and not errors_panic.is_set(mount) else []
-    if not options and (barriers.are_off(mount) or not wanted.drops_barriers):
+    adds_panic = wanted.panics and not errors_panic.is_set(mount)
+    turns_barriers_off = wanted.drops_barriers and not barriers.are_off(mount)
+    if not (adds_panic or turns_barriers_off):
         return []
+    options = [errors_panic.OPTION] if adds_panic else []
     # mount passes the present options on, and the kernel would take their "nobarrier" for its opposite.
-    if wanted.drops_barriers or barriers.are_off(mount):
+    if turns_barriers_off or barriers.are_off(mount):
         options.append(barriers.TURN_OFF)
     # With the options of fstab, a volume that was made read-only by hand would become writable.
     words = ("mount", "--options-source", "mtab", "-o", ",".join(("remount", *options)), mount.mount_point)
