@@ -37,7 +37,7 @@ def should_turn_off(device: Path, entry: FstabLine | None) -> bool:
 
 
 def _on_multipath(device: Path) -> bool:
-    return block.attribute(device, "dm/uuid").startswith("mpath-") or any(map(_on_multipath, block.below(device)))
+    return block.is_multipath(device) or any(map(_on_multipath, block.below(device)))
 
 
 def _may_lose_its_cache(device: Path) -> bool:

@@ -10,6 +10,8 @@ from typing import Final
 
 BY_NAME: Final = Path("/sys/class/block")
 BY_NUMBER: Final = Path("/sys/dev/block")
+MULTIPATH_PREFIX: Final = "mpath-"
+"""Of the UUID that multipathd gives its devices."""
 
 
 def in_sysfs(path: str) -> Path | None:
@@ -47,6 +49,11 @@ def volume_group(device: Path) -> str:
     """The volume group of a logical volume; empty for any other device."""
     group = re.match(r"(?:[^-]|--)+", attribute(device, "dm/name"))  # LVM doubles the hyphens within names
     return group[0].replace("--", "-") if group and attribute(device, "dm/uuid").startswith("LVM-") else ""
+
+
+def is_multipath(device: Path) -> bool:
+    """Whether it is a multipath device itself, and not one of its paths or a device above it."""
+    return attribute(device, "dm/uuid").startswith(MULTIPATH_PREFIX)
 
 
 def below(device: Path) -> list[Path]:

@@ -133,7 +133,7 @@ class Disk:
         for holder in sorted({*self.sysfs.glob("holders/*"), *whole.glob("holders/*")}):
             mapped = block.attribute(holder, "dm/name")
             name = f"/dev/mapper/{mapped}" if mapped else f"/dev/{holder.name}"
-            if block.attribute(holder, "dm/uuid").startswith("mpath-"):
+            if block.is_multipath(holder):
                 raise Failure(f"{self.path} is one path of the multipath device {name}: name that device")
             raise Failure(f"{self.path} is in use by {name}: name that device, or another disk")
         if _claimed_by_multipath(whole) or _other_paths(whole):

@@ -45,7 +45,7 @@ def require_current(path: str) -> None:
 
 def _outdated(device: Path) -> str:
     lower, kind = block.below(device), block.attribute(device, "dm/uuid")
-    if not lower or kind.startswith("mpath-"):  # the paths of a multipath device show the same blocks
+    if not lower or block.is_multipath(device):  # the paths of a multipath device show the same blocks
         return ""
     if (device / "partition").exists() or re.match(r"part\d+-", kind):
         why = _partition(device, lower[0])

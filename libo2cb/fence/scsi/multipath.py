@@ -11,7 +11,6 @@ from libo2cb.kernel import block
 
 FROM_FILE: Final = "file"
 """The value with which multipathd stores whichever key is registered."""
-_PREFIX: Final = "mpath-"
 _OUTPUT_BYTES: Final = 1 << 22
 _TOKEN: Final = re.compile(r'"(?P<string>[^"]*)"?|(?P<word>[{}]|[^\s"{}#!]+)|[#!].*')
 
@@ -37,7 +36,7 @@ class KeySetting(NamedTuple):
 def wwid(device: Path) -> str:
     """That of a multipath device; empty for any other."""
     uuid = block.attribute(device, "dm/uuid")
-    return uuid.removeprefix(_PREFIX) if uuid.startswith(_PREFIX) else ""
+    return uuid.removeprefix(block.MULTIPATH_PREFIX) if uuid.startswith(block.MULTIPATH_PREFIX) else ""
 
 
 def maps(device: Path) -> list[Path]:
