@@ -163,7 +163,7 @@ class Faults:
         if honest:
             w.power_off(target)
         elif self._node(target).power:
-            w.falsely_fenced.add(w.life(target))
+            w.note_false_acknowledgement(target)
         w.connections += 1
         node.clients[w.connections] = Client(n, "the operator", "", mounts=False, hold=True)
         peer = ev.Peer(1000 + w.connections, 0, float(w.connections), "ocfs2_hb_ctl", True)
