@@ -89,9 +89,12 @@ class StuckNodes(MixedReleases):
     def sharers(self, number):
         return {n for n in self.configured if n != number and {*self.volumes_of(n)} & {*self.volumes_of(number)}}
 
+    def _reaches_storage(self, number):
+        return self.disk_faults.get((number, "F")) not in ("stalls", "fails")
+
     def _has_news(self, number):
         """A node without its disks cannot read its key."""
-        return self.disk_faults.get((number, "F")) not in ("stalls", "fails") and super()._has_news(number)
+        return self._reaches_storage(number) and super()._has_news(number)
 
     # The plugin.
 
