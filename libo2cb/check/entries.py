@@ -9,6 +9,7 @@ from libo2cb.status.check_line import CheckLine, failed, note
 from libo2cb.volumes import fstab
 from libo2cb.volumes.fstab import FstabLine, Mistake
 from libo2cb.volumes.index import Seen, Volume, VolumeIndex, type_of
+from libo2cb.volumes.mistakes import option_mistakes, ordering_mistakes, syntax_mistakes
 from protocol.frozen import replace
 
 
@@ -36,13 +37,13 @@ def check_entries(
             continue
         if volume is None:
             yield from _missing_source(line, index.seen)
-        mistakes = [*fstab.syntax_mistakes(line), *_source_mistakes(line, found, cluster)]
+        mistakes = [*syntax_mistakes(line), *_source_mistakes(line, found, cluster)]
         if volume is None or not volume.local:
             fstype, stack = type_of(volume) if volume else line.fstype, getattr(volume, "stack", "")
-            mistakes += fstab.option_mistakes(line, fstype, driver=ocfs2_driver, stack=stack)
+            mistakes += option_mistakes(line, fstype, driver=ocfs2_driver, stack=stack)
             # The o2cb service alone serves a classic volume on a plain disk.
             if ocfs2_driver == driver or fstype != "ocfs2" or line.started_groups or line.volume_group in shared_groups:
-                mistakes += fstab.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
+                mistakes += ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
             clustered.setdefault(fstab.normal_path(line.mount_point), typed)
         yield from (failed("fstab", f"{line.origin}: {what}", do) for what, do in mistakes)
     yield from check_overlaps(table, clustered)

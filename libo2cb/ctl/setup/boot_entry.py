@@ -14,6 +14,7 @@ from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import Volume, VolumeIndex, type_of
+from libo2cb.volumes.mistakes import ordering_mistakes
 from protocol.frozen import frozen, replace
 
 _WAIT_FOR_DEVICE: Final = "x-systemd.device-timeout=0"
@@ -106,7 +107,7 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     line = next(each for each in fstab.parse(text) if each.number == own.number)  # without what drop-ins add
     options = [option for option in line.options if option != "noauto" or not own.noauto]
     automatic = replace(own, options=(*own.options, "auto"))
-    if unit not in own.required_units or any(fstab.ordering_mistakes(automatic, driver="dlm")):
+    if unit not in own.required_units or any(ordering_mistakes(automatic, driver="dlm")):
         options = [*(option for option in options if not _CLUSTER_DEPENDENCY.fullmatch(option)), *ours]
     if wanted.panics and not errors_panic.is_set(line):
         options = errors_panic.with_option(options)

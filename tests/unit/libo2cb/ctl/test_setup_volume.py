@@ -33,6 +33,7 @@ from libo2cb.status.facts import NoAnswer
 from libo2cb.status.schema import ListedNode
 from libo2cb.tools import common
 from libo2cb.volumes import fstab, table
+from libo2cb.volumes.mistakes import ordering_mistakes
 from libo2cb.volumes.mount_units import unit_name
 from tests.real.fence.agents import script
 from tests.support.manual import ROOT
@@ -463,7 +464,7 @@ def test_a_shared_logical_volume_waits_for_its_group(machine):
     machine.node = replace(machine.node, shared_groups=("my-vg",))
     assert machine.run("--yes", "--format")[0] == 0
     assert (machine.line().source, machine.line().started_groups) == ("/dev/my-vg/a-b", ["my-vg"])
-    assert not list(fstab.ordering_mistakes(machine.line(), driver="dlm", shared_groups=["my-vg"]))
+    assert not list(ordering_mistakes(machine.line(), driver="dlm", shared_groups=["my-vg"]))
     assert "lvchange --activate sy my-vg/a-b" in machine.calls()
 
 
