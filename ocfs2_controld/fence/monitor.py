@@ -18,11 +18,14 @@ from libo2cb.threads import in_thread
 from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
+from ocfs2_controld.fence import calls
 
 FIRST_RETRY: Final = 10.0
 """Seconds before a failed test is retried. The device may allow only one session, held by another node's test."""
 MAX_RETRY: Final = 3600.0
 """Cap on the doubling retry delay. It backs off because devices lock an account after many wrong passwords."""
+AFTER_A_CALL: Final = 60.0
+"""Seconds for which corosync may still list a node that a fence has switched off."""
 
 
 class FenceMonitor(Plugin):
@@ -42,6 +45,8 @@ class FenceMonitor(Plugin):
         self._switch_ports: dict[str, list[str]] = {}
         self._due: dict[str, float] = {}
         self._pauses: dict[str, float] = {}
+        self._targets: set[int] = set()
+        self._postponed: dict[str, float] = {}
         self._clients: list[asyncio.StreamWriter] = []
         self._wakeup = asyncio.Event()
         self._server: asyncio.Server | None = None
@@ -56,7 +61,8 @@ class FenceMonitor(Plugin):
         """Track the nodes. One that joins is retested: only now can we check that its device reports it as on."""
         self._state = state
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
-        if state.engine is self._engine and fences == self._fence_running:
+        targets = calls.known_targets(state)
+        if state.engine is self._engine and (fences, targets) == (self._fence_running, self._targets):
             return
         engine = self._engine = state.engine
         self._fence_running = fences
@@ -65,7 +71,16 @@ class FenceMonitor(Plugin):
             stayed = {name for name, member in peers.items() if self._peers.get(name) in {member, True}}
             self._due = {name: self._due[name] if name in stayed else 0.0 for name in peers}
             self._peers = peers
+        self._postpone(targets)
         self._wakeup.set()
+
+    def _postpone(self, targets: set[int]) -> None:
+        """Do not test a member that may just have been fenced: a correct "off" would cost its device all trust."""
+        later = asyncio.get_running_loop().time() + AFTER_A_CALL
+        for node in targets | self._targets:
+            self._postponed[self._engine.name(node)] = float("inf") if node in targets else later
+        self._postponed = {name: until for name, until in self._postponed.items() if self._peers.get(name)}
+        self._targets = targets
 
     async def close(self) -> None:
         """Stop testing."""
@@ -121,18 +136,20 @@ class FenceMonitor(Plugin):
         clock = asyncio.get_running_loop().time
         while True:
             self._wakeup.clear()
+            self._postponed = {name: until for name, until in self._postponed.items() if until > clock()}
+            due = {name: max(at, self._postponed.get(name, 0.0)) for name, at in self._due.items()}
             # A test must not take the device's only session from a fence.
-            name = None if self._fence_running else min(self._due, key=self._due.__getitem__, default=None)
-            if name is None or self._due[name]:
+            name = None if self._fence_running else min(due, key=due.__getitem__, default=None)
+            if name is None or due[name]:
                 self._answer()
-            if name is not None and self._due[name] <= clock():
+            if name is not None and due[name] <= clock():
                 self._due[name] = float("inf")
                 pause = await self._test(name)
                 if name in self._due:
                     self._due[name] = min(self._due[name], clock() + pause)
                 continue
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(None if name is None else self._due[name]):
+                async with asyncio.timeout_at(None if name is None else due[name]):
                     await self._wakeup.wait()
 
     async def _test(self, name: str) -> float:

@@ -120,7 +120,7 @@ class Round:
 ROUNDS: Final[dict[str, Round]] = {}
 _REBOOT: Final = "Quorum may be lost until nodes have booted again."
 _TWICE: Final = "A second failure needs its own detection and fence, and may cost quorum."
-_LATE_FENCE: Final = "The round delays a power fence on purpose."
+_LATE_FENCE: Final = "The round delays a power fence. A node that has rejoined by then is detected twice."
 _STORAGE_AWAY: Final = "I/O waits for iSCSI before the node fails."
 
 
