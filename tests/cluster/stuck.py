@@ -75,6 +75,7 @@ class StuckNodes(MixedReleases):
         self.watchers, self.stuck_fences, self.stuck_messages, self.stuck_log = {}, [], 0, []
         self._sample_until = None
         self._multicasts = deque()
+        self._failing = set()
         self._truth = deque(maxlen=100)
 
     def watch(self):
@@ -112,8 +113,15 @@ class StuckNodes(MixedReleases):
         nodes = (n for n in self.configured if self._watcher(n) and self.engine.engines[n].ring == ring)
         return tuple(ChannelMember(n, self.nodes[n].ocfs2_pid) for n in nodes)
 
+    def _lost_disks(self):
+        """A disk that has given errors stays lost until it lets a test read through."""
+        faults = self.disk_faults.items()
+        starved = {key for key, how in faults if how in ("stalls", "slow")}
+        self._failing = {key for key, how in faults if how == "fails"} | (self._failing & starved)
+        return self._failing | {key for key, how in faults if how in LOST}
+
     def _sample_all(self):
-        self._truth.append(({key for key, how in self.disk_faults.items() if how in LOST}, set(self.cuts)))
+        self._truth.append((self._lost_disks(), set(self.cuts)))
         for number in self.configured:
             if watcher := self._watcher(number):
                 if watcher.group != (group := self._group(number)):

@@ -46,6 +46,14 @@ def test_a_slow_disk_and_a_long_discard_are_no_reason(condition):
     assert it.fenced_after(100) == []
 
 
+def test_after_an_error_only_a_test_read_shows_that_the_disk_is_back():
+    it = Scene()
+    it.on_disk_fault(3, "F", "fails", EVER)
+    assert it.fenced_after(4) == []
+    it.on_disk_fault(3, "F", "slow", EVER)
+    assert it.fenced_after(60) == [3]
+
+
 def test_a_disk_that_flaps_starts_from_zero_each_time():
     it = Scene()
     for _ in range(4):
