@@ -667,3 +667,18 @@ def test_a_daemon_that_hung_while_the_only_mounted_node_replaced_its_own_can_mou
     cluster.on_seconds(10)
     assert cluster.runs(1)
     assert not cluster.fences()
+
+
+@pytest.mark.parametrize("replaced", [False, True])
+def test_only_a_new_daemon_resets_for_a_peer_that_was_paused_since_before_its_mount(replaced):
+    it = Cluster(3, Method.SCSI, mounted=[1])
+    it.on_suspend(3)
+    it.on_mount(2, "F", hold=False)
+    it.on_seconds(2)
+    if replaced:
+        it.on_replace(2, (OCFS2,), 9)
+    it.on_partition((1,))
+    it.on_seconds(50)
+    it.on_resume(3, singleton=False)
+    it.on_seconds(60)
+    assert it.is_on(2) != replaced
