@@ -58,6 +58,7 @@ class MixedReleases(HealthyNodes):
     """The cluster. `outdated` has the nodes that start the previous release."""
 
     outdated = frozenset()
+    _answered_late = frozenset()
 
     def start_ocfs2(self, number):
         if number in self.outdated:
@@ -91,10 +92,18 @@ class MixedReleases(HealthyNodes):
     def _cluster_view(self, state, *keys, now):
         return (released().view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
 
+    def _waits_beside_an_older_release(self, number):
+        state = self.nodes[number].ocfs2
+        return isinstance(state, State) and state.fencing.self_check.silence and not state.features.self_check
+
+    def do(self, choice):
+        if choice[0] == "ask" and self._waits_beside_an_older_release(int(choice[1])):
+            self._answered_late |= {(int(choice[1]), self.now)}  # its expulsion may be on its way already
+        super().do(choice)
+
     def _lose(self, number, how, call=None):
         """An older daemon cannot be told that a member waits for its own devices, and expels it."""
-        state = self.nodes[number].ocfs2
-        if isinstance(state, State) and state.fencing.self_check.silence and not state.features.self_check:
+        if self._waits_beside_an_older_release(number) or (number, self.now) in self._answered_late:
             self.harm(number, "silent devices beside an older release")
         super()._lose(number, how, call)
 
