@@ -9,6 +9,7 @@ failure first (measured on corosync: up to 2.3 ms apart, 55 ms on a clean stop).
 """
 
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
@@ -264,3 +265,19 @@ class Pollable(Protocol):
 
         It must not be called from within the sink.
         """
+
+
+@runtime_checkable
+class Suspendable(Protocol):
+    """A ChannelPort that can leave its group for a while."""
+
+    def absent(self, reason: str) -> AbstractAsyncContextManager[None]:
+        """Leave before the block, and join again after it. The sink gets ChannelDown with this reason."""
+
+
+@runtime_checkable
+class AnnouncesStop(Protocol):
+    """A MembershipPort that hears of a stop of the membership layer in advance."""
+
+    def leave_before_stop(self, channel: Suspendable) -> None:
+        """Have this channel leave its group first, so that its peers see no node failure. Call it before `start`."""

@@ -372,6 +372,21 @@ def test_forced_shutdown_asks_nobody_and_is_given_as_the_reason() -> None:
     asyncio.run(run())
 
 
+def test_an_absent_channel_has_left_and_joins_the_same_corosync_again() -> None:
+    def changes(events: list[ChannelEvent]) -> list[Reason]:
+        found = (change for e in events if isinstance(e, ChannelMembers) for change in (*e.left, *e.joined))
+        return [reason for member, reason in found if member.node == 1]
+
+    async def run() -> None:
+        async with running_corosync(2) as engine, channel(engine, 2) as (_, peer), channel(engine) as (port, own):
+            async with port.absent("corosync stops"):
+                await peer.until(lambda events: changes(events) == [Reason.JOIN, Reason.LEAVE])
+                assert own.events[-1] == ChannelDown("corosync stops")
+            await peer.until(lambda events: changes(events) == [Reason.JOIN])
+
+    asyncio.run(run())
+
+
 def test_exception_in_a_sink_is_reported_and_stops_its_events() -> None:
     async def run() -> None:
         reports: asyncio.Queue[dict[str, Any]] = asyncio.Queue()

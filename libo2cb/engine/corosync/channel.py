@@ -3,6 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from typing import Final
 
 from libo2cb.engine.corosync import nodelist
@@ -82,6 +83,10 @@ class CorosyncChannel:
     def source(self) -> tuple[int, Receiver] | None:
         """See Pollable."""
         return self._link.source() if self._link is not None and self._session.delivers else None
+
+    def absent(self, reason: str) -> AbstractAsyncContextManager[None]:
+        """See Suspendable."""
+        return self._session.disconnected(reason)
 
     async def close(self) -> None:
         """Flush queued messages, leave the group, and stop.

@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import count
 from typing import Final, TypeVar
@@ -18,7 +19,7 @@ from libo2cb.engine.corosync.nodelist import Configuration
 from libo2cb.engine.corosync.process import ProcessWatch, signals_exit
 from libo2cb.engine.corosync.resolver import Resolver, has_address
 from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source
-from libo2cb.engine.port import Configured, Cut, EngineDown, EngineUp, MembershipEvent, ShutdownAsked
+from libo2cb.engine.port import Configured, Cut, EngineDown, EngineUp, MembershipEvent, ShutdownAsked, Suspendable
 
 H = TypeVar("H", Quorum, Cmap, Cfg)
 T = TypeVar("T")
@@ -27,6 +28,8 @@ MAX_KEY_CHANGES: Final = 100_000
 """More key changes than one reload can cause."""
 RETRY_SECONDS: Final = 10.0
 """Seconds before retrying an unresolved host name or a failed cmap read. A name server may start after this daemon."""
+STOP_SECONDS: Final = 10.0
+"""Seconds after which a forced stop has been called off. corosync waits five for its other clients."""
 _UNREAD: Final = "cannot read corosync's configuration, so the previous one is still used here"
 
 
@@ -48,6 +51,7 @@ class CorosyncMembership:
         self._resolver = Resolver(enter)
         self._questions = count(1)
         self._of_cuts: Callable[[frozenset[Cut]], None] | None = None
+        self._channel: Suspendable | None = None
         self._link: _MembershipLink | None = None
         self._session: Connector[MembershipEvent] = Connector(
             f"corosync for {listener}", self._make_link, EngineDown, enter
@@ -60,6 +64,10 @@ class CorosyncMembership:
     def watch_cuts(self, sink: Callable[[frozenset[Cut]], None]) -> None:
         """Pass all links that are down to `sink` after each poll. With a single link nothing is polled."""
         self._of_cuts = sink
+
+    def leave_before_stop(self, channel: Suspendable) -> None:
+        """See AnnouncesStop."""
+        self._channel = channel
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
         """Answer a ShutdownAsked. A late answer does nothing. corosync has no way to pass on the reason."""
@@ -79,6 +87,7 @@ class CorosyncMembership:
     def _make_link(self) -> "_MembershipLink":
         self._link = _MembershipLink(self._session, self._resolver, self._questions, dlm=self._dlm)
         self._link.of_cuts = self._of_cuts
+        self._link.channel = self._channel
         return self._link
 
 
@@ -105,6 +114,8 @@ class _MembershipLink(Connection):
         self._unread = False
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[None] | None = None
+        self._stop: asyncio.Task[None] | None = None
+        self.channel: Suspendable | None = None
         self.of_cuts: Callable[[frozenset[Cut]], None] | None = None
 
     # On the worker thread.
@@ -173,6 +184,8 @@ class _MembershipLink(Connection):
         """Drop the pending shutdown request, and stop the link watch and the retry timer."""
         self._attached = False
         self._question = None
+        if self._stop is not None:
+            self._stop.cancel()
         self._schedule_retry(None)
         self._watch_cuts()
 
@@ -199,9 +212,20 @@ class _MembershipLink(Connection):
             self._question = next(self._questions)
             self._session.emit(ShutdownAsked(self._question))
         else:
-            # corosync stops whatever the answer is, but waits five seconds for clients that do not answer.
-            self._call_cfg(lambda: self._reply(allow=True))
             self.farewell = "corosync was forced to stop (corosync-cfgtool -H --force), which cannot be vetoed"
+            if self._stop is not None:
+                self._stop.cancel()
+            self._stop = asyncio.create_task(self._allow_stop(), name="forced stop")
+
+    async def _allow_stop(self) -> None:
+        """Leave the CPG group, and then answer. corosync stops whatever the answer is, but waits five seconds for it.
+
+        It would send that leave by itself, but may exit before it gets the token. The peers would then see a failed
+        node. A leave before the answer is ordered before the message that makes it exit.
+        """
+        async with self.channel.absent(self.farewell) if self.channel else nullcontext():
+            self._call_cfg(lambda: self._reply(allow=True))
+            await asyncio.sleep(STOP_SECONDS)
 
     def _handle_key_change(self, _: KeyChanged) -> None:
         """Reread the configuration. A reload changes dozens of keys: read once, and again only if more changed."""

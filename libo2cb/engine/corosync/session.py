@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
@@ -114,6 +114,8 @@ class Connector(Generic[E]):
         self._readers: dict[Source, tuple[int, Handler]] = {}
         self._paused: dict[Source, int] = {}
         self._leave = False
+        self._may_connect = asyncio.Event()
+        self._may_connect.set()
 
     async def start(self, sink: Callable[[E], None]) -> None:
         """Start delivering events to `sink` on the running loop.
@@ -187,6 +189,18 @@ class Connector(Generic[E]):
         self._paused[handle] -= 1
         self._listen(handle)
 
+    @contextlib.asynccontextmanager
+    async def disconnected(self, reason: str) -> AsyncIterator[None]:
+        """Leave and close the current connection before the block, and open no other until it has ended."""
+        self._may_connect.clear()
+        try:
+            self.lose(reason)
+            await asyncio.sleep(0)  # lets _run_connection queue the close
+            await self._await_worker()
+            yield
+        finally:
+            self._may_connect.set()
+
     async def close(self, *, leave: bool) -> None:
         """Stop delivering events, and close the connection.
 
@@ -202,10 +216,14 @@ class Connector(Generic[E]):
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
-            with contextlib.suppress(OSError):  # a timeout, or the thread never started
-                async with asyncio.timeout(CLOSE_TIME):
-                    await self.worker.call(lambda: None)  # returns once the queued close has run
+            await self._await_worker()
         self.worker.end()
+
+    async def _await_worker(self) -> None:
+        """Return once the queued calls have run, or after CLOSE_TIME."""
+        with contextlib.suppress(OSError):  # a timeout, or the thread never started
+            async with asyncio.timeout(CLOSE_TIME):
+                await self.worker.call(lambda: None)
 
     async def _run(self) -> None:
         pause = FIRST_PAUSE
@@ -215,6 +233,7 @@ class Connector(Generic[E]):
             self._emit_down(reason, news=news)
             pause = FIRST_PAUSE if was_up else min(2 * pause, MAX_PAUSE)
             await asyncio.sleep(pause)
+            await self._may_connect.wait()
 
     async def _run_connection(self, link: Connection) -> tuple[str, bool, bool]:
         """Run one connection until it ends.
@@ -248,7 +267,7 @@ class Connector(Generic[E]):
             self._paused.clear()
             self._lost = self._link = None
             link.detached()
-            leave = self._leave
+            leave = self._leave or not self._may_connect.is_set()
             self.worker.call(lambda: link.close(leave=leave))
 
     def _listen(self, handle: Source) -> None:

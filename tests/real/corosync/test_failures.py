@@ -1,11 +1,15 @@
 """Failures of three nodes on real corosync, and the daemons' reactions. None may violate an invariant."""
 
+import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from itertools import cycle
 
 import pytest
 
 from libo2cb.sandbox import power
 from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Node, Volume, until
+from tests.real.corosync import cluster
 from tests.real.corosync.conftest import Shared, everywhere, runs_everywhere
 from tests.real.corosync.lab import RealLab, Settings
 
@@ -148,6 +152,30 @@ def test_corosync_restart_within_the_token_stops_and_restarts_the_groups(shared:
     runs_everywhere(lab, vm)
     lab.rest()
     assert not changes(n1, "n3", before)
+
+
+def test_a_corosync_that_exits_before_it_gets_the_token_is_not_taken_for_failed(shared: Shared) -> None:
+    lab = shared(3, Settings(restart=120.0, grace=120.0, corosync=cluster.Settings(token=5000)))
+    vm, peers = everywhere(lab, "slow"), cycle([(1, 2), (2, 1)])
+    with ThreadPoolExecutor() as pool:
+        stop = pool.submit(lab.force_engine_to_stop, "n3")
+
+        def has_exited() -> bool:
+            """Only one peer runs at a time, which slows the token down."""
+            paused, running = next(peers)
+            lab.cluster.pause(paused)
+            lab.cluster.resume(running)
+            time.sleep(0.25)
+            return not lab.cluster.seats[3].lives()
+
+        until("corosync has exited", has_exited)
+    for number in (1, 2):
+        lab.cluster.resume(number)
+    stop.result()
+    lab["n1"].event(OCFS2, "life_lost", fs=vm.uuid)
+    lab.start_engine("n3")
+    runs_everywhere(lab, vm)
+    assert not lab["n1"].lines(OCFS2, "fence_begun")
 
 
 def test_groups_resume_after_one_node_is_partitioned_and_returns(shared: Shared) -> None:
