@@ -9,6 +9,7 @@ Each daemon records the members of its changes, under the names in its own nodel
 
 from collections.abc import Sequence
 
+from libo2cb.fence.proof import STOPS
 from ocfs2_controld.core.machines import common_disks, is_replaced, returned_after_fence
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -107,9 +108,18 @@ def fence_delivered(s: Step, message: Fenced) -> None:
         covered = life.node == fenced.node and fenced.unknown and not is_replaced(state, life)
         if (life == fenced or covered) and life not in {p.life for p in state.present.values()}:
             disks_announced(s, life, ())
-            if linked:
+            if linked or _peer_may_run_on(state):
                 boots.add(life)
     _store(state, dict(state.fencing.machines), boots)
+
+
+def _peer_may_run_on(state: State) -> bool:
+    """Whether the other of two nodes may keep a mount of which this one knows nothing, without noticing its fence.
+
+    The network fails while A's daemon restarts, and B mounts alone. A closes B's ports, and mounts too. At the heal
+    B's table may win, and both would reset. A node that loses its reservation key finds that out by itself.
+    """
+    return state.engine.two_node and state.fencing.effect != STOPS and state.fencing.keyless is None
 
 
 def fenced_message(state: State, life: Life, how: str) -> Fenced:

@@ -169,6 +169,13 @@ OF_FENCING: tuple[Mutation, ...] = (
     ),
     Mutation("a-node-lost-before-gets-more-time", "invariant 3", TIMING, " if not _left_a_quorum(state, node))", ")"),
     Mutation("a-stale-mount-passes-for-unseen", "invariant 9", RECONCILE_GROUP, " and made_here", " and False"),
+    Mutation(
+        "the-loser-of-two-is-forgotten",
+        "invariant 23",
+        "ocfs2_controld/fence/machines.py",
+        " or _peer_may_run_on(state)",
+        "",
+    ),
     Mutation("fence-now-without-quorum", "invariant 6", REQUESTS, "    if not state.has_quorum:", "    if False:"),
     Mutation("a-fenced-member-is-not-told", "invariant 9", COORDINATOR, "_expel_fenced(s, life, fence)", "pass"),
     Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ", Evict(life.node, why))", ")"),

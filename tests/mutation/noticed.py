@@ -222,6 +222,7 @@ NOTICED: dict[str, str] = {
     "a-hold-outlasts-the-return": "transcript fencing/restart",
     "the-last-to-return-is-fenced": "transcript fencing/switch_reboots",
     "a-node-lost-before-gets-more-time": "transcript fencing/switch_reboots_after_a_failure",
+    "the-loser-of-two-is-forgotten": "transcript fencing/unseen_mount_of_the_loser",
     "a-stale-mount-passes-for-unseen": "transcript fencing/stale_mount_of_an_unseen_node",
     "fence-now-without-quorum": "transcript fencing/now_without_quorum",
     "a-fenced-member-is-not-told": "transcript fencing/now_with_reservations",

@@ -682,3 +682,17 @@ def test_only_a_new_daemon_resets_for_a_peer_that_was_paused_since_before_its_mo
     it.on_resume(3, singleton=False)
     it.on_seconds(60)
     assert it.is_on(2) != replaced
+
+
+@pytest.mark.parametrize("method", [Method.PORT, Method.SCRIPT, Method.SCSI])
+def test_the_winner_of_two_stays_up_when_the_loser_returns_with_an_unseen_mount(method):
+    it = Cluster(2, method, mounted=[])
+    it.on_replace(1, (OCFS2,), 9)
+    it.on_partition((2,))
+    it.on_seconds(100)
+    for n in (1, 2):
+        it.on_mount(n, "F", hold=False)
+    it.on_seconds(100)
+    it.on_heal()
+    it.on_seconds(100)
+    assert it.runs(1)
