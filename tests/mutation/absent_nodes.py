@@ -141,6 +141,7 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
     Mutation(
         "a-resumed-node-fences-at-once", "invariant 24", TIMING, "if event.quorate and event.joined and", "if False and"
     ),
+    Mutation("a-resumed-node-keeps-its-old-hold", "invariant 24", TIMING, " if node not in later}", "}"),
     Mutation("an-outdated-fence-resets-a-new-boot", "invariant 24", VIEWS, " or not doubt or ", " or True or "),
     Mutation(
         "an-updated-survivor-loses-its-head-start",

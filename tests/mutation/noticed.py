@@ -190,6 +190,7 @@ NOTICED: dict[str, str] = {
     "a-member-that-cannot-ask-rules-out-writers": "transcript fencing/own_ports_behind_a_command",
     "one-closed-port-is-a-fence": "transcript fencing/own_ports_one_closed",
     "a-resumed-node-fences-at-once": "transcript fencing/restart_during_a_pause",
+    "a-resumed-node-keeps-its-old-hold": "transcript fencing/second_restart_during_a_pause",
     "an-outdated-fence-resets-a-new-boot": "transcript fencing/outdated_fence_of_an_unseen_node",
     "an-updated-survivor-loses-its-head-start": "transcript fencing/head_start_after_an_update",
     "a-new-lockspace-inherits-a-failed-setup": "transcript dlm/join_after_a_failed_start",
