@@ -17,7 +17,7 @@ from tests.real.vm.lab.guest import GuestDied, complaints
 STATUS_SECONDS: Final = 15
 """How long after corosync's detection status may still say OK while I/O hangs."""
 TIMING: Final = frozenset({"healthy node lost", "no recovery", "status OK"})
-"""The findings that a starved host can cause. It excuses no other."""
+"""The findings that a fault of the lab can cause. It excuses no other."""
 _DAMAGE: Final = frozenset({"files lost", "increments lost", "fsck"})
 _STATUS_PAUSE: Final = 15
 _STARVED: Final = 0.75

@@ -78,7 +78,8 @@ class Series:
         checker.findings[before:] = []
         if target := self.cluster.target:
             spoiled = spoiled or ("" if target.guest.machine.lives() else "the iSCSI target has crashed")
-        excuse = spoiled or checker.starved
+        # Ten seconds without a processor do not explain a wait of minutes.
+        excuse = spoiled or (checker.starved if ended else "")
         outcome: Outcome = "passed"
         if findings or spoiled:
             outcome = "spoiled" if excuse and all(finding.kind in TIMING for finding in findings) else "failed"
