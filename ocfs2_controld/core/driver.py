@@ -141,6 +141,10 @@ class Driver(ABC):
         """Whether to update the kernel's member entries for a START whose conditions are met."""
         return True
 
+    def delays_join(self, s: "Step", fs: str, g: Group) -> bool:
+        """Whether this node, which holds all locks for the group's joiner, must not say so yet."""
+        return False
+
     def link_blocked_by(self, state: "State", life: Life) -> str:
         """The filesystem that has to recover before this boot of a node may be locked or linked; empty if none."""
         return ""

@@ -225,7 +225,8 @@ def _lock_answer(s: Step, fs: str, g: Group) -> None:
             s.send(Refuse(fs, g.joiner, errno, f"{by} cannot link {whom}: {reason}"))
             return
     expected = len(g.members) + 1 if g.joiner == state.me else 1
-    if len(needs) >= expected and all(x.key in state.locks.held for x in needs):
+    locked = len(needs) >= expected and all(x.key in state.locks.held for x in needs)
+    if locked and not state.driver.delays_join(s, fs, g):
         s.send(HaveLock(fs, g.joiner))
 
 

@@ -106,6 +106,14 @@ class DlmLockspaces:
             self._listen()
             return self._tracker.leaves_cleanly(lockspace)
 
+    def removing(self) -> frozenset[tuple[str, int]]:
+        """Return the lockspace and node of each former member that a running recovery has yet to remove."""
+        with self._lock:
+            if not (members := self._tracker.removing()):
+                return members
+            self._listen()
+            return self._tracker.removing()
+
     def _links(self, name: str) -> tuple[int, ...]:
         return tuple(sorted(int(node) for node in self._calls.directories(*SPACES, name, "nodes") if node.isdecimal()))
 
@@ -218,6 +226,8 @@ class DlmLockspaces:
                 self._calls.write(1, *place, "release_recover")
         self._made.pop((lockspace, number), None)
         self._calls.rmdir(Kind.LINK, *place)
+        with self._lock:
+            self._tracker.unlinked(lockspace, number)
         with contextlib.suppress(NotEmpty, NotThere):
             self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
 

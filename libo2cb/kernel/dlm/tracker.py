@@ -52,6 +52,8 @@ class LockspaceTracker:
         self._answered = False
         self._ending: str | None = None
         self._recovering: set[str] = set()
+        self._unlinked: dict[str, set[int]] = {}
+        """By lockspace, the members that were unlinked since its last complete recovery."""
         self._taken: Counter[str] = Counter()
         self._unused: Counter[str] = Counter()
 
@@ -73,6 +75,12 @@ class LockspaceTracker:
     def recovering(self, lockspace: str) -> bool:
         """Return whether a recovery has begun and not yet ended."""
         return lockspace in self._recovering
+
+    def removing(self) -> frozenset[tuple[str, int]]:
+        """Return the lockspace and node of each former member that a running recovery has yet to remove."""
+        if not self._recovering:
+            return frozenset()
+        return frozenset((name, node) for name in self._recovering for node in self._unlinked.get(name, ()))
 
     def taken(self, lockspace: str) -> int:
         """Return how many STARTs the kernel has acted on since the lockspace's join."""
@@ -117,6 +125,8 @@ class LockspaceTracker:
             self._unused[name] += 1
         elif found["done"] or found["failed"]:
             self._recovering.discard(name)
+            if found["done"]:
+                self._unlinked.pop(name, None)
         else:
             self._recovering.add(name)
             self._taken[name] += 1
@@ -131,6 +141,10 @@ class LockspaceTracker:
     def stopped(self, lockspace: str) -> None:
         """Record that our STOP has returned. It ended any recovery; the log confirms that later."""
         self._recovering.discard(lockspace)
+
+    def unlinked(self, lockspace: str, node: int) -> None:
+        """Record that we have removed a member entry."""
+        self._unlinked.setdefault(lockspace, set()).add(node)
 
     def lost(self, standing: set[str]) -> None:
         """Drop possibly stale state after messages were lost. `standing` names the lockspaces that still exist."""
@@ -156,6 +170,7 @@ class LockspaceTracker:
         if event[1] is Waits.JOIN:
             self._clean = None
             self._recovering.discard(event[0])
+            self._unlinked.pop(event[0], None)
             del self._taken[event[0]]
 
     def _done(self, name: str, result: int) -> None:
@@ -169,3 +184,4 @@ class LockspaceTracker:
     def _end(self, event: Event, result: int) -> None:
         if event[1] is Waits.LEAVE or result < 0:
             self._ending = event[0]
+            self._unlinked.pop(event[0], None)

@@ -7,6 +7,7 @@ How it differs from "links":
 - STOP and START are calls to the kernel, and a stopped lockspace grants no locks.
 - A failed node's entry is removed before the START, which makes the kernel replay its journal (recovery.py).
 - A leave can need a journal replay too (withdraw.py).
+- A node joins again only when the kernels have finished removing it (rejoin.py).
 - The lowest node starts a little later than the others (stagger.py).
 """
 
@@ -20,6 +21,7 @@ from ocfs2_controld.core.events import (
     Event,
     KernelDone,
     KernelFound,
+    KernelRemoving,
     LockspaceWaits,
     MountsRead,
     OrderingReceived,
@@ -29,7 +31,7 @@ from ocfs2_controld.core.events import (
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, stagger, withdraw
+from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, rejoin, stagger, withdraw
 from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import name_of, o2cb_wait, previous_boot_wait, title
@@ -68,6 +70,8 @@ class DlmDriver(Driver):
                 lockspaces.kernel_done(s, event)
             case LockspaceWaits():
                 lockspaces.handle_uevent(s, event.fs, event.waits, clean=event.clean)
+            case KernelRemoving():
+                update(s.state, removing=event.members)
             case PortTestsOffered():
                 update(s.state, tests_port=event.offered)
             case PortTested():
@@ -119,12 +123,13 @@ class DlmDriver(Driver):
         admission.settle(s)
 
     def deadlines(self, state: State) -> Iterator[float]:
-        """The timeouts of the kernel's join and of waiting MOUNTs, and the delays of STARTs."""
+        """The timeouts of the kernel's join and of waiting MOUNTs, and the delays of STARTs and joins."""
         own = dlm_state(state)
         if own.join is not None:
             yield own.join.deadline
         yield from (mounter.deadline for mounter in own.mounters.values())
         yield from stagger.deadlines(state)
+        yield from rejoin.deadlines(state)
 
     def stop(self, s: Step, fs: str) -> None:
         """Request the STOP. Actions run in order, so it has returned before any message of this step is sent."""
@@ -146,6 +151,10 @@ class DlmDriver(Driver):
             s.send(Started(fs, g.start))
             return False
         return True
+
+    def delays_join(self, s: Step, fs: str, g: Group) -> bool:
+        """Return True while the kernel is still removing the joiner."""
+        return rejoin.must_wait(s, fs, g)
 
     def link_blocked_by(self, state: State, life: Life) -> str:
         """Return a lockspace that still needs the entry of the node's previous boot removed."""

@@ -11,7 +11,7 @@ from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.port import KernelPort
 from ocfs2_controld.core.actions import CallKernel
-from ocfs2_controld.core.events import Event, KernelDone, KernelFound
+from ocfs2_controld.core.events import Event, KernelDone, KernelFound, KernelRemoving
 from ocfs2_controld.core.port import DriverPort
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.dlm.kernel import LockspaceCalls
@@ -36,6 +36,8 @@ class DlmPort(DriverPort):
         fs = choose_dlm(config)
         lockspaces = DlmLockspaces(fs, fd_store.inherited_descriptors())
         self.kernel = kernel
+        self._lockspaces = lockspaces
+        self._removing = frozenset[tuple[str, int]]()
         self._monitor = Monitor(lockspaces, locks, write_log, claim)
         self._calls = LockspaceCalls(lockspaces, DlmNodes(fs), config.cluster.port, self._monitor.pause)
 
@@ -44,8 +46,10 @@ class DlmPort(DriverPort):
         await self._monitor.open(wake)
 
     def poll(self) -> Iterable[Event]:
-        """The join or leave that waits for an answer."""
-        return self._monitor.poll()
+        """The join or leave that waits for an answer, and any change in the members that the kernel is removing."""
+        before, self._removing = self._removing, self._lockspaces.removing()
+        waits = self._monitor.poll()
+        return waits if before == self._removing else [KernelRemoving(self._removing), *waits]
 
     async def close(self, *, for_good: bool) -> None:
         """Stop listening; the service manager keeps the monitor device open for a successor."""

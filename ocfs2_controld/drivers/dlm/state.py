@@ -18,6 +18,14 @@ class DelayedStart:
 
 
 @frozen
+class DelayedJoin:
+    """A join that waits for this node's kernel, at most until `until` (rejoin.py)."""
+
+    poll_at: float
+    until: float
+
+
+@frozen
 class SinceStart:
     """What has happened to a lockspace since its last START.
 
@@ -28,6 +36,7 @@ class SinceStart:
         forgotten: boots whose entry o2cb_controld has removed for it.
         left_cleanly: the nodes, possibly including this one, whose leave is known not to be a GFS2 withdraw.
         delayed: the last START that was delayed.
+        rejoin: the wait of the joins that follow this START.
     """
 
     inherited: frozenset[int] = frozenset()
@@ -36,6 +45,7 @@ class SinceStart:
     forgotten: frozenset[Life] = frozenset()
     left_cleanly: frozenset[int] = frozenset()
     delayed: DelayedStart | None = None
+    rejoin: DelayedJoin | None = None
 
 
 NEW: Final = SinceStart()
@@ -77,6 +87,7 @@ class DlmState:
         mounters: clients whose MOUNT waits for admission, by connection.
         forgetting: FORGETs that o2cb_controld has not answered.
         tests_port: a join waits until the DLM's port has been tested.
+        removing: the lockspaces and nodes of the last KernelRemoving.
     """
 
     join: WaitingJoin | None = None
@@ -84,6 +95,7 @@ class DlmState:
     mounters: FrozenMap[int, Mounter] = EMPTY
     forgetting: frozenset[tuple[Life, str]] = frozenset()
     tests_port: bool = False
+    removing: frozenset[tuple[str, int]] = frozenset()
 
 
 _INITIAL: Final = DlmState()

@@ -157,3 +157,17 @@ def test_only_the_uevent_tells_an_unmount_from_a_withdraw(variable, clean):
     reported.note_uevent(*real._event(b"offline@/kernel/dlm/shop\0ACTION=offline\0" + variable + b"LOCKSPACE=shop\0"))
     assert reported.waits == ("shop", Waits.LEAVE)
     assert reported.leaves_cleanly("shop") == clean
+
+
+def test_a_member_is_being_removed_until_a_recovery_runs_to_its_end():
+    tracker = LockspaceTracker()
+    tracker.unlinked("web", 2)
+    for line, members in (
+        ("dlm_recover 7", {("web", 2)}),
+        ("do_ls_recovery 7 interrupted and should be queued to run again", set()),
+        ("dlm_recover 9", {("web", 2)}),
+        ("dlm_recover 9 generation 4 done: 90 ms", set()),
+        ("dlm_recover 11", set()),
+    ):
+        tracker.logged(f"dlm: web: {line}")
+        assert tracker.removing() == members, line
