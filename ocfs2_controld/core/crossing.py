@@ -22,9 +22,11 @@ from protocol.identity import Life
 
 
 def is_patient(state: State) -> bool:
-    """Whether this node has lost its only peer without fencing it, so that the peer may be fencing this one."""
+    """Whether this node has lost its only peer, and the peer may be fencing this one."""
     if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
         return False
+    if len(state.present) == 1 and state.fencing.effect.askable and state.fencing.keyless is None:
+        return True  # behind closed ports the peer keeps trying, and only the call itself finds them closed
     seen = {*state.last_ring, *(life.node for life in state.fencing.machines)}  # by this daemon or its predecessor
     return any(x.node in seen for x in (*needs_fence(state.table), *state.table.unseen))
 

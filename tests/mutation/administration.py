@@ -141,6 +141,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "if own is not None and own.patient else",
         "if False else",
     ),
+    Mutation("the-winner-of-two-is-not-patient", "invariant 23", CROSSING, "len(state.present) == 1", "False"),
     Mutation("a-call-is-stated-to-a-patient-peer", "invariant 24", CROSSING, " or channel.statements[m].patient)", ")"),
     Mutation(
         "a-fenced-boot-is-a-member-again",

@@ -273,6 +273,7 @@ NOTICED: dict[str, str] = {
     "a-port-is-closed-unannounced": "unit ocfs2_controld/fence/test_administration",
     "a-closed-port-fences-back": "unit ocfs2_controld/fence/test_administration",
     "a-delayed-statement-is-expelled": "unit ocfs2_controld/fence/test_administration",
+    "the-winner-of-two-is-not-patient": "transcript fencing/heal_while_the_loser_asks_its_ports",
     "a-call-is-stated-to-a-patient-peer": "unit ocfs2_controld/fence/test_administration",
     "a-fenced-boot-is-a-member-again": "unit ocfs2_controld/fence/test_administration",
     "a-new-daemon-takes-a-fenced-boot-back": "unit ocfs2_controld/fence/test_administration",
