@@ -97,8 +97,8 @@ class MixedReleases(HealthyNodes):
         return isinstance(state, State) and state.fencing.self_check.silence and not state.features.self_check
 
     def do(self, choice):
-        if choice[0] == "ask" and self._waits_beside_an_older_release(int(choice[1])):
-            self._answered_late |= {(int(choice[1]), self.now)}  # its expulsion may be on its way already
+        # An answer or an attestation may end the wait when its expulsion is on its way already.
+        self._answered_late |= {(n, self.now) for n in self.nodes if self._waits_beside_an_older_release(n)}
         super().do(choice)
 
     def _lose(self, number, how, call=None):
