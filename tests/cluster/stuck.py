@@ -211,6 +211,8 @@ class StuckNodes(MixedReleases):
         links = {frozenset((a, b)) for a, fs in shared for b, other in shared if a != b and fs == other}
         no_disk = any(all((target, fs) in lost for lost, _ in window) for _, fs in shared)
         no_network = len(others) > 1 and all(frozenset((target, n)) in cuts for n in others for _, cuts in window)
-        theirs = [lost & shared | cuts & links for lost, cuts in window]
+        # A node that has been fenced may keep its mount, but the others no longer share the volume with it.
+        in_use = {(n, fs) for n, fs in shared if self.life(n) not in self.falsely_fenced}
+        theirs = [lost & in_use | cuts & links for lost, cuts in window]
         lasting = any(set.intersection(*theirs[at : at + UNNOTICED]) for at in range(len(theirs) - UNNOTICED + 1))
         return (no_disk or no_network) and not lasting
