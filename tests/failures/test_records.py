@@ -106,6 +106,8 @@ def test_a_skipped_gfs2_journal_is_named_only_beside_damaged_data():
         ("", ""),
         ("Found invalid inode at block 18553 (0x4879)", "has leaked the blocks of interrupted creates"),
         ("Found invalid inode at block 18553 (0x4879)\nFound unlinked inode at 18554 (0x487a)", "is damaged"),
+        ("Block 9 (0x9) bitmap says 2 (other) but FSCK saw 0 (free)", "has leaked the blocks of interrupted deletes"),
+        ("Block 9 (0x9) bitmap says 2 (other) but FSCK saw 3 (inode)", "is damaged"),
         ("RG #16473 (0x4059) free count inconsistent: is 5764 should be 5765", "is damaged"),
     ],
 )

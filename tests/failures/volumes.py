@@ -25,9 +25,12 @@ _DIRTY_JOURNAL: Final = re.compile(r"Journal #.* is dirty|Skipping journal repla
 """With nothing else to report, fsck.gfs2 and fsck.ocfs2 print this and exit with 0."""
 _GFS2_LEAK: Final = re.compile(
     r"Found invalid inode at block .*|Block .* was 'inode', should be free\.|The bitmap inconsistency was ignored\."
-    r"|Block .* bitmap says 3 \(inode\) but FSCK saw 0 \(free\)|.* left inconsistent|RG #.* count inconsistent: .*"
+    r"|Block .* bitmap says (3 \(inode\)|2 \(other\)) but FSCK saw 0 \(free\)"
+    r"|.* left inconsistent|RG #.* count inconsistent: .*"
 )
 """See real/vm/test_gfs2_create.py."""
+_GFS2_INTERRUPTED: Final = {"creates": "Found invalid inode", "deletes": "bitmap says 2 (other)"}
+"""State 2 is GFS2_BLKST_UNLINKED."""
 _OCFS2_LEAK: Final = re.compile(
     r"\[CLUSTER_ALLOC_BIT\] Cluster \d+ is marked in the global cluster bitmap but it isn't"
 )
@@ -83,8 +86,9 @@ class Volume:
         complaints = [line for line in passes.splitlines() if not _GFS2_PROGRESS.fullmatch(line)]
         if code == 0 or (last and not complaints):
             return ""
-        leaked = last and "Found invalid inode" in passes and all(map(_GFS2_LEAK.fullmatch, complaints))
-        return "has leaked the blocks of interrupted creates" if leaked else "is damaged"
+        calls = " and ".join(call for call, sign in _GFS2_INTERRUPTED.items() if sign in passes)
+        leaked = last and calls and all(map(_GFS2_LEAK.fullmatch, complaints))
+        return f"has leaked the blocks of interrupted {calls}" if leaked else "is damaged"
 
 
 class Volumes:

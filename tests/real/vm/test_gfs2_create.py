@@ -3,6 +3,8 @@
 gfs2_create_inode allocates the block in one transaction, asks the DLM for the new inode's locks, and writes the inode
 in another. A real failure has to hit that wait, after another process has flushed the journal; here a stopped lockspace
 makes the wait last.
+
+A deleted file is likewise freed only in a second transaction. The replay of the journal does not finish that.
 """
 
 import pytest
@@ -22,19 +24,26 @@ touch /mnt/0/new &
 until sleep 0.5; grep -q '(touch) D' /proc/$!/stat; do :; done
 date | dd conv=fsync >&3
 """
+INTERRUPTED_DELETE = """
+touch /mnt/0/old; exec 3>/mnt/0/gone
+setsid sleep 1000 >/dev/null 2>&1 &
+rm /mnt/0/gone; sync
+"""
+FAULTS = {"creates": INTERRUPTED_CREATE, "deletes": INTERRUPTED_DELETE}
 
 
+@pytest.mark.parametrize("calls", FAULTS)
 @pytest.mark.parametrize("suite", [STABLE, FASTEST])
 @pytest.mark.parametrize("control", ["ours", "dlm_controld"])
-def test_a_failure_during_a_create_leaks_a_block(control, suite):
+def test_a_failure_during_a_call_leaks_a_block(control, suite, calls):
     rig = Rig(nodes=2, volumes=0, blank=1, kind="uml", suite=suite, control=control, packages=("gfs2-utils",))
     with stock(rig) as cluster:
         cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vda").check()
         for number in (1, 2):
             cluster.run(number, "mount -t gfs2 /dev/vda /mnt/0").check()
-        cluster.run(2, INTERRUPTED_CREATE).check()
+        cluster.run(2, FAULTS[calls]).check()
         cluster.power_off(2)
         assert cluster.run(1, "ls /mnt/0").check().split() == ["old"]
         cluster.umount(1).check()
         fsck = cluster.run(1, VOLUME.fsck)
-        assert VOLUME.damage(fsck.code, fsck.out) == "has leaked the blocks of interrupted creates", fsck.out
+        assert VOLUME.damage(fsck.code, fsck.out) == f"has leaked the blocks of interrupted {calls}", fsck.out
