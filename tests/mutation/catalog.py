@@ -177,8 +177,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "join-without-the-locks",
         "invariant 2",
         GROUPWORK,
-        "if len(needs) >= expected and all(x.key in state.locks.held for x in needs):",
-        "if len(needs) >= expected:",
+        "len(needs) >= expected and all(x.key in state.locks.held for x in needs)",
+        "len(needs) >= expected",
     ),
     _m(
         "a-grant-of-any-request",
