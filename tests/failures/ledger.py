@@ -1,4 +1,4 @@
-"""The results of all series so far: a line of JSON for each, in a file that is committed and only ever appended to."""
+"""The results of all series so far: a line of JSON for each, in a committed file from which none is removed."""
 
 import json
 import subprocess
@@ -49,7 +49,7 @@ class SeriesRecord:
     """A series. `files` and `increments` count what was fsynced; see plan.py for the fields that are not listed.
 
     Attributes:
-        release: the product's version; empty in the lines from before 0.3.0.
+        release: the product's version; empty before 0.3.0, and with `.dev` if fencing changed again before the release.
         fence: the seconds that a fence is configured to wait: sbd's msgwait, and with two nodes the delay.
     """
 

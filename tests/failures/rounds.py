@@ -444,7 +444,7 @@ def restart_of_corosync(context: RoundContext) -> None:
     context.cluster.each(context.cluster.restart_corosync, [boot.number for boot in boots])
 
 
-@_round(lambda plan: plan.nodes > 2)
+@_round(lambda plan: plan.nodes > 2, prolonged="A fencer that has missed the failure waits for `timeouts.restart`.")
 def restart_of_corosync_during_a_failure(context: RoundContext) -> None:
     context.cluster.restart_corosync(_during_a_failure(context)[0].number)
 
@@ -477,7 +477,7 @@ def removal_and_addition_of_a_node(context: RoundContext) -> None:
     cluster.in_background(boot, cluster.join)
 
 
-@_round()
+@_round(prolonged="The recovery waits until both daemons of a survivor have restarted.")
 def update_from_the_last_release(context: RoundContext) -> None:
     """A node comes back with the last release, and is updated under its mounts, possibly during a failure."""
     cluster, old = context.cluster, context.nodes.pop()

@@ -20,7 +20,6 @@ MARGIN: Final = 10
 """Seconds by which a pause may exceed the configured times without an explanation."""
 UNEXPLAINED: Final = "**Not explained yet.**"
 SLOW_AGENT: Final = "The fence agent itself took that much longer."
-_BY_SERIES: Final = dict.fromkeys((3001, 3002, 3200), "Four clusters shared two processors. The agent was not timed.")
 _PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
 _AROUND: Final = "Start of a series, and its fsck"
 
@@ -71,7 +70,7 @@ def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
     configured = 0 if record.method.startswith("sbd") else record.fence  # msgwait passes within the call
     if played.pause - record.detection - configured - played.agent <= MARGIN:
         return SLOW_AGENT
-    return _BY_SERIES.get(record.seed, UNEXPLAINED)
+    return UNEXPLAINED
 
 
 def _long_pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
