@@ -14,7 +14,6 @@ MOVED: Final = {
         f"libo2cb.{name}": f"libo2cb.{package}.{name}" for package, names in _PACKAGES.items() for name in names.split()
     },
     **{f"libo2cb.service.{name}": f"libo2cb.daemon.{name}" for name in _DAEMON.split()},
-    "libo2cb.check.fstab": "libo2cb.volumes.fstab",
     "libo2cb.check.knock": "libo2cb.kernel.syn_probe",
     "libo2cb.check.line": "libo2cb.status.check_line",
     "libo2cb.check.messages": "libo2cb.client.messages",
@@ -175,5 +174,8 @@ SPLIT: Final = {
         "state": "core.cluster core.filesystem core.settings core.state core.step",
         "usage": "drivers.links.mounts mount.requests",
     }.items()
-} | {"libo2cb.tools.fence_devices": ("libo2cb.ctl.fence_test", "libo2cb.ctl.fence_unfence")}
+} | {
+    "libo2cb.check.fstab": ("libo2cb.volumes.fstab", "libo2cb.volumes.mistakes"),
+    "libo2cb.tools.fence_devices": ("libo2cb.ctl.fence_test", "libo2cb.ctl.fence_unfence"),
+}
 """Old module to the modules that share its contents now."""
