@@ -156,9 +156,7 @@ def _logical_volume(mount: Mount) -> str:
 def _lockspace(mount: Mount, device: str) -> str:
     if mount.fstype == "ocfs2":
         return read_superblock(device).uuid
-    tables = (
-        each.name for each in Path("/sys/fs/gfs2").iterdir() if (each / "id").read_text().strip() == _numbers(mount)
-    )
+    tables = (each.name for each in Path("/sys/fs/gfs2").iterdir() if block.attribute(each, "id") == _numbers(mount))
     return next(tables, "").partition(":")[2]
 
 

@@ -14,11 +14,12 @@ import pytest
 
 from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, NoRoom, NotThere, Pinned
 from libo2cb.kernel.dlm import real
+from libo2cb.kernel.dlm.calls import LOCKSPACES, Calls
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces, lockspace_id
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Transport, Waits
 from libo2cb.kernel.tree import EntryType
 from tests.kernel.conftest import answer
-from tests.kernel.dlm_lab import CLUSTER, UUID, DlmLab, Program
+from tests.kernel.dlm_lab import CLUSTER, DISK, UUID, DlmLab, Program
 
 COMMS = f"{CLUSTER}/comms"
 SPACES = f"{CLUSTER}/spaces"
@@ -418,6 +419,16 @@ def test_leave_completes_without_a_daemon(dlm: DlmLab) -> None:
 
 
 # The port.
+
+
+@pytest.mark.skipif(DISK is None, reason="the sandbox opens and reads an attribute in one step")
+def test_lockspace_that_ends_between_open_and_read_is_not_there(dlm: DlmLab) -> None:
+    dlm.up()
+    dlm.joined()
+    opened = os.open(f"{real.SYS}/{F}/id", os.O_RDONLY)
+    dlm.left()
+    with patch("os.open", return_value=opened), pytest.raises(NotThere):
+        Calls(dlm.fs).read(*LOCKSPACES, "F", "id")
 
 
 def test_port_adds_and_removes_nodes(dlm: DlmLab) -> None:

@@ -45,6 +45,15 @@ class RealDlm(RealFs):
         with connects.removing(Calls(self), int(name)) if is_node else nullcontext():
             super().rmdir(path)
 
+    def read(self, path: str) -> bytes:
+        """Read an attribute. If the kernel removes it meanwhile, that is ENOENT, as it would be a moment later."""
+        try:
+            return super().read(path)
+        except OSError as error:
+            if error.errno != errno.ENODEV:
+                raise
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path) from error
+
     def write(self, path: str, value: bytes) -> None:
         """Write an attribute. A STOP does not wait for a connect."""
         is_stop = path.endswith("/control") and value == b"0"

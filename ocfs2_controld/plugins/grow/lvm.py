@@ -1,6 +1,6 @@
 """Refreshes a logical volume on this node. It may block indefinitely, so call it in a thread."""
 
-import contextlib
+import errno
 import os
 from pathlib import Path
 from typing import Final
@@ -35,7 +35,10 @@ def refresh(request: Refresh, *, mounted: bool) -> str:
 
 def _find(volume: str) -> Path | None:
     for device in BLOCK.glob("dm-*"):
-        with contextlib.suppress(FileNotFoundError):  # it was removed meanwhile
+        try:
             if (device / "dm/uuid").read_bytes().strip() == volume.encode():
                 return device
+        except OSError as error:
+            if error.errno not in {errno.ENOENT, errno.ENODEV}:  # it was removed before the open, or after it
+                raise
     return None
