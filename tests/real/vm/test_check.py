@@ -86,6 +86,7 @@ def test_faults_are_named_and_live_mounts_are_not_disturbed():
                 missed.append((made, found))
             cluster.run(1, repair or next(iter(found.values()), "true")).check()
 
+        cluster.run(1, fstab("LABEL=vol0")).check()
         for number in cluster.on:
             cluster.mount(number).check()
         loop = "while [ ! -e /run/enough ]; do echo x >>/mnt/0/both || echo failed; sleep 0.3; done; echo ended"
