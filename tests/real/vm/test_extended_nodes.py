@@ -17,7 +17,7 @@ pytestmark = pytest.mark.apart
 IDS = (MAX_DLM_NODE - 1, MAX_DLM_NODE)
 
 
-@pytest.fixture(scope="module", params=["", "trixie", NEWEST], ids=["6.1", "6.12", "newest"])
+@pytest.fixture(scope="module", params=[NEWEST, "trixie", ""], ids=["newest", "6.12", "6.1"])
 def cluster(request):
     rig = Rig(
         suite=request.param,
@@ -69,10 +69,9 @@ def test_a_posix_lock_is_seen_and_handed_over(cluster):
         locker.kill()
 
 
+@pytest.mark.parametrize("cluster", [NEWEST], ids=["newest"], indirect=True)
 def test_after_a_withdraw_of_gfs2_the_other_node_replays_its_journal(cluster):
-    """From Linux 7.0 on, that depends on release_recover."""
-    if cluster.rig.suite != NEWEST:
-        pytest.skip("before Linux 7.0, GFS2 stays in its lockspace when it withdraws")
+    """From Linux 7.0 on, that depends on release_recover. An older GFS2 stays in its lockspace when it withdraws."""
     mkfs = program("mkfs.gfs2", "gfs2-utils")
     cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdb").check()
     for node in cluster.on:
