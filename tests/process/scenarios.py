@@ -202,11 +202,16 @@ def scenario_5(lab: Lab, strike: Strike) -> None:
     dies(lab, vm)
     fenced(lab)
     n1.group(vm, members=["n1"], links=[1])
+    witness = n1.process(OCFS2).pid
     strike()
     fenced_again(lab)
     assert n1.queued("n2").links == (other.uuid,)
     assert n1.links(other) == ["n1", "n2", "n3"]
     n3.start(OCFS2)
+    if n1.process(OCFS2).pid != witness:
+        # No daemon has run all the time, so none can vouch that n3's link is to the boot that was fenced.
+        n1.until_ocfs2("n3 is back", lambda r: any(each.name == "n3" for it in r.groups for each in it.members))
+        fenced_again(lab)
     n1.group(other, members=["n1", "n3"], links=[1, 3])
     until("n2 is gone", lambda: "n2" not in n1.addresses())
     assert changes(lab, other) == ["mkdir", "link", "unlink", "rmdir"]

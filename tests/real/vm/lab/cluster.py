@@ -9,6 +9,7 @@ also stops a daemon after a call, or makes a call fail. All processes are forked
 (fork_server.py).
 """
 
+import errno
 import json
 import os
 import re
@@ -26,7 +27,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, Self, cast
 
-from libo2cb.client.join import begin_group_join, group_leave
+from libo2cb.client.join import DaemonRefused, begin_group_join, group_leave
 from libo2cb.client.report import Unanswered, ask_report
 from libo2cb.config import load
 from libo2cb.kernel.configfs import BOOT_ID, RealFs
@@ -258,7 +259,11 @@ def _label(device: str) -> None:
 def _umount(home: NodeHome, volume: Volume, point: str) -> int:
     MountJournal(home.log).append(UMOUNT, volume.uuid, point)
     subprocess.run(("umount", "-i", point), check=True)
-    group_leave(volume.uuid, socket_name=load(home.config).sockets.clients, trusted_uids=TRUSTED)
+    try:
+        group_leave(volume.uuid, socket_name=load(home.config).sockets.clients, trusted_uids=TRUSTED)
+    except DaemonRefused as refusal:
+        if refusal.status != errno.ENOENT:  # as in ocfs2_umount: the daemon may have seen the mount table first
+            raise
     return 0
 
 
