@@ -1,8 +1,8 @@
 # make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scenario)
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
-# make test    every part once, in about 15 minutes; as root on Debian it installs what it needs, and asks first
-# make long    what takes longer: 15 to 40 minutes. tests/README.md has the commands of what takes longer still
+# make test    every part once, in about 8 minutes; as root on Debian it installs what it needs, and asks first
+# make long    the further cases: 25 to 45 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
 # make apart   all tests outside CI for MINUTES (60), the longest unrun first, and records which passed: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
@@ -50,8 +50,8 @@ $(STAMP): pyproject.toml constraints.txt
 	  else echo "$(PYTHON) cannot make a virtual environment. On Debian: sudo apt-get install python3-venv" >&2; exit 1; fi; fi
 	$(PYTHON) -m venv .venv
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[test]'
-	@# A daemon that is ready compiles nothing any more.
-	$(BIN)/python -m compileall -q $(PACKAGES)
+	@# A daemon that is ready compiles nothing any more, and a guest would compile the tests' helpers at each boot.
+	$(BIN)/python -m compileall -q $(PACKAGES) tests
 	@touch $@
 
 demo: $(STAMP)

@@ -4,6 +4,7 @@ A file's shared fixtures, such as a lab with its daemons, are therefore built on
 first, so that no worker is still busy long after the others have finished.
 """
 
+import gc
 import signal
 from collections.abc import Generator
 from typing import Final
@@ -51,6 +52,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items.sort(key=_place)
         for item in items:
             item.add_marker(pytest.mark.xdist_group(item.nodeid.partition("::")[0]))
+
+
+def pytest_collection_finish() -> None:
+    """Spare the garbage collector the modules and the thousands of tests, which stay until the end anyway."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -6,8 +6,9 @@ from tests.fuzz.parsers import Parser, fuzz, parsers
 
 
 @pytest.mark.parametrize("name", parsers())
-def test_parser_returns_a_result_or_its_documented_error(name):
-    fuzz(name, seed=1, runs=400)
+@pytest.mark.parametrize("runs", [100, pytest.param(400, marks=pytest.mark.long)])
+def test_parser_returns_a_result_or_its_documented_error(name, runs):
+    fuzz(name, seed=1, runs=runs)
 
 
 def test_fuzzer_finds_an_undocumented_exception(monkeypatch):

@@ -115,6 +115,7 @@ CALLS: dict[str, Callable[[Path], object]] = {
 
 
 @pytest.mark.parametrize("call", CALLS)
+@pytest.mark.long
 def test_a_kill_at_any_point_leaves_the_kernel_as_before_or_as_after(lab: DlmLab, home: Path, call: str) -> None:
     del lab
     before, seen, undone = DlmHome(home).current(), [], 0

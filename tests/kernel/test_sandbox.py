@@ -171,6 +171,7 @@ def _ready_for(call: str, home: Path) -> None:
 
 
 @pytest.mark.parametrize("call", CALLS)
+@pytest.mark.long
 def test_a_kill_at_any_point_leaves_the_tree_as_before_or_as_after(home: Path, call: str) -> None:
     _ready_for(call, home)
     before = snapshot(home)

@@ -66,6 +66,7 @@ def test_outcomes_are_classified_correctly() -> None:
     assert classify(m, late, excused, whole=True)[0] == "undecided", "a trial that times out does not count as caught"
 
 
+@pytest.mark.long
 def test_a_trial_that_times_out_or_cannot_start_is_undecided() -> None:
     settings = "ocfs2_controld/core/settings.py"
     edit = Mutation("an edit", "nothing", settings, "", "")
@@ -78,9 +79,10 @@ def test_a_trial_that_times_out_or_cannot_start_is_undecided() -> None:
 
 
 @pytest.mark.slow
-def test_the_test_that_caught_a_mutation_last_time_still_catches_it() -> None:
+@pytest.mark.parametrize("every", [100, pytest.param(20, marks=pytest.mark.long)])
+def test_the_test_that_caught_a_mutation_last_time_still_catches_it(every: int) -> None:
     with tree() as copy:
-        for edit in [each for each in MUTATIONS if each.name in NOTICED][::20]:
+        for edit in [each for each in MUTATIONS if each.name in NOTICED][::every]:
             found = tried(copy, edit, Trial(SHORT_SEEDS))
             assert (found.verdict, found.by.partition(": ")[0]) == (Verdict.CAUGHT, NOTICED[edit.name])
 

@@ -101,6 +101,7 @@ def test_the_storage_cannot_be_made_local_and_an_older_section_is_still_read(hos
         assert host.call("read_section", shared=written) == host.call("read_section")
 
 
+@pytest.mark.long
 def test_an_answer_for_which_the_base_class_has_not_waited_fails_no_task(host):
     (host.home / "slow").touch()
     task = host.begin("activate_storage", "task")
@@ -141,6 +142,7 @@ def test_plugin_reaches_a_daemon_on_an_abstract_socket(host):
 
 
 @pytest.mark.process
+@pytest.mark.long
 def test_during_a_recovery_the_status_is_inactive_and_a_task_waits(host):
     with Lab.up(2, NodeSettings(fencing="manual", driver="dlm")) as lab:
         n1, vm = lab["n1"], lab.volume("vm")

@@ -104,6 +104,7 @@ def resident(node: Node) -> int:
     return int(pages) * resource.getpagesize()
 
 
+@pytest.mark.long
 def test_500_concurrent_clients_are_served_on_one_filesystem_and_on_100(up: Up) -> None:
     lab: Lab = up(1)
     n1, one, many = lab["n1"], lab.volume("one"), [lab.volume(f"v{i}") for i in range(100)]

@@ -66,6 +66,7 @@ def test_interrupt_after_the_reply_is_reported_to_the_daemon(up: Up) -> None:
     left(n1, vm)
 
 
+@pytest.mark.long
 def test_an_interrupt_of_a_waiting_mount_leaves_nothing(up: Up) -> None:
     """n2 is dead and not acknowledged, so a mount of its volume on n1 waits, and is interrupted."""
     lab = up(2, NodeSettings(fencing="manual"))

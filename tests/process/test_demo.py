@@ -73,6 +73,7 @@ def in_order(found: list[str], wanted: list[str]) -> bool:
     return all(word in rest for word in wanted)
 
 
+@pytest.mark.long
 def test_all_scenarios_run_in_order_and_violate_no_invariant(played: tuple[list[str], Path]) -> None:
     lines, _ = played
     titles = [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))]
@@ -83,6 +84,7 @@ def test_all_scenarios_run_in_order_and_violate_no_invariant(played: tuple[list[
     assert "\x1b" not in "".join(lines)
 
 
+@pytest.mark.long
 def test_the_race_is_shown_from_both_sides(played: tuple[list[str], Path]) -> None:
     lines, _ = played
     ocfs2, o2cb = "n1 ocfs2_controld", "n1 o2cb_controld"
@@ -117,6 +119,7 @@ def test_the_short_demo_leads_with_dlm_and_ends_with_the_original_race() -> None
     assert in_order([step["verb"] for step in map(STEP.match, lines) if step], [*recovery, *rest])
 
 
+@pytest.mark.long
 def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: Path) -> None:
     _, home = played
     copy = tmp_path / "home"
@@ -135,6 +138,7 @@ def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: P
     assert "n3" in shown.getvalue()
 
 
+@pytest.mark.long
 def test_an_interrupted_demo_leaves_nothing_behind() -> None:
     # Tests that run in the background may ignore SIGINT, which children inherit.
     listen = ("env", "--default-signal=INT")

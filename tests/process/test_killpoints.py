@@ -21,8 +21,6 @@ from tests.support.waiting import DEADLINE
 
 needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 
-QUICK: Final = {"death"}
-"""The scenarios of `make test`; `make long` runs the others."""
 SHARE: Final = 3
 """Kills for each scenario. All together take two to three minutes on two slow cores."""
 _THREADS: Final = """
@@ -36,10 +34,8 @@ time.sleep(600)
 
 @needs_strace
 @pytest.mark.process
-@pytest.mark.parametrize(
-    "scenario",
-    [pytest.param(each, id=each.name, marks=() if each.name in QUICK else pytest.mark.long) for each in SCENARIOS],
-)
+@pytest.mark.long
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda each: each.name)
 def test_cluster_recovers_from_a_kill_before_a_system_call(
     scenario: Scenario, record_property: Callable[[str, object], None]
 ) -> None:
@@ -131,6 +127,7 @@ def test_sample_does_not_depend_on_the_order() -> None:
 
 @needs_strace
 @pytest.mark.process
+@pytest.mark.long
 def test_daemon_dying_while_strace_detaches_does_not_hang_the_test(tmp_path: Path) -> None:
     """If a threaded process is killed while strace detaches, strace waits forever (in about one run of ten)."""
     for number in range(10):

@@ -65,6 +65,7 @@ def test_process_that_escaped_its_power_off_is_killed_and_reported() -> None:
     assert not known[0].alive()
 
 
+@pytest.mark.long
 def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
     with subprocess.Popen(
         (sys.executable, "-c", BRINGS_UP), cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

@@ -56,6 +56,7 @@ def test_nodes_come_up_and_go_down_by_command(up: Up) -> None:
     n1.until_ocfs2("it is left", lambda r: not r.groups and r.live_regions == 0)
 
 
+@pytest.mark.long
 def test_a_node_that_is_in_use_stays_up(up: Up) -> None:
     lab: Lab = up(1)
     n1, vm = lab["n1"], lab.volume("vm")
@@ -69,6 +70,7 @@ def test_a_node_that_is_in_use_stays_up(up: Up) -> None:
     n1.until_ocfs2("it is left", lambda r: not r.groups and r.live_regions == 0)
 
 
+@pytest.mark.long
 def test_a_dead_node_is_down_when_it_is_fenced_and_not_before(up: Up) -> None:
     lab: Lab = up(2, NodeSettings(fencing="manual"))
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
@@ -88,6 +90,7 @@ def test_a_dead_node_is_down_when_it_is_fenced_and_not_before(up: Up) -> None:
     assert "n2 is not up in" in manage(n1, DOWN, "n2", vm)
 
 
+@pytest.mark.long
 def test_a_manager_is_known_again_after_a_restart_of_the_daemon(up: Up) -> None:
     lab: Lab = up(1)
     n1, vm = lab["n1"], lab.volume("vm")

@@ -84,6 +84,7 @@ def test_systemd_stop_leaves_the_kernel_state_to_a_successor(up: Up) -> None:
 
 
 @pytest.mark.parametrize("first", DAEMONS)
+@pytest.mark.long
 def test_both_daemons_exit_when_nothing_is_mounted(up: Up, first: Daemon) -> None:
     lab = up(1)
     n1 = lab["n1"]
@@ -95,6 +96,7 @@ def test_both_daemons_exit_when_nothing_is_mounted(up: Up, first: Daemon) -> Non
     assert n1.is_empty()
 
 
+@pytest.mark.long
 def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     lab = up(1)
     n1 = lab["n1"]
@@ -123,6 +125,7 @@ def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     n1.ready()
 
 
+@pytest.mark.long
 def test_daemons_are_replaced_under_a_live_mount_without_kernel_changes(up: Up) -> None:
     lab = up(1)
     n1, vm = lab["n1"], mounted(lab)

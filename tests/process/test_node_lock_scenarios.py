@@ -7,7 +7,12 @@ from tests.process.scenarios import NODES, SCENARIOS, SETTINGS
 
 pytestmark = pytest.mark.process
 
+QUICK = {"0", "4", "8"}
+"""The scenarios of `make test`: the race, a new address and a killed daemon. `make long` runs the others."""
 
-@pytest.mark.parametrize("name", SCENARIOS)
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.long) for name in SCENARIOS]
+)
 def test_scenario_makes_the_expected_kernel_calls(up: Up, name: str) -> None:
     SCENARIOS[name](up(NODES.get(name, 2), SETTINGS), lambda: None)

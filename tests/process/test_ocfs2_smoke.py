@@ -79,6 +79,7 @@ def test_mount_joins_the_group_and_unmount_leaves_it(node: Node, volume: Volume)
     assert node.lines(OCFS2)[-1]["event"] == "exiting"
 
 
+@pytest.mark.long
 def test_a_group_outlives_its_daemon(node: Node, volume: Volume) -> None:
     node.mount(volume, "/mnt/a")
     node.until_ocfs2("the group runs", lambda r: any(g.state == "running" and g.mount_points for g in r.groups))
@@ -111,6 +112,7 @@ def test_mount_table_decides_when_a_client_exits_without_a_result(node: Node, vo
             node.until_ocfs2("the group is left", lambda r: not r.groups)
 
 
+@pytest.mark.long
 def test_a_daemon_is_replaced_under_a_live_mount(node: Node, volume: Volume) -> None:
     node.mount(volume, "/mnt/a")
     node.until_ocfs2("the group runs", lambda r: any(g.state == "running" and g.mount_points for g in r.groups))
@@ -200,6 +202,7 @@ def test_partitioned_node_is_fenced_by_the_command(up: Up) -> None:
     assert "n3 is off" in str(answered["output"])
 
 
+@pytest.mark.long
 def test_node_that_others_have_recovered_resets_itself() -> None:
     """With fencing "none", n3 is only assumed to be off.
 

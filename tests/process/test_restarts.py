@@ -50,6 +50,7 @@ def test_killed_and_restarted_daemon_stops_no_group(up: Up) -> None:
     lab.rest()
 
 
+@pytest.mark.long
 def test_replaced_daemon_stops_no_group(up: Up) -> None:
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
@@ -68,6 +69,7 @@ def test_replaced_daemon_stops_no_group(up: Up) -> None:
     assert not any(node.lines(OCFS2, "group_stopped") for node in (n1, n2))
 
 
+@pytest.mark.long
 def test_a_cluster_is_updated_node_by_node(up: Up, tmp_path: Path) -> None:
     """The update starts from the real daemons of the first group protocol version, while all nodes are mounted."""
     try:
@@ -115,6 +117,7 @@ def start_old(lab: Lab, node: Node, tree: Path) -> None:
     node.ready()
 
 
+@pytest.mark.long
 def test_joiner_killed_before_its_start_leaves_nothing_behind(up: Up) -> None:
     """n1 receives nothing after n2's join, so no START can happen. n2's daemon dies and forgets the join."""
     lab = up(2)
@@ -139,6 +142,7 @@ def test_joiner_killed_before_its_start_leaves_nothing_behind(up: Up) -> None:
     n1.group(vm, members=["n1", "n2"], links=[1, 2])
 
 
+@pytest.mark.long
 def test_join_completes_after_a_member_is_killed_before_the_start(up: Up) -> None:
     """n2 receives nothing after it has sent its join, so no START can happen. n1's daemon dies while mounted."""
     lab = up(2)
@@ -161,6 +165,7 @@ def test_join_completes_after_a_member_is_killed_before_the_start(up: Up) -> Non
     assert n1.calls("unlink", "rmdir") == []
 
 
+@pytest.mark.long
 def test_half_created_region_of_a_killed_joiner_is_removed(up: Up) -> None:
     """The region exists without a link, and nothing is mounted, so the successor removes it."""
     lab = up(2)
@@ -181,6 +186,7 @@ def test_half_created_region_of_a_killed_joiner_is_removed(up: Up) -> None:
     n1.group(vm, members=["n1", "n2"], links=[1, 2])
 
 
+@pytest.mark.long
 def test_linked_group_of_a_killed_joiner_is_dropped(up: Up) -> None:
     """It has made its links but never answered the MOUNT. With nothing mounted, the successor drops the group."""
     lab = up(2)
@@ -199,6 +205,7 @@ def test_linked_group_of_a_killed_joiner_is_dropped(up: Up) -> None:
     n1.group(vm, members=["n1"], links=[1])
 
 
+@pytest.mark.long
 def test_mount_completes_while_its_daemon_is_dead(up: Up) -> None:
     """The MOUNT was answered with 0, but no daemon takes the MRESULT. The successor trusts the mount table."""
     lab = up(2)
@@ -217,6 +224,7 @@ def test_mount_completes_while_its_daemon_is_dead(up: Up) -> None:
     n2.group(vm, members=["n2"], links=[2])
 
 
+@pytest.mark.long
 def test_late_mount_fails_after_the_successor_has_left_the_group(up: Up) -> None:
     """The successor finds a region whose device is unused, and leaves. Then mount(2) finds no region."""
     lab = up(1)
@@ -237,6 +245,7 @@ def test_late_mount_fails_after_the_successor_has_left_the_group(up: Up) -> None
 
 
 @pytest.mark.parametrize("first", DAEMONS)
+@pytest.mark.long
 def test_mount_survives_a_kill_of_both_daemons(up: Up, first: Daemon) -> None:
     lab = up(1)
     n1, vm = lab["n1"], lab.volume("vm")
@@ -258,6 +267,7 @@ def test_mount_survives_a_kill_of_both_daemons(up: Up, first: Daemon) -> None:
     n1.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
 
 
+@pytest.mark.long
 def test_queued_change_survives_a_restart(up: Up) -> None:
     """A live member gets another address. The change waits for its unmount, even across a restart of both daemons."""
     lab = up(2, NodeSettings(fencing="manual"))

@@ -81,6 +81,7 @@ def shown(node: Node) -> tuple[str, str]:
     return headline(Facts(o2cb=o2cb)), headline(Facts(ocfs2=ocfs2))
 
 
+@pytest.mark.long
 def test_ready_is_sent_once_per_run_even_with_a_queued_change(monkeypatch: pytest.MonkeyPatch) -> None:
     """n2 dies and is not acknowledged, so its link keeps its removal queued across restarts."""
     with Lab.up(2, NodeSettings(fencing="manual"), daemons=False) as lab:

@@ -27,6 +27,7 @@ def test_memory_is_compared_by_the_medians_of_its_fifths() -> None:
 
 
 @pytest.mark.process
+@pytest.mark.long
 @pytest.mark.short
 def test_short_soak_finds_no_leak_or_violation() -> None:
     """It is too short to say anything about memory."""

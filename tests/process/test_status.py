@@ -76,6 +76,7 @@ def test_status_follows_healthy_stopped_and_unreachable_states(up: Up) -> None:
     lab.rest()
 
 
+@pytest.mark.long
 def test_a_live_members_new_address_asks_for_its_unmount(up: Up) -> None:
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
@@ -95,6 +96,7 @@ def test_a_live_members_new_address_asks_for_its_unmount(up: Up) -> None:
     assert n1.status() == 0
 
 
+@pytest.mark.long
 def test_status_names_why_a_daemon_exited_until_it_is_ready_again(up: Up) -> None:
     lab = up(1)
     n1 = lab["n1"]
@@ -125,6 +127,7 @@ def test_status_names_why_a_daemon_exited_until_it_is_ready_again(up: Up) -> Non
     n1.ready()
 
 
+@pytest.mark.long
 def test_hung_daemon_is_reported_as_not_answering(up: Up) -> None:
     lab = up(1)
     n1 = lab["n1"]

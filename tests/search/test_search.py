@@ -24,7 +24,25 @@ def describe(scenario: Scenario, findings: list[Finding]) -> str:
     return "\n".join(line for finding in findings for line in trace_of(scenario, finding))
 
 
-@pytest.mark.parametrize("name", [*SHORT, *(pytest.param(name, marks=pytest.mark.long) for name in LONGER)])
+def sampled(names, *, quick):
+    """Parameters for `make long`, except for the quick ones."""
+    assert set(quick) <= set(names)
+    return [pytest.param(name, marks=() if name in quick else pytest.mark.long) for name in names]
+
+
+LARGER = {
+    "ordering-c-killed",
+    "group3-death-c-killed",
+    "group3-death-c-away",
+    "group3-fence-fails",
+    "dlm-ordering-o-killed",
+    "dlm-ordering-join-c-killed",
+    "dlm-group2-join-leave",
+}
+"""These take half of the time of SHORT."""
+
+
+@pytest.mark.parametrize("name", sampled([*SHORT, *LONGER], quick=set(SHORT) - LARGER))
 def test_every_state_of_a_small_model_satisfies_the_invariants_and_can_reach_a_stable_state(name: str) -> None:
     scenario = SCENARIOS[name]
     result = search(scenario, 50_000)
@@ -35,12 +53,14 @@ def test_every_state_of_a_small_model_satisfies_the_invariants_and_can_reach_a_s
 
 @pytest.mark.parametrize(
     "name",
-    [
-        *("group2-join", "group2-join-leave", "group2-give-up", "group2-c-killed", "group2-expelled"),
-        *("group2-death", "group3-death", "dlm-group2-give-up", "dlm-group2-c-killed"),
-        *(pytest.param(name, marks=pytest.mark.long) for name in ("dlm-group2-death", "dlm-group3-death")),
-        *(pytest.param(name, marks=pytest.mark.slow) for name in ("group2-grace", "group2-return")),
-    ],
+    sampled(
+        [
+            *("group2-join", "group2-join-leave", "group2-give-up", "group2-c-killed", "group2-expelled"),
+            *("group2-death", "group2-grace", "group2-return", "group3-death"),
+            *("dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
+        ],
+        quick={"group2-join", "group3-death", "dlm-group2-c-killed"},
+    ),
 )
 def test_the_reduction_loses_no_stable_state(name: str) -> None:
     scenario = SCENARIOS[name]
@@ -56,6 +76,7 @@ def test_states_that_answer_a_lockin_differently_are_not_merged() -> None:
     assert canon.part(Engine(ring=Ring(8, 1))) is not canon.part(Engine(ring=Ring(16, 1)))
 
 
+@pytest.mark.long
 def test_two_searches_find_the_same_states() -> None:
     one, two = (search(SCENARIOS["ordering-o-killed"], 50_000) for _ in range(2))
     assert (one.states, one.steps, one.rests, one.endings) == (two.states, two.steps, two.rests, two.endings)
@@ -83,6 +104,7 @@ def test_a_search_that_hits_its_limit_is_marked_incomplete() -> None:
     assert result.states == 50
 
 
+@pytest.mark.long
 def test_a_start_that_does_not_wait_for_fencing_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def may_start(state: State, g: Group) -> bool:
         return state.has_quorum and (g.phase is Phase.START or not g.away)
@@ -134,7 +156,7 @@ FOUND, FRESH, RESTART, ALONE = (
         (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "invariant 3"),
         (["the-unseen-are-reset"], "dlm-all-killed", "invariant 5"),
         ([RESTART, ALONE], "group4-halves", "invariant 3"),
-        pytest.param(["mount-succeeds-for-a-stale-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.slow),
+        pytest.param(["mount-succeeds-for-a-stale-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.long),
     ],
 )
 def test_a_removed_rule_is_found(edits: list[str], model: str, invariant: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -156,6 +178,7 @@ def test_a_mutation_outside_a_function_is_refused(monkeypatch: pytest.MonkeyPatc
         apply_mutations(monkeypatch, ["a-failed-fence-is-a-fence"])
 
 
+@pytest.mark.long
 def test_a_node_that_does_not_leave_in_time_is_evicted_by_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
     """Some time must pass in this scenario, or the eviction would never occur."""
     evicted: list[int] = []

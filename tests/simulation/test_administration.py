@@ -12,6 +12,7 @@ def test_no_healthy_node_is_lost_and_no_writer_is_overlooked():
     assert failures(0, 16, kind=AdministrationRun) == []
 
 
+@pytest.mark.long
 def test_random_runs_find_a_removed_rule(monkeypatch):
     apply_mutations(monkeypatch, ["a-disk-is-reserved-beside-an-unseen-node"])
     assert any("has a mount and no key" in str(failure_of(AdministrationRun(seed))) for seed in range(37, 70))

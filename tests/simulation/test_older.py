@@ -23,6 +23,7 @@ def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compa
     return both
 
 
+@pytest.mark.long
 def test_old_and_new_daemons_compute_the_same_table(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     both = beside(0, tmp_path, monkeypatch)
     runs = [run for run in map(Run, range(120)) if run.cluster.versions]
@@ -32,6 +33,7 @@ def test_old_and_new_daemons_compute_the_same_table(tmp_path: Path, monkeypatch:
     assert both.words > 1000
 
 
+@pytest.mark.long
 def test_the_rules_of_version_1_1_apply_with_a_daemon_of_that_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -54,6 +56,7 @@ def test_the_rules_of_version_1_1_apply_with_a_daemon_of_that_version(
         assert not trace.cluster.nodes[1].power
 
 
+@pytest.mark.long
 def test_the_rules_of_version_1_2_apply_with_a_daemon_of_that_version(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -64,6 +67,7 @@ def test_the_rules_of_version_1_2_apply_with_a_daemon_of_that_version(
     assert both.changes > 20
 
 
+@pytest.mark.long
 def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, monkeypatch):
     """In each scenario, version 1.4 would compute a different table."""
     both = beside(3, tmp_path, monkeypatch)

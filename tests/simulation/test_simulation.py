@@ -22,7 +22,7 @@ FLOORS = {
 """The number of entries of each table that 50 runs must reach, somewhat below what was measured."""
 
 
-@pytest.mark.parametrize("block", range(3))
+@pytest.mark.parametrize("block", [0, *(pytest.param(block, marks=pytest.mark.long) for block in (1, 2))])
 def test_no_seed_violates_an_invariant(block: int) -> None:
     coverage = Coverage()
     with watched(coverage):
@@ -59,6 +59,7 @@ def test_a_group_that_stops_during_a_mount_reports_what_it_waits_for() -> None:
     assert failure_of(Run(11541)) is None
 
 
+@pytest.mark.long
 def test_parallel_runs_pass_and_failing_seeds_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     assert list(everywhere(0, 4)) == []
     monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
@@ -110,6 +111,7 @@ def test_replaying_the_decisions_reproduces_the_run() -> None:
     assert again.trace == run.trace
 
 
+@pytest.mark.long
 def test_a_failing_run_is_minimized(monkeypatch: pytest.MonkeyPatch) -> None:
     # This tests the checks: without the fencing condition, some seed starts a group without a node that can still
     # write.

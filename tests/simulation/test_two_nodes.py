@@ -58,6 +58,7 @@ class TwoNodes(InvariantCluster):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_exactly_one_node_survives_each_of_a_hundred_partitions():
     for seed in range(100):
         named, number = [("", 1), ("n2", 2), ("N2", 2), ("nobody", 1)][seed % 4]

@@ -86,6 +86,7 @@ FORGETTING = frozenset({Event.STARTING, *Process, Engine.PAUSED, Engine.RESUMED,
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: f"{rule.invariant} {rule.__name__}")
+@pytest.mark.long
 def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> None:
     """Without one handler, a checker must reach another verdict on some scenario.
 
@@ -166,6 +167,7 @@ def test_start_names_give_their_sort_keys(name: str, key: tuple[int, ...]) -> No
     assert start_key(name) == key
 
 
+@pytest.mark.long
 def test_a_long_history_takes_seconds() -> None:
     s = mounted_three()
     count = 1

@@ -145,6 +145,7 @@ def test_pcmk_without_a_dlm_sends_no_mount(lab: ClientLab, node: ClientNode, tex
 
 @pytest.mark.parametrize("major", [5, 6])
 @pytest.mark.parametrize("text", [None, "", ON], ids=["absent", "empty", "on"])
+@pytest.mark.long
 def test_pcmk_messages_depend_on_the_dlm_version(
     lab: ClientLab, node: ClientNode, text: str | None, major: int
 ) -> None:

@@ -36,6 +36,7 @@ else:
 """
 
 
+@pytest.mark.long
 def test_network_can_be_partitioned_and_healed() -> None:
     with Cluster.up(5) as cluster:
         cluster.cut([1, 2, 3], [4, 5])
@@ -51,6 +52,7 @@ def test_network_can_be_partitioned_and_healed() -> None:
 
 
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
+@pytest.mark.long
 def test_corosync_can_be_killed_paused_stopped_and_restarted(transport: str) -> None:
     all_three = {1: [1, 2, 3], 2: [1, 2, 3], 3: [1, 2, 3]}
     with Cluster.up(3, Settings(transport="knet" if transport == "knet" else "udpu")) as cluster:

@@ -47,6 +47,7 @@ def is_mounted(node: Node, volume: Volume) -> bool:
 
 
 @pytest.mark.parametrize("fault", [RealLab.kill_engine, RealLab.stop_engine], ids=["SIGKILL", "SIGTERM"])
+@pytest.mark.long
 def test_groups_resume_when_corosync_exits_on_one_node_and_returns(shared: Shared, fault: Fault) -> None:
     """The node keeps its tree and mounts, stops its groups, and reports that. The others wait for its fence."""
     lab = shared(3, MANUAL)
@@ -90,6 +91,7 @@ def test_node_whose_corosync_exits_is_fenced(shared: Shared, fault: Fault) -> No
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
+@pytest.mark.long
 def test_killed_daemon_returns_without_kernel_changes(shared: Shared, daemon: Daemon) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, f"killed{daemon[:2]}")
@@ -108,6 +110,7 @@ def test_killed_daemon_returns_without_kernel_changes(shared: Shared, daemon: Da
     assert is_mounted(n2, vm)
 
 
+@pytest.mark.long
 def test_groups_resume_after_corosync_hangs_longer_than_the_token(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "stands")
@@ -123,6 +126,7 @@ def test_groups_resume_after_corosync_hangs_longer_than_the_token(shared: Shared
     runs_everywhere(lab, vm)
 
 
+@pytest.mark.long
 def test_mount_waits_while_corosync_hangs(shared: Shared) -> None:
     """The client is told what it waits for, and mounts when corosync resumes."""
     lab = shared(3, MANUAL)
@@ -139,6 +143,7 @@ def test_mount_waits_while_corosync_hangs(shared: Shared) -> None:
     runs_everywhere(lab, vm)
 
 
+@pytest.mark.long
 def test_corosync_restart_within_the_token_stops_and_restarts_the_groups(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "fast")
@@ -154,6 +159,7 @@ def test_corosync_restart_within_the_token_stops_and_restarts_the_groups(shared:
     assert not changes(n1, "n3", before)
 
 
+@pytest.mark.long
 def test_a_corosync_that_exits_before_it_gets_the_token_is_not_taken_for_failed(shared: Shared) -> None:
     lab = shared(3, Settings(restart=120.0, grace=120.0, corosync=cluster.Settings(token=5000)))
     vm, peers = everywhere(lab, "slow"), cycle([(1, 2), (2, 1)])
@@ -178,6 +184,7 @@ def test_a_corosync_that_exits_before_it_gets_the_token_is_not_taken_for_failed(
     assert not lab["n1"].lines(OCFS2, "fence_begun")
 
 
+@pytest.mark.long
 def test_groups_resume_after_one_node_is_partitioned_and_returns(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "cut")
@@ -190,6 +197,7 @@ def test_groups_resume_after_one_node_is_partitioned_and_returns(shared: Shared)
     runs_everywhere(lab, vm)
 
 
+@pytest.mark.long
 def test_an_operator_acknowledges_a_fence(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "acked")
@@ -209,6 +217,7 @@ def test_an_operator_acknowledges_a_fence(shared: Shared) -> None:
     runs_everywhere(lab, vm)
 
 
+@pytest.mark.long
 def test_running_node_that_was_acknowledged_as_fenced_resets_itself(shared: Shared) -> None:
     """The operator was wrong: n3 is only cut off. It must never continue as a member."""
     lab = shared(3, MANUAL)
@@ -295,6 +304,7 @@ def test_a_node_that_nobody_has_seen_is_fenced_before_the_first_mount() -> None:
         assert not lab.violations(at_rest=True)
 
 
+@pytest.mark.long
 def test_a_node_that_nobody_has_seen_waits_for_an_operator() -> None:
     with RealLab.of(3, Settings(fencing="manual", join_delay=1.0), daemons=False) as lab:
         lab.power_off("n3")

@@ -29,6 +29,7 @@ with RealLab.of(2) as lab:
 """
 
 
+@pytest.mark.long
 def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
     command = (sys.executable, "-c", BRINGS_UP)
     with subprocess.Popen(

@@ -76,6 +76,7 @@ def test_invalid_nodes_are_named_and_the_others_mount() -> None:
         assert not lab.final_violations()
 
 
+@pytest.mark.long
 def test_running_invalid_node_is_refused_its_mount_without_affecting_others() -> None:
     with RealLab.of(3, Settings(fencing="manual", join_delay=0.0), daemons=False) as lab:
         third = lab.cluster.members[2]
@@ -97,6 +98,7 @@ def test_running_invalid_node_is_refused_its_mount_without_affecting_others() ->
         assert all(node.lives(daemon) for node in lab.nodes.values() for daemon in DAEMONS)
 
 
+@pytest.mark.long
 def test_second_link_is_used_when_the_first_has_no_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Member, "of", classmethod(lambda cls, n: cls(n, f"n{n}", (f"fd00::{n}", f"10.99.0.{n}"))))
     with RealLab.of(2, Settings(fencing="manual", corosync=engine.Settings(transport="knet", token=1000))) as lab:

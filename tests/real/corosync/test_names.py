@@ -77,6 +77,7 @@ def test_unnamed_failed_node_is_fenced_and_not_the_host_named_like_its_id() -> N
         assert not lab.final_violations()
 
 
+@pytest.mark.long
 def test_nodes_with_different_names_for_each_other_mount_without_waiting() -> None:
     """This happens during a rolling update under live mounts. Between nodes, only numbers and addresses count."""
     with RealLab.of(3, Settings(join_delay=0.0), daemons=False) as lab:

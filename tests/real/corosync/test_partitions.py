@@ -13,6 +13,7 @@ MANUAL = Settings(fencing="manual", grace=120.0)
 MAJORITY, MINORITY = ["n1", "n2", "n3"], ["n4", "n5"]
 
 
+@pytest.mark.long
 def test_partition_without_a_fence_stops_all_and_resumes_on_healing(shared: Shared) -> None:
     """The majority waits for an operator, and the minority has no quorum."""
     lab = shared(5, MANUAL)
@@ -32,6 +33,7 @@ def test_partition_without_a_fence_stops_all_and_resumes_on_healing(shared: Shar
         assert not node.lines(O2CB, "node_removed")
 
 
+@pytest.mark.long
 def test_three_inquorate_partitions_stop_and_resume_on_healing(shared: Shared) -> None:
     lab = shared(5, MANUAL)
     vm = everywhere(lab, "three")

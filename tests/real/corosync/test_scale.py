@@ -70,6 +70,7 @@ def test_sixteen_nodes_recover_from_losing_three_at_once() -> None:
             print(f"{daemon} on n1: {memory(lab['n1'], daemon):.1f} MiB")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [100, pytest.param(1000, marks=pytest.mark.apart)])
 def test_many_groups_recover_from_losing_a_node(count: int) -> None:
     says = Clock()

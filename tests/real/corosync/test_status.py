@@ -19,6 +19,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.long
 def test_node_renumbered_by_a_reload_is_healthy_after_a_restart() -> None:
     with RealLab.of(2) as lab:
         n1, n2 = lab["n1"], lab["n2"]
@@ -80,6 +81,7 @@ def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> N
         n1.until_o2cb("no link is cut", lambda report: not report.cut_links)
 
 
+@pytest.mark.long
 def test_addresses_that_the_kernel_still_uses_are_named_and_probed() -> None:
     """Corosync moves to another network under a mount, and then the old addresses are removed."""
     with RealLab.of(2, Settings(corosync=cluster.Settings(transport="knet", token=3000)), daemons=False) as lab:

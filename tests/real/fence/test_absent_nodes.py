@@ -91,6 +91,7 @@ def test_a_node_with_one_closed_port_of_two_fences_its_peer(tmp_path):
 
 
 @pytest.mark.parametrize("killed", [pytest.param(False, marks=pytest.mark.apart), True])
+@pytest.mark.long
 def test_a_new_boot_mounts_only_after_the_call_against_it_has_ended(tmp_path, killed):
     dummy, hanging = agent("fence_dummy", tmp_path), tmp_path / "hanging"
     hangs = script(

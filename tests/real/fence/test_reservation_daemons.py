@@ -173,6 +173,7 @@ def test_late_disk_is_waited_for_and_a_fenced_node_without_a_mount_only_reports_
         assert (storage.writers(lab.nodes), lab.is_on("n2")) == ([["n1"]], True)
 
 
+@pytest.mark.long
 def test_a_new_connection_is_registered_before_a_mount_but_never_under_one(tmp_path):
     storage = Storage(tmp_path)
     (lun,) = storage.luns

@@ -109,6 +109,7 @@ umount /run/o2
 """
 
 
+@pytest.mark.long
 def test_cluster_whose_name_mkfs_refuses_can_use_volumes_without_a_name(vms: VmLab) -> None:
     guest = vms.guest()
     with guest.scenario("classic: a cluster called san_cluster"):

@@ -8,13 +8,9 @@ from tests.real.vm.lab import clients
 from tests.real.vm.lab.pool import Regions, VmLab
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
-    ("regions", "callbacks"),
-    [
-        pytest.param(Regions.LINKING, "shown", marks=pytest.mark.long),
-        pytest.param(Regions.LINKING, "hidden", marks=pytest.mark.long),
-        (Regions.STOCK, "shown"),
-    ],
+    ("regions", "callbacks"), [(Regions.LINKING, "shown"), (Regions.LINKING, "hidden"), (Regions.STOCK, "shown")]
 )
 def test_debians_mount_reaches_mount2_and_cleans_up_after_its_failure(
     vms: VmLab, regions: Regions, callbacks: str

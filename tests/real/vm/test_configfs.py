@@ -19,7 +19,13 @@ def test_kernel_suite_passes_on_real_configfs(vms: VmLab, regions: Regions) -> N
     with guest.scenario(f"configfs, {regions.name.lower()} regions"):
         vms.load(guest, regions)
         here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest")
-        chosen = ("-k", "configfs and not test_configfs", "--ignore-glob=*dlm*", SUITE)
+        chosen = (
+            "-k",
+            "configfs and not test_configfs",
+            "--ignore-glob=*dlm*",
+            "--ignore-glob=*/test_sandbox.py",
+            SUITE,
+        )
         output = guest.run([*here, *chosen], seconds=1200, environ={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}).check()
         counted = {word: int(number) for number, word in re.findall(r"(\d+) (passed|skipped|failed|error)", output)}
         skipped = re.findall(r"^SKIPPED .*", output, re.MULTILINE)

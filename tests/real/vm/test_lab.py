@@ -59,6 +59,7 @@ def test_kvm_is_used_only_where_the_processor_has_it(tmp_path: Path, flag: str) 
     assert accelerator(processor) == ("kvm" if os.access("/dev/kvm", os.R_OK | os.W_OK) else "tcg")
 
 
+@pytest.mark.long
 def test_a_killed_lab_leaves_no_guest_and_no_file(vms: VmLab, tmp_path: Path) -> None:
     del vms  # it skips where there can be no lab
     lab = subprocess.Popen(
@@ -81,6 +82,7 @@ def test_a_killed_lab_leaves_no_guest_and_no_file(vms: VmLab, tmp_path: Path) ->
     until("its files are gone", lambda: not any(tmp_path.iterdir()), PATIENCE)
 
 
+@pytest.mark.long
 def test_reused_guest_gets_a_working_network(vms):
     vms.guest().run("modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").check()
     assert "netem" not in vms.guest().run("tc qdisc show dev eth0").check()
@@ -107,6 +109,7 @@ def test_kernel_warning_fails_the_scenario(vms: VmLab) -> None:
         assert guest.run("true").code == 0
 
 
+@pytest.mark.long
 def test_a_crash_ends_the_guest_and_the_next_one_boots(vms: VmLab) -> None:
     guest = vms.guest(4)
     with pytest.raises(GuestDied, match=r"sysrq: Trigger a crash|Kernel panic"), guest.scenario("a crash"):

@@ -72,6 +72,7 @@ def test_a_link_pins_and_does_nothing_else(vms: VmLab) -> None:
         assert not connections(guest)
 
 
+@pytest.mark.long
 def test_node_0_is_linked_like_any_other(vms: VmLab) -> None:
     guest = vms.guest()
     with guest.scenario("links, node 0"):

@@ -202,6 +202,7 @@ def test_a_node_may_switch_itself_off(box: Box) -> None:
     assert box.living("n2")
 
 
+@pytest.mark.long
 def test_paused_node_leaves_the_ring_and_returns_on_resume(box: Box) -> None:
     box.ok("up", "--nodes", "3", "--daemon", DAEMON)
     until("n3 runs", lambda: len(box.living("n3")) == 2)
@@ -236,6 +237,7 @@ def test_unknown_stream_is_a_usage_error(box: Box, words: tuple[str, ...], says:
     assert says in done.stderr
 
 
+@pytest.mark.long
 def test_engine_commands_partition_heal_and_report_errors(box: Box) -> None:
     box.ok("up", "--nodes", "3", "--daemon", DAEMON)
     box.ok("cut", "n1,n2|n3")
