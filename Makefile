@@ -1,7 +1,7 @@
 # make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scenario)
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
-# make test    every part once, in about 8 minutes; as root on Debian it installs what it needs, and asks first
+# make test    every part once, in about 10 minutes; as root on Debian it installs what it needs, and asks first
 # make long    the further cases: 25 to 45 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
 # make apart   all tests outside CI for MINUTES (60), the longest unrun first, and records which passed: needs root
