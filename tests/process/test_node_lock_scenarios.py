@@ -4,6 +4,7 @@ import pytest
 
 from tests.process.conftest import Up
 from tests.process.scenarios import NODES, SCENARIOS, SETTINGS
+from tests.support.sampling import sampled
 
 pytestmark = pytest.mark.process
 
@@ -11,8 +12,6 @@ QUICK = {"0", "4", "8"}
 """The scenarios of `make test`: the race, a new address and a killed daemon. `make long` runs the others."""
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.long) for name in SCENARIOS]
-)
+@pytest.mark.parametrize("name", sampled(SCENARIOS, quick=QUICK))
 def test_scenario_makes_the_expected_kernel_calls(up: Up, name: str) -> None:
     SCENARIOS[name](up(NODES.get(name, 2), SETTINGS), lambda: None)

@@ -18,16 +18,11 @@ from tests.search.model import SearchModel
 from tests.search.mutate import apply_mutations
 from tests.search.scenario import Scenario
 from tests.search.scenarios import FENCING, LONGER, SCENARIOS, SHORT
+from tests.support.sampling import sampled
 
 
 def describe(scenario: Scenario, findings: list[Finding]) -> str:
     return "\n".join(line for finding in findings for line in trace_of(scenario, finding))
-
-
-def sampled(names, *, quick):
-    """Parameters for `make long`, except for the quick ones."""
-    assert set(quick) <= set(names)
-    return [pytest.param(name, marks=() if name in quick else pytest.mark.long) for name in names]
 
 
 LARGER = {

@@ -9,6 +9,7 @@ from tests.simulation.coverage import TABLES, Coverage, watched
 from tests.simulation.many import everywhere, failures
 from tests.simulation.scheduler import Replay, Run
 from tests.simulation.shrink import failure_of, kind_of, shrunk
+from tests.support.sampling import sampled
 
 FLOORS = {
     "Phases of a mount group": 15,
@@ -22,7 +23,7 @@ FLOORS = {
 """The number of entries of each table that 50 runs must reach, somewhat below what was measured."""
 
 
-@pytest.mark.parametrize("block", [0, *(pytest.param(block, marks=pytest.mark.long) for block in (1, 2))])
+@pytest.mark.parametrize("block", sampled(range(3), quick={0}))
 def test_no_seed_violates_an_invariant(block: int) -> None:
     coverage = Coverage()
     with watched(coverage):

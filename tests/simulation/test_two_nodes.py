@@ -57,7 +57,6 @@ class TwoNodes(InvariantCluster):
         self.held = set()
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_exactly_one_node_survives_each_of_a_hundred_partitions():
     for seed in range(100):

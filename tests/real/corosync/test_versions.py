@@ -39,7 +39,7 @@ def test_the_next_minor_version_runs_with_this_one() -> None:
         assert not lab.violations(at_rest=True)
 
 
-@pytest.mark.parametrize("kind", ["major", pytest.param("block", marks=pytest.mark.long), "words"])
+@pytest.mark.parametrize("kind", ["major", "block", "words"])
 @pytest.mark.long
 def test_incompatible_node_reports_that_and_harms_nobody(kind: str) -> None:
     with RealLab.of(3, Settings()) as lab:
