@@ -38,13 +38,14 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
 
 def _filesystem_deadlines(state: State) -> Iterator[float]:
     # This runs after each step and most filesystems have nothing due, so keep it to plain tests.
+    slow_call = state.driver.slow_call(state)
     for fs, local in state.locals.items():
         if local.retry_at is not None:
             yield local.retry_at
         if local.awaited_since is not None:
             yield local.awaited_since + state.settings.grace_seconds
             yield from (answers.answer_deadline(state, fs, node, local.awaited_since) for node in local.slow)
-            if state.driver.slow_call(state):
+            if slow_call:
                 yield local.awaited_since + answers.slow_after(state)
         if local.usage is Usage.RELEASING and state.table is None:
             yield local.since + views.DEVICE_SECONDS

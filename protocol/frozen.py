@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields
-from functools import cache
+from functools import cache, wraps
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, dataclass_transform, overload
 
@@ -126,6 +126,21 @@ def _compiled(
 def _setters(kind: Any) -> dict[str, Callable[[Any, Any], None]]:
     """Return the slot setter of each field. The setters bypass `__setattr__`, so they work on a frozen class too."""
     return {f.name: vars(kind)[f.name].__set__ for f in fields(kind)}
+
+
+def cached_for_last(function: Callable[[T], V]) -> Callable[[T], V]:
+    """Remember the result for the last argument, which is immutable. Unlike `lru_cache`, this does not hash it."""
+    last: tuple[T, V] | None = None
+
+    @wraps(function)
+    def cached(value: T) -> V:
+        nonlocal last
+        known = last  # another thread may replace it
+        if known is None or known[0] is not value:
+            known = last = value, function(value)
+        return known[1]
+
+    return cached
 
 
 class FrozenMap(Mapping[K, V]):

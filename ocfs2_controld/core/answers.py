@@ -17,7 +17,8 @@ from typing import Final
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import lost_lives, needs_fence
 from ocfs2_controld.core.votes import is_majority
-from protocol.group import Group, Slow
+from protocol.frozen import cached_for_last
+from protocol.group import Group, GroupTable, Slow
 from protocol.identity import Life
 
 KERNEL_SECONDS: Final = 150.0
@@ -47,9 +48,15 @@ def waits_for_other_fence(state: State, g: Group) -> bool:
     table = state.table
     if table is None or not state.driver.rules.replays_fenced:
         return False
+    waiting = _members_awaiting_a_fence(table)
+    return bool(waiting) and not waiting.isdisjoint(missing_answers(g))
+
+
+@cached_for_last
+def _members_awaiting_a_fence(table: GroupTable) -> frozenset[Life]:
+    """Each group of a recovery asks this in each step, and the answer takes a pass over all groups."""
     unfenced = set(needs_fence(table))
-    waiting = {x for other in table.groups.values() if not unfenced.isdisjoint(other.lost) for x in other.members}
-    return not waiting.isdisjoint(missing_answers(g))
+    return frozenset(x for g in table.groups.values() if not unfenced.isdisjoint(g.lost) for x in g.members)
 
 
 def slow_report(state: State, fs: str, node: int) -> Slow | None:

@@ -101,7 +101,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-start-that-waits-for-another-fence-is-timed",
         "invariant 24",
         ANSWERS,
-        "return not waiting.isdisjoint(missing_answers(g))",
+        "return bool(waiting) and not waiting.isdisjoint(missing_answers(g))",
         "return False",
     ),
     Mutation("a-disk-is-reserved-beside-an-unseen-node", "invariant 24", RULES, "if node.undeclared)", "if False)"),

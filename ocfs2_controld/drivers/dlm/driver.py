@@ -186,8 +186,8 @@ class DlmDriver(Driver):
 
     def slow_call(self, state: State) -> str:
         """Since Linux 6.12 the removal of a node waits until a TCP connect to it has timed out."""
-        pending = min((life for life, _ in dlm_state(state).forgetting), default=None)
-        return "" if pending is None else f"the removal of {name_of(state, pending)}"
+        pending = dlm_state(state).forgetting
+        return f"the removal of {name_of(state, min(life for life, _ in pending))}" if pending else ""
 
     def needs_o2cb(self, state: State, fs: str) -> bool:
         """Whether admission or the removal of a node entry needs o2cb_controld."""

@@ -11,7 +11,7 @@ import pytest
 from pydantic import TypeAdapter
 
 from libo2cb.daemon.machine import Move, Table
-from protocol.frozen import EMPTY, FrozenMap, frozen, replace
+from protocol.frozen import EMPTY, FrozenMap, cached_for_last, frozen, replace
 
 
 @frozen
@@ -158,3 +158,11 @@ def test_replace_refuses_an_unknown_field() -> None:
 def test_result_of_replace_is_frozen() -> None:
     with pytest.raises(AttributeError):
         replace(Pair(1), one=2).one = 3  # type: ignore[misc]
+
+
+def test_a_result_is_cached_only_while_the_argument_is_the_same_object():
+    asked = []
+    port = cached_for_last(lambda value: asked.append(value.name) or value.port)
+    a, b = Ours("a", 1), Ours("b", 2)
+    assert [port(a), port(a), port(b), port(a), port(Ours("a", 1))] == [1, 1, 2, 1, 1]
+    assert asked == ["a", "b", "a", "a"]
