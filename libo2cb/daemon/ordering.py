@@ -13,6 +13,8 @@ from libo2cb.kernel.locks import Descriptor
 from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, program_name
 from libo2cb.wording import shortage
 
+LIMITS: Final = Limits(burst=64)
+"""Of both ends. A failure takes a FORGET and its answer for each lockspace. Read singly, each would cost a step."""
 _FIRST_PAUSE: Final = 0.01
 _MAX_PAUSE: Final = 1.0
 _BACKLOG_WAIT: Final = struct.pack("@ll", 0, 20_000)  # seconds and microseconds
@@ -57,7 +59,7 @@ class RecordClient:
         self.trusted = frozenset({0, os.geteuid()}) if trusted is None else trusted
         # The client never pauses reading, however much it has to send. If A and B each waited for the other to read,
         # they would deadlock.
-        self.limits = replace(limits or Limits(), pause_bytes=(limits or Limits()).out_bytes)
+        self.limits = replace(limits or LIMITS, pause_bytes=(limits or LIMITS).out_bytes)
         self.violations: Counter[Violation] = Counter()
         """The server's protocol violations since startup, by type."""
         self.server_pid = 0

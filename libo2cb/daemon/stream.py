@@ -62,12 +62,14 @@ class Limits:
         pause_bytes: reading pauses while the output queue is larger than this.
         half_record: seconds within which a partial record must be completed.
         flush: seconds that the peer gets to read the last reply.
+        burst: the most records that one wake-up reads. A stream with a gate reads only one.
     """
 
     out_bytes: int = 4 << 20
     pause_bytes: int = 64 << 10
     half_record: float = 30.0
     flush: float = 30.0
+    burst: int = 1
 
 
 class Budget:
@@ -237,7 +239,7 @@ class RecordStream:
         """Enable reading, unless the stream is closing or throttled, or the peer has too many unread replies."""
         wanted = not (self._closed or self._flushing or self._at_gate) and self.waiting <= self._limits.pause_bytes
         if wanted and not self._reading:
-            self._loop.add_reader(self._fd, self._enter_gate if self._gate else self._readable)
+            self._loop.add_reader(self._fd, self._enter_gate if self._gate else self._read_burst)
         elif not wanted and self._reading:
             self._loop.remove_reader(self._fd)
         self._reading = wanted
@@ -271,27 +273,39 @@ class RecordStream:
     def _pass_gate(self) -> None:
         self._at_gate = False
         if not self._closed and not self._flushing:
-            self._readable()
+            self._read_record()
         if not self._closed:
             self._read_or_pause()
 
-    def _readable(self) -> None:
-        """Read one record, or the available part of it. Further data stays in the socket until the next wake-up."""
+    def _read_burst(self) -> None:
+        """Further data stays in the socket until the next wake-up, so that other connections get their turn."""
+        for count in range(self._limits.burst):
+            if self._closed or not self._reading or not self._read_record(may_end=not count):
+                return
+
+    def _read_record(self, *, may_end: bool = True) -> bool:
+        """Read one record, or the available part of it. Return whether there was anything.
+
+        Args:
+            may_end: False leaves the end of the stream to the next wake-up, so the last record can still be answered.
+        """
         try:
             data = self._receive(RECORD - self._decoder.pending)
         except (BlockingIOError, InterruptedError):
-            return
+            return False
         except OSError as error:
             self._fail(error)
-            return
+            return False
         if not data:
-            self._end()
-            return
+            if may_end:
+                self._end()
+            return False
         for text in self._decoder.feed(data):
             self._forget_half()
             descriptor, self._came = self._came, None
             self._deliver(text, descriptor)
         self._watch_half()
+        return True
 
     def _receive(self, size: int) -> bytes:
         if not self._wants_descriptors:

@@ -20,8 +20,9 @@ nothing, and saves a round trip to the thread before a failed node is removed.
 """
 
 import asyncio
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable, Iterable, Iterator
 from functools import partial
+from itertools import groupby
 from typing import Final
 
 from libo2cb.choose import choose_setup
@@ -68,7 +69,25 @@ class Ports:
     heartbeat: HeartbeatWatch | None = None
 
 
-class Daemon(EventLoop[ev.ControllerEvent, do.Action]):
+@frozen
+class SendRecords:
+    """Consecutive messages for one connection, encoded."""
+
+    connection: int
+    records: bytes
+
+
+def batch_messages(actions: Iterable[do.Action]) -> Iterator[do.Action | SendRecords]:
+    """Yield the actions with consecutive messages batched, so that ocfs2_controld handles them in one step."""
+    for connection, run in groupby(actions, lambda x: x.connection if isinstance(x, do.SendMessage) else None):
+        if connection is None:
+            yield from run
+        else:
+            messages = (x.message for x in run if isinstance(x, do.SendMessage))
+            yield SendRecords(connection, b"".join(map(ordering.encode, messages)))
+
+
+class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
     """One run of o2cb_controld.
 
     Args:
@@ -153,15 +172,15 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action]):
             self.wake()
         return [self.inbox.popleft()] if self.inbox else []
 
-    def think(self, events: list[ev.ControllerEvent], now: float) -> Iterable[do.Action]:
+    def think(self, events: list[ev.ControllerEvent], now: float) -> Iterable[do.Action | SendRecords]:
         """Run one step of the state machine."""
         self._state, actions = step(self._state, now, events[0])
         self._manager.schedule_update()
-        return actions
+        return batch_messages(actions)
 
     # Actions.
 
-    def perform(self, action: do.Action) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one case per action)
+    def perform(self, action: do.Action | SendRecords) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one case per action)
         """Run one action. Kernel operations are queued for the worker, and nothing else waits for them."""
         match action:
             case Log():
@@ -173,8 +192,10 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action]):
                 else:
                     taken = self._worker.do(shared, f"lock of number {number}")
                     taken.add_done_callback(lambda answer: self._ordering.grant(action, answer.result))
-            case do.SendMessage(connection, message):
-                self._ordering.send(connection, ordering.encode(message))
+            case SendRecords(connection, records):
+                self._ordering.send(connection, records)
+            case do.SendMessage():
+                raise AssertionError(action)  # batched into SendRecords
             case do.DropConnection(connection, why):
                 self._ordering.drop(connection, why)
             case do.AnswerShutdown(question, allow, reason):

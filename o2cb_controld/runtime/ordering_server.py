@@ -6,6 +6,7 @@ from typing import Final, Protocol
 
 from libo2cb.config import Sockets
 from libo2cb.daemon.logs import Logger
+from libo2cb.daemon.ordering import LIMITS
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.stream import Violation
 from libo2cb.events import Event, log
@@ -43,17 +44,17 @@ class OrderingServer:
     """
 
     def __init__(self, sockets: Sockets, trusted: frozenset[int], sink: EventSink, queries: QueryHandler) -> None:
-        self.server = RecordServer(self, sockets.ordering, mode=0o666, max_per_uid=sockets.max_per_uid)
+        self.server = RecordServer(self, sockets.ordering, mode=0o666, max_per_uid=sockets.max_per_uid, limits=LIMITS)
         self._trusted = trusted
         self._sink = sink
         self._queries = queries
         queries.server = self.server
 
-    def send(self, connection: int, record: bytes, lock: Descriptor | None = None) -> bool:
-        """Send a record, optionally with a lock. Return whether the connection was still open."""
+    def send(self, connection: int, records: bytes, lock: Descriptor | None = None) -> bool:
+        """Send records, or one with a lock. Return whether the connection was still open."""
         to = self.server.connections.get(connection)
         if to is not None and to.open:
-            to.send(record, lock)  # closes the lock once it is sent, or can no longer be
+            to.send(records, lock)  # closes the lock once it is sent, or can no longer be
             return True
         if lock is not None:
             lock.close()  # ConnectionClosed has been or will be posted

@@ -21,6 +21,7 @@ from ocfs2_controld.runtime.queries import QueryHandler
 from ocfs2_controld.runtime.tasks import BackgroundTasks
 from ocfs2_controld.runtime.transport import Transport
 from protocol.frozen import frozen
+from protocol.ordering import OrderingMessage
 
 
 @frozen
@@ -30,22 +31,41 @@ class KernelCalls:
     calls: tuple[do.CallKernel, ...]
 
 
-BatchedAction: TypeAlias = do.Action | KernelCalls
+@frozen
+class OrderingMessages:
+    """Consecutive messages for o2cb_controld, sent with one system call."""
+
+    messages: tuple[OrderingMessage, ...]
 
 
-def batch_kernel_calls(actions: Iterable[do.Action]) -> Iterator[BatchedAction]:
-    """Yield the actions with consecutive kernel calls batched. Log entries record decisions, so they may overtake."""
+BatchedAction: TypeAlias = do.Action | KernelCalls | OrderingMessages
+
+
+def batch(actions: Iterable[do.Action]) -> Iterator[BatchedAction]:
+    """Yield the actions with consecutive kernel calls batched, and likewise consecutive messages for o2cb_controld.
+
+    Log entries record decisions, so they may overtake both. The release of a lock may overtake messages, as it would if
+    o2cb_controld read them late. That spares it a futile attempt to take the lock for each FORGET.
+    """
     calls: list[do.CallKernel] = []
+    messages: list[OrderingMessage] = []
     for action in actions:
-        if isinstance(action, do.CallKernel):
-            calls.append(action)
-            continue
-        if calls and not isinstance(action, Log):
+        if calls and not isinstance(action, (do.CallKernel, Log)):
             yield KernelCalls(tuple(calls))
             calls.clear()
-        yield action
+        if messages and not isinstance(action, (do.SendOrdering, do.CloseLock, Log)):
+            yield OrderingMessages(tuple(messages))
+            messages.clear()
+        if isinstance(action, do.CallKernel):
+            calls.append(action)
+        elif isinstance(action, do.SendOrdering):
+            messages.append(action.message)
+        else:
+            yield action
     if calls:
         yield KernelCalls(tuple(calls))
+    if messages:
+        yield OrderingMessages(tuple(messages))
 
 
 @frozen
@@ -101,8 +121,8 @@ class Executor:
                 return parts.transport.leave()
             case do.Answer(connection, code, text):
                 parts.clients.status(connection, code, text)
-            case do.SendOrdering(message):
-                parts.ordering.send(message)
+            case OrderingMessages(messages):
+                parts.ordering.send(*messages)
             case do.KeepLock(key):
                 parts.ordering.keep(key)
             case do.DropLock():
@@ -135,8 +155,8 @@ class Executor:
             case do.Exit(code, why):
                 self._logger.write(log(Logged.EXITING, "info" if code in (0, EXIT_REPLACED) else "error", cause=why))
                 self._exit_with(code)
-            case do.CallKernel():
-                raise AssertionError(action)  # batched into KernelCalls by `tasks`
+            case do.CallKernel() | do.SendOrdering():
+                raise AssertionError(action)  # `batch` has replaced it
         return None
 
     async def _call_kernel(self, cluster: str, calls: tuple[do.CallKernel, ...]) -> None:

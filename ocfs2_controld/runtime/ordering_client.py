@@ -49,9 +49,9 @@ class OrderingClient:
         """Connect, and reconnect whenever the connection ends."""
         self.client.start()
 
-    def send(self, message: OrderingMessage) -> None:
-        """Send a message. Without a connection it is dropped; the state machine repeats it after reconnecting."""
-        self.client.send(ordering.encode(message))
+    def send(self, *messages: OrderingMessage) -> None:
+        """Send messages. Without a connection they are dropped; the state machine repeats them after reconnecting."""
+        self.client.send(b"".join(map(ordering.encode, messages)))
 
     def next_descriptor(self) -> None:
         """Advance to the next event that carries a descriptor: `keep` and `drop` now refer to that one.

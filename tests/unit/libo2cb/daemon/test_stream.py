@@ -1,20 +1,22 @@
-"""The record server under any sequence of client actions, against a model of what each client must see."""
+"""Record streams. Mainly the server under any sequence of client actions, against a model of what each must see."""
 
 import asyncio
 import socket
 from collections import Counter
 from contextlib import suppress
+from types import SimpleNamespace
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
 
 from libo2cb.daemon.server import Connection, RecordServer
-from libo2cb.daemon.stream import Limits, StreamEnd, Violation
+from libo2cb.daemon.stream import Limits, RecordStream, StreamEnd, Violation
 from libo2cb.kernel.locks import Descriptor
 from protocol.framing import MAX_TEXT, RECORD, encode
 
-LIMITS = Limits(out_bytes=80 * RECORD, pause_bytes=6 * RECORD)
+LIMITS = Limits(out_bytes=80 * RECORD, pause_bytes=6 * RECORD, burst=4)
 SMALL_BUFFER = 4608  # socket buffer size, close to the limits under test
 MUCH, TOO_MUCH = 30, 100
 ANSWERS = (0, 1, 3, 12, MUCH, TOO_MUCH)
@@ -221,3 +223,22 @@ class ServerMachine(RuleBasedStateMachine):
 
 TestServerMachine = ServerMachine.TestCase
 TestServerMachine.settings = settings(max_examples=40, stateful_step_count=25, deadline=None)
+
+
+@pytest.mark.parametrize(("gated", "expected"), [(False, [4, 2, "end"]), (True, [1, 1, 1, 1, 1, 1, "end"])])
+def test_a_wake_up_reads_a_burst_unless_the_peer_is_throttled(gated, expected):
+    async def records_per_turn():
+        ours, theirs = socket.socketpair()
+        with theirs:
+            theirs.sendall(encode(b"x") * 6)
+        received, turns = [], []
+        owner = SimpleNamespace(received=lambda *_: received.append(1), ended=lambda _: None)
+        gate = (lambda read: read() or True) if gated else None
+        stream = RecordStream(ours, owner, LIMITS, descriptors=False, gate=gate)
+        while not stream.closed:
+            await asyncio.sleep(0)
+            turns.append("end" if stream.closed else len(received))
+            received.clear()
+        return [turn for turn in turns if turn]
+
+    assert asyncio.run(records_per_turn()) == expected

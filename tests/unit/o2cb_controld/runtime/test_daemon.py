@@ -15,10 +15,12 @@ from libo2cb.engine.port import Configured, Members, ShutdownAsked
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs
+from o2cb_controld.actions import SendMessage, Unlock
+from o2cb_controld.runtime.daemon import SendRecords, batch_messages
 from o2cb_controld.runtime.queries import MAX_WAITING
 from protocol import client, ordering
 from protocol.framing import encode
-from protocol.identity import NodeIdentity, Ring
+from protocol.identity import Life, NodeIdentity, Ring
 from tests.support.o2cb_daemon import N2, NODES, PATIENCE, Lab, Peer, play
 from tests.support.waiting import eventually
 
@@ -224,3 +226,14 @@ def test_replace_leaves_nodes_and_links_in_the_kernel(tmp_path: Path) -> None:
     kernel = TreeKernel(SandboxFs(tmp_path))
     assert [n.name for n in kernel.nodes("prod")] == ["n1", "n2"]
     assert kernel.linked("prod", "n2") == [FS]
+
+
+def test_consecutive_messages_for_one_connection_are_sent_together() -> None:
+    first, second = (ordering.Forgotten(Life(2, "boot"), name) for name in "FG")
+    actions = [SendMessage(1, first), SendMessage(1, second), SendMessage(2, first), Unlock(2), SendMessage(2, second)]
+    assert list(batch_messages(actions)) == [
+        SendRecords(1, ordering.encode(first) + ordering.encode(second)),
+        SendRecords(2, ordering.encode(first)),
+        Unlock(2),
+        SendRecords(2, ordering.encode(second)),
+    ]
