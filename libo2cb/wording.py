@@ -28,6 +28,8 @@ def one_line(text: str) -> str:
 
 def shown(name: str, limit: int = 80) -> str:
     r"""Format a name for a message: escape unprintable characters and invalid bytes as \xNN, and truncate to limit."""
+    if len(name) <= limit and name.isprintable():
+        return name
     escaped = "".join(
         c
         if c.isprintable()

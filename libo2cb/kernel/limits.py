@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, NamedTuple
 
@@ -39,6 +40,7 @@ O2CB_LIMITS: Final = NodeLimits()
 DLM_LIMITS: Final = NodeLimits("the DLM", MAX_DLM_NODE, ipv6=True)
 
 
+@lru_cache(maxsize=16)  # o2cb_controld asks in each step, and parsing an address is slow
 def node_limits(driver: str, local_address: str = "") -> NodeLimits:
     """Return the limits of a driver. The DLM makes all its connections from the local node's address."""
     if not traits(driver).lockspaces:

@@ -53,8 +53,8 @@ class DlmLockspaces:
         """Protects `_tracker`. Never block while holding it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
         self._log = self._calls.run("open", Kind.OTHER, "kmsg", fs.open_log)
-        self._made: dict[tuple[str, int], DlmNode] = {}
-        """Member entries that we created, with their nodes. An entry pins its node, so neither needs rereading."""
+        self._made: dict[str, dict[int, DlmNode]] = {}
+        """By lockspace, the nodes whose member entries we created. An entry pins its node, so it needs no rereading."""
         self._monitor: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed: Callable[[str], object] | None = None
@@ -205,7 +205,7 @@ class DlmLockspaces:
             if self._linked(lockspace, number):
                 raise  # otherwise its creation was interrupted: finish it
         self._calls.write(number, *place, "nodeid")
-        self._made[lockspace, number] = node
+        self._made.setdefault(lockspace, {})[number] = node
         self._slots.linked(lockspace, number)
 
     def _linked(self, lockspace: str, number: int) -> bool:
@@ -224,12 +224,15 @@ class DlmLockspaces:
             self._slots.failed(lockspace, number)
             with contextlib.suppress(NotThere):  # a kernel before 6.18; the rmdir reports a missing entry
                 self._calls.write(1, *place, "release_recover")
-        self._made.pop((lockspace, number), None)
+        made = self._made.get(lockspace, {})
+        made.pop(number, None)
         self._calls.rmdir(Kind.LINK, *place)
         with self._lock:
             self._tracker.unlinked(lockspace, number)
-        with contextlib.suppress(NotEmpty, NotThere):
-            self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
+        if not made:
+            self._made.pop(lockspace, None)
+            with contextlib.suppress(NotEmpty, NotThere):
+                self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
 
     # STOP and START.
 
@@ -288,15 +291,15 @@ class DlmLockspaces:
 
     def _why_unsafe(self, lockspace: str) -> str:
         """Return why a START would do nothing or hang, or "" if it is safe."""
-        links = self._links(lockspace)
-        found = (self._made.get((lockspace, number)) or self._calls.node(number) for number in links)
+        links, made = self._links(lockspace), self._made.get(lockspace, {})
+        found = (made.get(number) or self._calls.node(number) for number in links)
         nodes = {node.number: node for node in found if node is not None}
         if not any(number in nodes and nodes[number].local for number in links):
             return "this node has no member entry"
         for number in links:
             if number not in nodes or not nodes[number].complete:
                 return f"node {number} has a member entry, but the kernel has no such node"
-            if (lockspace, number) not in self._made and not self._linked(lockspace, number):
+            if number not in made and not self._linked(lockspace, number):
                 return f"the member entry of node {number} is incomplete"
         return "" if self._id(lockspace) else "it has no id"
 

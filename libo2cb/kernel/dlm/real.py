@@ -181,4 +181,4 @@ def _text(record: bytes) -> str | None:
     if int(head.split(b",", 1)[0]) >> 3:  # the facility, which is 0 only for the kernel
         return None
     line = rest.partition(b"\n")[0]
-    return os.fsdecode(_ESCAPED.sub(lambda found: bytes([int(found[1], 16)]), line))
+    return os.fsdecode(_ESCAPED.sub(lambda found: bytes([int(found[1], 16)]), line) if b"\\" in line else line)
