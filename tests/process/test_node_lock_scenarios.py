@@ -8,8 +8,8 @@ from tests.support.sampling import sampled
 
 pytestmark = pytest.mark.process
 
-QUICK = {"0", "4", "8"}
-"""The scenarios of `make test`: the race, a new address and a killed daemon. `make long` runs the others."""
+QUICK = {"0"}
+"""`make test` has the race, and `make long` the others."""
 
 
 @pytest.mark.parametrize("name", sampled(SCENARIOS, quick=QUICK))

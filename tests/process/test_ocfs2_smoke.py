@@ -180,6 +180,7 @@ def runs_on(report: Ocfs2Report, *names: str) -> bool:
     return any(g.state == "running" and tuple(m.name for m in g.members) == names for g in report.groups)
 
 
+@pytest.mark.long
 def test_partitioned_node_is_fenced_by_the_command(up: Up) -> None:
     lab = up(3, NodeSettings(join_delay=60.0))
     volume = lab.volume("vm")

@@ -18,6 +18,7 @@ from tests.simulation.older import NoHistory, unpack
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.long
 def test_killed_and_restarted_daemon_stops_no_group(up: Up) -> None:
     lab = up(3)
     n1, n2, n3, vm = lab["n1"], lab["n2"], lab["n3"], lab.volume("vm")

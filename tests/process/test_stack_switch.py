@@ -53,6 +53,7 @@ def test_another_driver_is_refused_under_a_mount_and_the_way_back_works():
         assert n1.calls("mkdir") == []
 
 
+@pytest.mark.long
 def test_timeouts_are_written_first_and_compared_with_the_nodes_that_have_them():
     with Lab.up(3, daemons=False) as lab:
         for name, threshold in (("n1", 31), ("n2", 61)):  # n3, like an older release, takes no part

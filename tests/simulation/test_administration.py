@@ -6,10 +6,12 @@ from tests.search.mutate import apply_mutations
 from tests.simulation.administration import AdministrationRun
 from tests.simulation.many import everywhere, failures
 from tests.simulation.shrink import failure_of
+from tests.support.sampling import sampled
 
 
-def test_no_healthy_node_is_lost_and_no_writer_is_overlooked():
-    assert failures(0, 16, kind=AdministrationRun) == []
+@pytest.mark.parametrize("first", sampled(range(0, 16, 4), quick={0}))
+def test_no_healthy_node_is_lost_and_no_writer_is_overlooked(first):
+    assert failures(first, first + 4, kind=AdministrationRun) == []
 
 
 @pytest.mark.long

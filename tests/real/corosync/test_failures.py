@@ -235,6 +235,7 @@ def test_running_node_that_was_acknowledged_as_fenced_resets_itself(shared: Shar
         lab[name].group(vm, members=["n1", "n2"], links=[1, 2], lost=[])
 
 
+@pytest.mark.long
 def test_the_node_list_changes_and_the_tree_follows(shared: Shared) -> None:
     """Added, moved and removed by corosync-cfgtool -R; no daemon is restarted for it."""
     lab = shared(3, MANUAL)
@@ -291,6 +292,7 @@ def test_corosync_shutdown_is_vetoed_while_a_group_is_live(shared: Shared) -> No
         assert not lab[name].lines(OCFS2, "life_lost")
 
 
+@pytest.mark.long
 def test_a_node_that_nobody_has_seen_is_fenced_before_the_first_mount() -> None:
     with RealLab.of(3, SOON, daemons=False) as lab:
         lab.power_off("n3")

@@ -64,6 +64,7 @@ def test_nothing_is_left_of_a_lab_whose_test_fails() -> None:
     networks[0].close()
 
 
+@pytest.mark.long
 def test_undetected_failure_does_not_count_as_settled() -> None:
     """The token time-out is much longer than the check takes."""
     with RealLab.of(2, Settings(corosync=Corosync(token=20_000))) as lab:
@@ -73,6 +74,7 @@ def test_undetected_failure_does_not_count_as_settled() -> None:
         assert "n1: corosync's ring is [1, 2], not [1]" in list(undelivered(lab))
 
 
+@pytest.mark.long
 def test_running_fence_command_does_not_count_as_settled() -> None:
     with RealLab.of(1) as lab:
         lab.rest()
@@ -83,6 +85,7 @@ def test_running_fence_command_does_not_count_as_settled() -> None:
         lab.rest()
 
 
+@pytest.mark.long
 def test_checkers_detect_a_violation() -> None:
     """The link of a live member is removed behind the daemon's back."""
     with RealLab.of(1) as lab:

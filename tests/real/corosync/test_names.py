@@ -60,6 +60,7 @@ def stand(lab: RealLab, name: str, names: Iterable[str]) -> None:
     until(f"the nodes in the kernel of {name} are {wanted}", lambda: lab[name].addresses() == wanted)
 
 
+@pytest.mark.long
 def test_unnamed_failed_node_is_fenced_and_not_the_host_named_like_its_id() -> None:
     with RealLab.of(3, Settings(join_delay=0.0), daemons=False) as lab:
         by_host_name(lab)

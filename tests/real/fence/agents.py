@@ -14,7 +14,7 @@ PACKAGES = ("fence-agents", "python3-pycurl", "python3-pexpect", "python3-ptypro
 def agent(name: str, directory: Path, then: str = "") -> Path:
     """A program in a directory that runs the agent of this name, and then a line of shell. Skips without it."""
     try:
-        root = cache.unpacked(*PACKAGES)
+        root = cache.compiled(cache.unpacked(*PACKAGES))
         path = f"PYTHONPATH={root}/usr/share/fence:{root}/usr/lib/python3/dist-packages"
         command = ("env", path, f"{root}/usr/sbin/{name}")
         cache.run(*command, "--version")

@@ -74,7 +74,8 @@ class Storage:
 
     def __init__(self, directory, agent="fence_scsi", release=13, luns=1):
         try:
-            self._trees = {"agents": storage_agents(release), "libraries": cache.unpacked(*PACKAGES)}
+            agents, libraries = storage_agents(release), cache.unpacked(*PACKAGES)
+            self._trees = {"agents": cache.compiled(agents), "libraries": cache.compiled(libraries)}
         except cache.Unavailable as why:
             pytest.skip(str(why))
         self.directory, self.agent = directory, agent

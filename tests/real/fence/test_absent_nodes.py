@@ -65,6 +65,7 @@ def test_an_idle_node_without_its_key_does_not_vouch_for_those_that_had_shut_dow
         assert list(lun.writers(lab.nodes)) == ["n2"]
 
 
+@pytest.mark.long
 def test_a_member_behind_closed_ports_resets_instead_of_starting(tmp_path):
     with cluster(ports(tmp_path)) as (lab, volume):
         n1, _, n3 = lab.nodes.values()

@@ -56,6 +56,7 @@ def test_a_switch_port_stays_open_if_its_node_would_fence_back(tmp_path, port, k
 
 
 @pytest.mark.process
+@pytest.mark.long
 def test_status_warns_of_a_peer_that_lacks_its_switch_port_and_the_fence_waits(tmp_path):
     dummy, ports = agent("fence_dummy", tmp_path), {name: plug(tmp_path / f"{name}.port") for name in ("n1", "n2")}
     tables = "".join(device(name, dummy, "unfence = true", status_file=port) for name, port in ports.items())

@@ -26,7 +26,12 @@ NODES = ("n1", "n2")
 APART = pytest.mark.apart
 every_agent = pytest.mark.parametrize(
     "kind",
-    [("fence_scsi", 13), ("fence_scsi", 12), ("fence_mpath", 12), pytest.param(("fence_mpath", 13), marks=APART)],
+    [
+        ("fence_scsi", 13),
+        pytest.param(("fence_scsi", 12), marks=pytest.mark.long),
+        ("fence_mpath", 12),
+        pytest.param(("fence_mpath", 13), marks=APART),
+    ],
     ids=lambda kind: f"{kind[0]}-{kind[1]}",
 )
 
@@ -81,6 +86,7 @@ def test_a_fence_needs_a_reservation_and_its_victim_cannot_fence_back(tmp_path, 
         method_for(n2.fencing, n2.context).unfence()
 
 
+@pytest.mark.long
 def test_without_the_guard_the_agent_of_debian_13_lets_a_fenced_node_back_in(tmp_path):
     storage = Storage(tmp_path)
     n1, n2 = pair(storage)
@@ -91,6 +97,7 @@ def test_without_the_guard_the_agent_of_debian_13_lets_a_fenced_node_back_in(tmp
 
 
 @pytest.mark.parametrize("agent", ["fence_scsi", pytest.param("fence_mpath", marks=APART)])
+@pytest.mark.long
 def test_the_node_that_wins_the_first_disk_wins_all(tmp_path, agent):
     storage = Storage(tmp_path, agent, luns=2)
     n1, n2 = pair(storage)
@@ -102,6 +109,7 @@ def test_the_node_that_wins_the_first_disk_wins_all(tmp_path, agent):
     assert storage.writers(NODES) == [["n1"], ["n1"]]
 
 
+@pytest.mark.long
 def test_the_proof_is_read_from_all_disks_after_the_last_key_has_gone(tmp_path):
     storage = Storage(tmp_path, luns=2)
     n1, _ = pair(storage)

@@ -12,18 +12,13 @@ IN_LONG = {
     # The queue is not stored: the next o2cb_controld derives it from the existing and the wanted entries.
     ("5", "o2cb"),
 }
-"""A sample. tests/process runs every scenario on the sandbox, and `make test` has only the race."""
+"""A sample. tests/process runs every scenario on the sandbox."""
 SECONDS = 900.0
 
-
-def _mark(name: str, kill: str) -> tuple[pytest.MarkDecorator, ...]:
-    if (name, kill) == ("0", "none"):
-        return ()
-    return (pytest.mark.long if (name, kill) in IN_LONG else pytest.mark.apart,)
-
-
 CASES = [
-    pytest.param(name, kill, marks=_mark(name, kill), id=f"{name}-{kill}")
+    pytest.param(
+        name, kill, marks=pytest.mark.long if (name, kill) in IN_LONG else pytest.mark.apart, id=f"{name}-{kill}"
+    )
     for name in node_lock_scenarios.SCENARIOS
     for kill in node_lock_scenarios.KILLS
 ]

@@ -102,6 +102,7 @@ def shuts_down(machine: System, *units: str) -> None:
     assert order == list(units), output
 
 
+@pytest.mark.long
 def test_a_volume_in_fstab_outlives_its_daemon_and_a_refused_stop(vms: VmLab) -> None:
     with booted(vms, {**written(), **enabled()}) as machine:
         with stays_mounted(machine):

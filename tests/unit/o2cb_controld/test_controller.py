@@ -19,6 +19,7 @@ from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import LockState, Phase, ShutdownPhase, State
 from protocol.frozen import replace
 from protocol.identity import Life, NodeIdentity, Ring
+from tests.support.sampling import sampled
 
 NUMBERS = (1, 2, 3, 4)
 CONNECTIONS = (7, 8)
@@ -84,7 +85,7 @@ def surprise(r: random.Random, driver: str) -> ev.ControllerEvent:
     )
 
 
-@pytest.mark.parametrize("driver", ["links", "classic", "dlm"])
+@pytest.mark.parametrize("driver", sampled(["links", "classic", "dlm"], quick={"dlm"}))
 def test_step_never_modifies_its_input_state(driver: str) -> None:
     seen = set()
     for seed in range(12):

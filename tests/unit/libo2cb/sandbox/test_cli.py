@@ -73,6 +73,7 @@ def box() -> Iterator[Box]:
         shutil.rmtree(root)
 
 
+@pytest.mark.long
 def test_exited_daemon_is_restarted_within_the_same_boot(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     until("n1 runs", lambda: len(box.living("n1")) == 2)
@@ -139,6 +140,7 @@ def test_power_off_is_verified_even_without_a_hub(box: Box) -> None:
     assert not any(p.alive() for p in victims)
 
 
+@pytest.mark.long
 def test_a_registered_process_dies_with_its_node_and_none_registers_on_a_dead_one(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     home = box.sandbox.node("n1")
@@ -180,6 +182,7 @@ def test_reused_pid_is_left_alone(box: Box) -> None:
         innocent.kill()
 
 
+@pytest.mark.long
 def test_unreadable_process_record_prevents_a_verified_power_off(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     record = box.sandbox.node("n1").processes / "mount-1.json"
@@ -189,6 +192,7 @@ def test_unreadable_process_record_prevents_a_verified_power_off(box: Box) -> No
     assert "n1 is off: verified" in box.ok("kill", "n1")
 
 
+@pytest.mark.long
 def test_a_node_may_switch_itself_off(box: Box) -> None:
     own = f"{sys.executable} -m libo2cb.sandbox.cli --home {box.sandbox.root} kill n1"
     box.ok("up", "--nodes", "2", "--daemon", DAEMON)
@@ -308,6 +312,7 @@ def test_a_hub_that_cannot_start_is_an_error_with_its_reason(box: Box) -> None:
     assert "the hub did not start" in box.refused("up", "--nodes", "1", "--daemon", DAEMON)
 
 
+@pytest.mark.long
 def test_a_daemon_that_cannot_be_started_leaves_the_node_off(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     box.ok("kill", "n1")
@@ -319,6 +324,7 @@ def test_a_daemon_that_cannot_be_started_leaves_the_node_off(box: Box) -> None:
     assert box.status()["n1"]["engine"] == "down"
 
 
+@pytest.mark.long
 def test_up_takes_over_what_an_earlier_sandbox_left(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     left = box.living("n1")

@@ -63,7 +63,10 @@ class Routines(Administration):
         return str([found.lines for found in findings(Facts(ocfs2=report(self.cluster, n)))])
 
 
-every_cluster = pytest.mark.parametrize(("size", "device"), [(2, False), (2, True), (3, False)])
+every_cluster = pytest.mark.parametrize(
+    ("size", "device"),
+    [(2, False), pytest.param(2, True, marks=pytest.mark.long), pytest.param(3, False, marks=pytest.mark.long)],
+)
 
 
 @every_cluster
