@@ -16,6 +16,7 @@ from tests.support.waiting import DEADLINE
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_damaged_lock_journal_costs_neither_the_node_nor_a_held_lock():
     with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
         n1, n2, own, shared = lab["n1"], lab["n2"], lab.volume("own"), lab.volume("shared")

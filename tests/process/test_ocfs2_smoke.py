@@ -226,6 +226,7 @@ def test_node_that_others_have_recovered_resets_itself() -> None:
         assert "power_off" in [call["call"] for call in journal.read(n3.home.log / "kernel.jsonl")]
 
 
+@pytest.mark.long
 def test_idle_daemon_does_not_wake_up(node: Node, volume: Volume) -> None:
     node.mount(volume, "/mnt/a")
     node.until_ocfs2("the group runs", lambda r: any(g.state == "running" and g.mount_points for g in r.groups))

@@ -265,5 +265,6 @@ def home() -> Iterator[Path]:
 
 
 @pytest.mark.process
+@pytest.mark.long
 def test_walk_through_prints_what_the_page_shows(home: Path) -> None:
     walk_through(home, home / "bin", {"PYTHONPATH": str(ROOT)})

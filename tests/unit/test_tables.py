@@ -529,6 +529,7 @@ def live(spies: dict[str, Spy]) -> None:
     assert all(spy.seen for spy in spies.values())
 
 
+@pytest.mark.long
 def test_simulated_runs_follow_the_tables_and_the_further_transitions(
     spies: dict[str, Spy], moved: dict[str, set[tuple[Enum, Enum]]]
 ) -> None:

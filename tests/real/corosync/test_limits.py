@@ -44,6 +44,7 @@ def _is_unfit(node: "TreeNode") -> bool:
     return node.tree == "unfit"
 
 
+@pytest.mark.long
 def test_invalid_nodes_are_named_and_the_others_mount() -> None:
     with RealLab.of(3, Settings(fencing="manual", join_delay=0.0), daemons=False) as lab:
         # A node that cannot be an OCFS2 node has never written, so a first mount does not wait for its fence.

@@ -97,6 +97,7 @@ def test_dead_guest_is_fenced_and_returns_with_another_address(
             cluster.guests[number].call(station.__name__, "leave", uuid, POINT, seconds=DEADLINE).check()
 
 
+@pytest.mark.long
 def test_emulated_guest_uses_the_hpet_as_its_clock(vms: VmLab) -> None:
     """With a clock that was calibrated on a busy host, tokens and heartbeats would last a third of their time."""
     if accelerator() != "tcg":

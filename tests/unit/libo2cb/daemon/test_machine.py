@@ -13,6 +13,7 @@ from tests.simulation.scheduler import InvariantViolation, Run
 
 
 @pytest.mark.parametrize("controller", [nodes, groups], ids=["o2cb_controld", "ocfs2_controld"])
+@pytest.mark.long
 def test_no_step_of_a_simulation_modifies_its_input_state(controller, monkeypatch):
     step, taken = controller.step, 0
 
