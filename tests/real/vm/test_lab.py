@@ -19,6 +19,14 @@ from tests.support.waiting import until
 
 PATIENCE = 120.0
 NOBODY = 65534
+WITHOUT_COMMAND_LINE = """
+import ctypes, os, signal
+PR_SET_MM, PR_SET_MM_ARG_END = 35, 9
+start = int(open("/proc/self/stat").read().split()[47])
+assert ctypes.CDLL(None).prctl(PR_SET_MM, *map(ctypes.c_ulong, (PR_SET_MM_ARG_END, start, 0, 0))) == 0
+print(os.fork() or signal.pause())
+"""
+"""Leaves a process that looks like one in the middle of execve(2), and prints its id."""
 
 
 def test_without_qemu_the_tests_are_skipped_and_say_what_is_missing(tmp_path: Path) -> None:
@@ -96,9 +104,17 @@ def test_commands_return_code_and_output_and_time_out(vms: VmLab) -> None:
         assert guest.run("sleep 1000", seconds=0.5).code is None
         assert guest.run("kill -9 $$").code == -signal.SIGKILL
         assert guest.run(["no-such-program"]).code == 126
-        guest.run("setsid sleep 1000 >/dev/null 2>&1 &").check()
+
+
+def test_a_sweep_kills_what_was_left_running_even_without_a_command_line(vms: VmLab) -> None:
+    guest = vms.guest()
+    with guest.scenario("leftovers"):
+        sleeper = guest.run("setsid sleep 1000 >/dev/null 2>&1 & echo $!").check().strip()
+        nameless = guest.run([sys.executable, "-c", WITHOUT_COMMAND_LINE]).check().strip()
+        assert guest.run(f"cat /proc/{nameless}/cmdline").check() == ""
         guest.sweep()
-        assert guest.run("pgrep sleep").code == 1
+        # A killed process keeps its name until init has reaped it, but it has given up its memory.
+        assert guest.run(f"grep -s VmSize /proc/{sleeper}/status /proc/{nameless}/status").out == ""
 
 
 def test_kernel_warning_fails_the_scenario(vms: VmLab) -> None:

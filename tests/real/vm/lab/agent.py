@@ -36,6 +36,9 @@ REQUESTS: Final = "requests"
 MOST_OUTPUT: Final = 4 << 20
 """Bytes that are returned from the end of a command's output."""
 RECORD: Final = 8192
+PF_EXITING: Final = 0x4
+PF_KTHREAD: Final = 0x200000
+"""Flags in /proc/PID/stat, from the kernel's sched.h."""
 
 Request = dict[str, Any]
 
@@ -191,8 +194,11 @@ def _end_of(output: IO[bytes]) -> str:
 
 def _belongs_to_a_scenario(pid: int) -> bool:
     with suppress(OSError):
-        # A kernel thread has no command line; neither has a zombie.
-        return Path(f"/proc/{pid}/cmdline").read_bytes() != b""
+        if Path(f"/proc/{pid}/cmdline").read_bytes():
+            return True
+        # Kernel threads and zombies have no command line, but neither has a process in the middle of execve(2).
+        flags = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[6])
+        return not flags & (PF_KTHREAD | PF_EXITING)
     return False
 
 
