@@ -30,7 +30,9 @@ def _options(argv: Sequence[str] | None) -> argparse.Namespace:
 
 
 def _files(paths: Sequence[str]) -> set[str]:
-    done = subprocess.run((*_PYTEST, "--collect-only", "-q", *paths), check=False, capture_output=True, text=True)
+    # Unlike -q, this is not cancelled by a -v in PYTEST_ADDOPTS, with which no line would name a test.
+    listing = ("--collect-only", "--verbosity=-1")
+    done = subprocess.run((*_PYTEST, *listing, *paths), check=False, capture_output=True, text=True)
     if done.returncode:
         sys.exit(f"{done.stdout}{done.stderr}pytest has found no tests marked `apart` there, or cannot load them.")
     return {line.partition("::")[0] for line in done.stdout.splitlines() if "::" in line}

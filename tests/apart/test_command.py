@@ -13,6 +13,7 @@ COMMIT = "git init -q; git add .; git -c user.name=test -c user.email=test@examp
 def test_the_longest_unrun_file_goes_first_and_only_a_whole_pass_moves_its_commit(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("PYTEST_ADDOPTS", "-v")
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = apart\n")
     (tmp_path / "test_in_ci.py").write_text("def test(): pass\n")
     for name, body in BODIES.items():
