@@ -2,7 +2,7 @@
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
 # make test    every part once, in about 10 minutes; as root on Debian it installs what it needs, and asks first
-# make long    the further cases: 30 to 50 minutes. tests/README.md has the commands of what takes longer still
+# make long    the further cases: 25 to 45 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
 # make apart   all tests outside CI for MINUTES (60), the longest unrun first, and records which passed: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root

@@ -79,7 +79,7 @@ def test_a_trial_that_times_out_or_cannot_start_is_undecided() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("every", [100, pytest.param(20, marks=pytest.mark.long)])
+@pytest.mark.parametrize("every", [100, pytest.param(40, marks=pytest.mark.long)])
 def test_the_test_that_caught_a_mutation_last_time_still_catches_it(every: int) -> None:
     with tree() as copy:
         for edit in [each for each in MUTATIONS if each.name in NOTICED][::every]:
@@ -88,7 +88,7 @@ def test_the_test_that_caught_a_mutation_last_time_still_catches_it(every: int) 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("every", [8, pytest.param(1, marks=pytest.mark.apart)])
+@pytest.mark.parametrize("every", [16, pytest.param(1, marks=pytest.mark.apart)])
 def test_each_mutation_is_caught(every: int) -> None:
     """CI tries a sample. For the full run with many seeds, use `python -m tests.mutation`."""
     trial = Trial(SHORT_SEEDS)

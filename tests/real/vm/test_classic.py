@@ -117,7 +117,7 @@ def test_cluster_whose_name_mkfs_refuses_can_use_volumes_without_a_name(vms: VmL
         guest.run(_BY_HAND).check()
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_third_guest_is_added_live_and_kept_while_it_heartbeats(vms: VmLab) -> None:
     with classic(vms, "a third guest comes, mounts, and is taken out") as it:
         cluster = it.cluster
@@ -176,7 +176,7 @@ def test_a_guest_dies_and_the_others_recover_it_by_themselves(vms: VmLab) -> Non
         it.check()
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_network_partition_removes_no_node_while_the_disk_heartbeat_continues(vms: VmLab) -> None:
     with classic(vms, "the network is cut, the disk is not") as it:
         cluster = it.cluster

@@ -30,7 +30,7 @@ def _volume(directory: Path) -> tuple[str, str]:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("count", "dies"), [(2, "qemu"), pytest.param(3, "qemu", marks=pytest.mark.apart), (3, "corosync")]
+    ("count", "dies"), [(2, "qemu"), *(pytest.param(3, it, marks=pytest.mark.apart) for it in ("qemu", "corosync"))]
 )
 def test_dead_guest_is_fenced_and_returns_with_another_address(
     vms: VmLab, tmp_path: Path, count: int, dies: str

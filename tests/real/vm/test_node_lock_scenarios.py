@@ -6,9 +6,9 @@ from tests.real.vm import node_lock_scenarios
 from tests.real.vm.lab.pool import Regions, VmLab
 
 IN_LONG = {
-    *(("0", kill) for kill in node_lock_scenarios.KILLS),
+    ("0", "none"),
     # A link from before ocfs2_controld was killed has no lock, so only o2cb_controld's own check protects it.
-    *((name, "ocfs2") for name in ("1", "8")),
+    ("1", "ocfs2"),
     # The queue is not stored: the next o2cb_controld derives it from the existing and the wanted entries.
     ("5", "o2cb"),
 }
