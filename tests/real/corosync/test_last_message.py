@@ -24,4 +24,4 @@ def test_nodes_that_stay_together_receive_the_same_messages(transport: str) -> N
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
 def test_sender_can_receive_a_message_that_nobody_else_gets(transport: str) -> None:
     """It depends on the moment of the cut, so twenty cuts may not be enough."""
-    assert any(cut.alone for cut in cuts_of(transport, 200))
+    assert any(cut.alone for _ in range(10) for cut in cuts_of(transport, 20))
