@@ -44,6 +44,11 @@ class JobQueue:
         """Whether work may be done outside the queue, in the caller's own step."""
         return not self._jobs and not self._closed
 
+    @property
+    def others_wait(self) -> bool:
+        """Whether a job waits behind the one that is running."""
+        return len(self._jobs) > 1
+
     def fail(self, error: Exception) -> None:
         """Report an exception of such work."""
         self.close()

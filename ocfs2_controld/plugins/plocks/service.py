@@ -257,16 +257,18 @@ class LockService:
             self.poll()
         return self._watching
 
-    def _read(self, manager: LockManager, now: float) -> Steps:
+    def _read(self, manager: LockManager, now: float, *, give_way: bool = False) -> Steps:
         """Read what is there. A flood spends nearly all its time here, where it is sliced and gives way to recovery."""
         for _ in range(MAX_BATCHES):
             yield from self.device.serve(manager, now)
-            if self.device.drained or self.device.reads_allowed:
+            if self.device.drained or self.device.reads_allowed or (give_way and self._jobs.others_wait):
                 break
             yield from self.device.maintain(manager, now)
 
     def _read_queue(self, manager: LockManager, now: float) -> Steps:
-        yield from self._read(manager, now)
+        # A process that relocks before the daemon reads again never lets the device drain. The messages of other nodes
+        # and the end of a turn must not wait for all its batches.
+        yield from self._read(manager, now, give_way=True)
         self._read_queued = False
 
     # The channel.

@@ -6,7 +6,9 @@ import os
 import socket
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from io import FileIO
+from itertools import cycle
 from unittest.mock import patch
 
 import pytest
@@ -280,4 +282,49 @@ def test_an_unlock_that_wakes_many_waiters_does_not_block_the_event_loop(monkeyp
 
     monkeypatch.setattr(jobs, "SLICE", 0)
     monkeypatch.setattr(jobs, "RECOVERY_PAUSE", 0)
+    asyncio.run(scenario())
+
+
+class BusyDevice:
+    """Always has the next request of a process that locks and unlocks, as when it preempts the daemon on one CPU."""
+
+    def __init__(self):
+        self.reads = 0
+        self._requests = cycle([record(kind, 20, number=1, fsid=lockspace_id(FS)) for kind in "Wu"])
+
+    def readinto(self, buffer):
+        self.reads += 1
+        buffer[: RECORD.size] = next(self._requests)
+        return RECORD.size
+
+    def write(self, reply):
+        return len(reply)
+
+
+def test_a_process_that_never_stops_locking_delays_another_node_by_one_batch_at_most(monkeypatch):
+    monkeypatch.setattr(jobs, "SLICE", 0)
+
+    async def scenario():
+        async with pair() as (a, b):
+            assert [await b.call(kind, 20, 0, 0, 1) for kind in "Wu"] == [0, 0]
+            assert [await b.call("w", 21, byte, byte) for byte in range(5)] == [0] * 5
+            locks, busy, delays = b.plugin._service, BusyDevice(), []
+            on_message = locks._on_message
+
+            def note_delay(before, *_):
+                delays.append(busy.reads - before)
+                yield
+
+            def count_delay(*message):
+                locks._submit(partial(note_delay, busy.reads))
+                on_message(*message)
+
+            locks._on_message, locks.device._file = count_delay, busy
+            b.ask("u", 20)  # never read, so the device stays readable
+            for byte in range(5):
+                a.ask("W", 10 + byte, byte, byte)
+                await eventually(lambda byte=byte: len(delays) > byte)
+            assert busy.reads
+            assert max(delays) <= device.MAX_READS
+
     asyncio.run(scenario())
