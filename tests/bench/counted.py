@@ -1,8 +1,10 @@
-"""Guests whose time is counted in instructions, so that neither emulation nor the host's load shows in a measurement.
+"""Guests whose time is counted in instructions, so that emulation does not show in a measurement.
 
 Emulation takes some 25 ns for an instruction, but does not stretch the kernel's sleeps, which makes a Python daemon
 look far slower than it is. Here an instruction takes 1 ns, and the network and the disks take no time. counted.c keeps
 the clocks of all guests together. This is a model of a slow processor, and no substitute for hardware.
+
+The host's load still shows where two guests compute at once, as in ping_pong: measure those rows on an idle host.
 """
 
 import mmap
