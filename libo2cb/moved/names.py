@@ -84,7 +84,17 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "libo2cb.engine.corosync.channel": {"LONGEST_PAUSE": "MAX_PAUSE"},
     "libo2cb.engine.corosync.errors": {"AWAY": "NOT_RUNNING", "ENDED": "EXITED", "NoSeat": "RingTooLarge"},
-    "libo2cb.engine.corosync.handles": {"Handle.say": "emit"},
+    "libo2cb.engine.corosync.handles": {"Handle.say": "emit"}
+    | {
+        name: f"libo2cb.engine.corosync.{module}:{name}"
+        for module, names in {
+            "cfg": ("Cfg", "LINKS", "REASON_BYTES"),
+            "cmap": ("Cmap", "CMAP_STRING", "CMAP_TRACK_ALL", "KEY_BYTES", "VALUE_BYTES"),
+            "cpg": ("Cpg", "DELIVER_INITIAL_TOTEM_CONF", "GROUP_MEMBERS", "TYPE_AGREED", "group_members"),
+            "quorum": ("Quorum", "QUORUM_FREE", "TRACK_CHANGES", "TRACK_CURRENT"),
+        }.items()
+        for name in names
+    },
     "libo2cb.engine.corosync.libraries": {
         "LONGEST_PAUSE": "MAX_PAUSE",
         "insist": "call_with_retry",

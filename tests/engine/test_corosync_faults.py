@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from libo2cb.engine.corosync import handles, libraries
+from libo2cb.engine.corosync import cmap as cmap_module
+from libo2cb.engine.corosync import libraries
 from libo2cb.engine.corosync import membership as membership_module
 from libo2cb.engine.corosync.libraries import FFI
 from libo2cb.engine.port import ChannelDown, Configured, EngineDown, Members, MembershipEvent, ShutdownAsked
@@ -62,7 +63,7 @@ def meanwhile(monkeypatch: pytest.MonkeyPatch, key: str, do: Callable[[], None])
             do()
         return error
 
-    monkeypatch.setattr(handles, "retry_for_code", asked)
+    monkeypatch.setattr(cmap_module, "retry_for_code", asked)
 
 
 @pytest.mark.parametrize("error", [6, 8])
@@ -73,7 +74,7 @@ def test_failed_configuration_read_is_retried_without_engine_down(monkeypatch: p
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, recorder):
             with monkeypatch.context() as patch:
-                patch.setattr(handles, "retry_for_code", lambda *_: error)
+                patch.setattr(cmap_module, "retry_for_code", lambda *_: error)
                 await engine.add(2, "10.99.0.2")
                 (reported,) = [e for e in await recorder.until(has(Configured)) if isinstance(e, Configured)]
                 assert [n.name for n in reported.nodes] == ["n1"], "the old configuration should remain"

@@ -15,7 +15,10 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = '''\
 import select, subprocess
 from libo2cb.engine.corosync.errors import CorosyncError
-from libo2cb.engine.corosync.handles import Cfg, Cmap, Cpg, Quorum
+from libo2cb.engine.corosync.cfg import Cfg
+from libo2cb.engine.corosync.cmap import Cmap
+from libo2cb.engine.corosync.cpg import Cpg
+from libo2cb.engine.corosync.quorum import Quorum
 
 
 def receive(handle, enough):

@@ -4,7 +4,7 @@
     libraries.py      loads and calls the libraries
     errors.py         error codes and remedies
     callbacks.py      callback arguments as plain values
-    handles.py        one class per kind of connection: cpg, quorum, cmap, cfg
+    handles.py        the base of a connection; cpg.py, quorum.py, cmap.py and cfg.py have one kind each
     answer.py         answers a shutdown request from a separate process
     process.py        detects corosync's exit when its connections do not show it
     worker.py         the thread for calls that may block

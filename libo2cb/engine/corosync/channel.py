@@ -8,8 +8,9 @@ from typing import Final
 
 from libo2cb.engine.corosync import nodelist
 from libo2cb.engine.corosync.callbacks import Confchg, Message, TotemConfchg
+from libo2cb.engine.corosync.cmap import Cmap
+from libo2cb.engine.corosync.cpg import Cpg
 from libo2cb.engine.corosync.errors import CorosyncError, RingTooLarge
-from libo2cb.engine.corosync.handles import Cmap, Cpg
 from libo2cb.engine.corosync.libraries import libraries
 from libo2cb.engine.corosync.process import ProcessWatch, signals_exit
 from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from libo2cb.engine.corosync.handles import Cfg
+from libo2cb.engine.corosync.cfg import Cfg
 from libo2cb.engine.port import ConfiguredNode, Cut
 
 POLL_SECONDS: Final = 1.0

@@ -12,11 +12,13 @@ from libo2cb.engine.corosync import link_monitor, nodelist
 from libo2cb.engine.corosync.answer import answer
 from libo2cb.engine.corosync.assembler import QuorumTracker
 from libo2cb.engine.corosync.callbacks import SHUTDOWN_REQUEST, KeyChanged, NodeList, Quorate, Shutdown
+from libo2cb.engine.corosync.cfg import Cfg
+from libo2cb.engine.corosync.cmap import Cmap
 from libo2cb.engine.corosync.errors import EXITED, CorosyncError, NoQuorumProvider
-from libo2cb.engine.corosync.handles import Cfg, Cmap, Quorum
 from libo2cb.engine.corosync.libraries import file_of, libraries
 from libo2cb.engine.corosync.nodelist import Configuration
 from libo2cb.engine.corosync.process import ProcessWatch, signals_exit
+from libo2cb.engine.corosync.quorum import Quorum
 from libo2cb.engine.corosync.resolver import Resolver, has_address
 from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source
 from libo2cb.engine.port import Configured, Cut, EngineDown, EngineUp, MembershipEvent, ShutdownAsked, Suspendable

@@ -5,7 +5,7 @@ import contextlib
 from functools import partial
 from typing import Final
 
-from libo2cb.engine.corosync.handles import group_members
+from libo2cb.engine.corosync.cpg import group_members
 from libo2cb.engine.port import ChannelEvent, ChannelMembers
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log

@@ -25,8 +25,8 @@ from collections import deque
 from typing import Final
 
 from libo2cb.engine.corosync.callbacks import Confchg, Message, TotemConfchg
+from libo2cb.engine.corosync.cpg import Cpg
 from libo2cb.engine.corosync.errors import CorosyncError
-from libo2cb.engine.corosync.handles import Cpg
 
 _KEPT: Final = 256
 _BATCH: Final = 64

@@ -19,12 +19,14 @@ import pytest
 
 from libo2cb import choose
 from libo2cb.config import parse
-from libo2cb.engine.corosync import build, errors, handles, libraries, nodelist
+from libo2cb.engine.corosync import build, errors, libraries, nodelist
 from libo2cb.engine.corosync.callbacks import Confchg, KeyChanged, Message, NodeList, TotemConfchg
 from libo2cb.engine.corosync.channel import CorosyncChannel
-from libo2cb.engine.corosync.handles import Cmap, Cpg, Quorum
+from libo2cb.engine.corosync.cmap import CMAP_STRING, Cmap, _key_changed, _value
+from libo2cb.engine.corosync.cpg import Cpg, _confchg, _deliver, _totem
 from libo2cb.engine.corosync.libraries import FFI
 from libo2cb.engine.corosync.membership import CorosyncMembership, _MembershipLink
+from libo2cb.engine.corosync.quorum import Quorum, _nodelist, _quorum
 from libo2cb.engine.corosync.resolver import Resolver, has_address
 from libo2cb.engine.corosync.session import Connection, Connector
 from libo2cb.engine.corosync.worker import Worker
@@ -161,11 +163,11 @@ def test_each_callback_becomes_a_value() -> None:
     nodes = FFI.new("uint32_t[]", [1, 3])
     ring = FFI.new("struct cpg_ring_id *", (1, 1 << 40))[0]
     steps = (
-        step(handles._deliver, 7, FFI.NULL, 1, 11, data, 3),
-        step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0),
-        step(handles._confchg, 7, FFI.NULL, members, 2, left, 1, joined, 1),
-        step(handles._confchg, 7, FFI.NULL, members, 1, FFI.NULL, 0, FFI.NULL, 0),
-        step(handles._totem, 7, ring, 2, nodes),
+        step(_deliver, 7, FFI.NULL, 1, 11, data, 3),
+        step(_deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0),
+        step(_confchg, 7, FFI.NULL, members, 2, left, 1, joined, 1),
+        step(_confchg, 7, FFI.NULL, members, 1, FFI.NULL, 0, FFI.NULL, 0),
+        step(_totem, 7, ring, 2, nodes),
     )
     with opened(Cpg, 7, *steps) as cpg:
         assert list(cpg.take(100)) == [
@@ -179,8 +181,8 @@ def test_each_callback_becomes_a_value() -> None:
         ]
     ring = FFI.new("struct quorum_ring_id *", (1, 9))[0]
     both = (
-        step(handles._nodelist, 7, ring, 2, nodes, 1, nodes, 0, FFI.NULL),
-        step(handles._quorum, 7, 1, ring, 0, nodes),
+        step(_nodelist, 7, ring, 2, nodes, 1, nodes, 0, FFI.NULL),
+        step(_quorum, 7, 1, ring, 0, nodes),
     )
     with opened(Quorum, 7, *both) as quorum:
         assert list(quorum.take(1)) == [NodeList(Ring(9, 1), (1, 3), (1,), ())], (
@@ -189,12 +191,12 @@ def test_each_callback_becomes_a_value() -> None:
         (output,) = quorum.take(1)
         assert (output.ring, output.quorate) == (Ring(9, 1), True)
     key, nothing = FFI.new("char[]", b"nodelist.\xff"), FFI.new("struct cmap_notify_value *", (0, 0, FFI.NULL))[0]
-    with opened(Cmap, 7, step(handles._key_changed, 7, 1, 4, key, nothing, nothing, FFI.NULL)) as cmap:
+    with opened(Cmap, 7, step(_key_changed, 7, 1, 4, key, nothing, nothing, FFI.NULL)) as cmap:
         assert [output.key for output in cmap.take(9)] == ["nodelist.\udcff"]
 
 
 def test_an_exception_in_a_callback_is_raised_where_it_was_dispatched() -> None:
-    with opened(Cpg, 7, step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)) as cpg:
+    with opened(Cpg, 7, step(_deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)) as cpg:
         cpg.emit = None  # any error in the callback would do
         with pytest.raises(TypeError, match="not callable"):
             list(cpg.take(1))
@@ -202,7 +204,7 @@ def test_an_exception_in_a_callback_is_raised_where_it_was_dispatched() -> None:
 
 
 def test_lost_connection_raises_and_a_closed_one_yields_nothing_more() -> None:
-    message = step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)
+    message = step(_deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)
     with opened(Cpg, 7, message, lambda: errors.LIBRARY) as cpg:
         received = cpg.take(100)
         assert isinstance(next(received), Message)
@@ -231,7 +233,7 @@ def test_lost_connection_raises_and_a_closed_one_yields_nothing_more() -> None:
     ],
 )
 def test_cmap_values_are_decoded_by_type(kind: int, raw: bytes, value: object) -> None:
-    assert handles._value(kind, raw) == value
+    assert _value(kind, raw) == value
 
 
 # the worker
@@ -317,7 +319,7 @@ class CmapLibrary:
     def cmap_get(self, _number: int, _key: Any, value: Any, size: Any, kind: Any) -> int:
         name = self.keys.pop(0)
         FFI.buffer(value)[0:3] = b"n1\0"
-        size[0], kind[0] = 3, handles.CMAP_STRING
+        size[0], kind[0] = 3, CMAP_STRING
         return errors.OK if b".0." in name else self.get
 
     def cmap_iter_finalize(self, _number: int, _iterator: int) -> int:
