@@ -8,8 +8,8 @@ from tests.real.corosync.last_message import Cut, measure, report
 pytestmark = pytest.mark.process
 
 
-def cuts_of(transport: str, count: int) -> list[Cut]:
-    cuts = measure(count, Settings(transport="knet" if transport == "knet" else "udpu"), 1, one_way=True)
+def cuts_of(transport: str, count: int, seed: int = 1) -> list[Cut]:
+    cuts = measure(count, Settings(transport="knet" if transport == "knet" else "udpu"), seed, one_way=True)
     print(report(cuts))
     return cuts
 
@@ -24,4 +24,4 @@ def test_nodes_that_stay_together_receive_the_same_messages(transport: str) -> N
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
 def test_sender_can_receive_a_message_that_nobody_else_gets(transport: str) -> None:
     """It depends on the moment of the cut, so twenty cuts may not be enough."""
-    assert any(cut.alone for _ in range(10) for cut in cuts_of(transport, 20))
+    assert any(cut.alone for seed in range(1, 11) for cut in cuts_of(transport, 20, seed))
