@@ -6,11 +6,11 @@ until n1 has restarted the lockspace. The target is at most twice the time witho
 n1 runs the real plugins for POSIX locks and dlm_tool. A socket replaces /dev/dlm_plock.
 """
 
+import argparse
 import json
 import os
 import signal
 import socket
-import sys
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -141,4 +141,6 @@ def measure(rounds):
 
 
 if __name__ == "__main__":
-    print(json.dumps(measure(int(sys.argv[1]) if sys.argv[1:] else 5), indent=2))
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("rounds", nargs="?", type=int, default=5, metavar="ROUNDS", help="of each flood; default: 5")
+    print(json.dumps(measure(parser.parse_args().rounds), indent=2))

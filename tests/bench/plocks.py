@@ -4,11 +4,11 @@ It runs the workloads of tests/plocks/workloads.py on the lock manager alone, ea
 time, without the garbage collector. The longest step is how long the event loop would be blocked.
 """
 
+import argparse
 import gc
 import json
 import multiprocessing
 import resource
-import sys
 import time
 
 from tests.plocks.workloads import WORKLOADS, steps
@@ -42,4 +42,6 @@ def measure(sizes=SIZES):
 
 
 if __name__ == "__main__":
-    print(json.dumps(measure(tuple(map(int, sys.argv[1:])) or SIZES), indent=2))
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("sizes", nargs="*", type=int, default=SIZES, metavar="SIZE", help="default: %(default)s")
+    print(json.dumps(measure(parser.parse_args().sizes), indent=2))
