@@ -39,6 +39,7 @@ class EventLoop(ABC, Generic[E, A]):
         self.logger = logger
         self.inbox: deque[E] = deque()
         self._tick = tick
+        self._tick_queued = False
         self._woken = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._alarm: float | None = None
@@ -151,8 +152,12 @@ class EventLoop(ABC, Generic[E, A]):
             now = self.now()
             if self._alarm is not None and self._alarm <= now:
                 self.wake_at(None)
-                self.inbox.append(self._tick)
+                # A tick has the time of its step, so one that waits behind other events serves later alarms too.
+                if not self._tick_queued:
+                    self._tick_queued = True
+                    self.inbox.append(self._tick)
             events = await self.take()
+            self._tick_queued = self._tick_queued and self._tick not in events
             if events:
                 # Use the time at which the alarm was checked: an alarm that expired since then has yet to fire.
                 await self._step(events, now)

@@ -1,4 +1,4 @@
-"""The event loop that both daemons share: no timer is missed."""
+"""The event loop that both daemons share: no timer is missed, and none adds needless steps."""
 
 import asyncio
 import os
@@ -48,9 +48,44 @@ class OneTimerLoop(EventLoop[str, None]):
         """There are no actions."""
 
 
-def test_timer_that_expires_during_event_handling_still_fires() -> None:
+class BacklogLoop(OneTimerLoop):
+    """Handles one event in a step, and each asks for a tick at once, as FORGETs do in o2cb_controld."""
+
+    handled = ()
+
+    async def open(self) -> None:
+        for _ in range(20):
+            self.post("request")
+
+    async def take(self) -> list[str]:
+        self.wake()
+        return [self.inbox.popleft()] if self.inbox else []
+
+    def think(self, events: list[str], now: float) -> Iterable[None]:
+        self.handled += tuple(events)
+        if events == ["request"]:
+            self.wake_at(now)
+        elif "late" not in self.handled and "late" not in self.inbox:
+            self.post("late")
+        elif events == ["late"]:
+            self.wake_at(now)
+        elif not self.inbox:
+            self.end(0)
+        return ()
+
+
+def run(kind: type[OneTimerLoop]) -> tuple[int, OneTimerLoop]:
     with open(os.devnull, "w", encoding="ascii") as nowhere:  # noqa: PTH123 (a descriptor, no path)
         logger = Logger(Origin("bell", "run", "boot", ""), descriptor=nowhere.fileno())
-        bell = OneTimerLoop("links", logger, "tick")
-        assert asyncio.run(asyncio.wait_for(bell.run(), DEADLINE)) == 7
+        bell = kind("links", logger, "tick")
+        code = asyncio.run(asyncio.wait_for(bell.run(), DEADLINE))
         logger.close()
+    return code, bell
+
+
+def test_timer_that_expires_during_event_handling_still_fires() -> None:
+    assert run(OneTimerLoop)[0] == 7
+
+
+def test_a_backlog_of_events_shares_one_tick() -> None:
+    assert run(BacklogLoop)[1].handled == (*["request"] * 20, "tick", "late", "tick")
