@@ -45,17 +45,19 @@ def _manager() -> str:
 
 
 class ServiceManager:
-    """Sends READY once, and the status line when it changes, at most once per PACE. Use it from the running loop.
+    """Sends READY once, and the status line when it changes, at most once a second. Use it from the running loop.
 
     Sending is retried until the manager accepts it. Its queue may be full during a boot with many services, and a unit
     whose READY is lost stays "activating" forever, blocking everything that waits for it.
 
     Args:
         make: builds the status line.
+        working: whether the daemon is in the middle of work that building the line would slow down.
     """
 
-    def __init__(self, make: Callable[[], str]) -> None:
+    def __init__(self, make: Callable[[], str], working: Callable[[], bool] = lambda: False) -> None:
         self._make = make
+        self._working = working
         self._managed = bool(_manager())
         self._said = ""
         self._ready = False
@@ -77,7 +79,7 @@ class ServiceManager:
         """Schedule an update of the status line.
 
         Only the first line is built at once. When B fails, building A's status takes as long as A's part of the
-        recovery, and would delay it. For the same reason, an update is postponed while events keep arriving.
+        recovery, and would delay it. For the same reason, an update is postponed while the daemon is busy.
         """
         self._busy = self._timer is not None
         if self._timer is None and self._managed:
@@ -90,7 +92,7 @@ class ServiceManager:
             self._timer.cancel()
 
     def _send_status(self, waited: float) -> None:
-        if self._busy and 0 < waited < MAX_INTERVAL and not self._owes_ready:
+        if 0 < waited < MAX_INTERVAL and not self._owes_ready and (self._busy or self._working()):
             self._busy = False
             self._timer = asyncio.get_running_loop().call_later(MIN_INTERVAL, self._send_status, waited + MIN_INTERVAL)
             return

@@ -126,3 +126,26 @@ def test_nothing_is_sent_or_awaited_without_a_manager(monkeypatch: pytest.Monkey
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     asyncio.run(run())
     assert notify.notify("READY=1", wait=True)
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_status_is_not_built_during_a_long_step_unless_that_hangs(manager: socket.socket, monkeypatch, hangs) -> None:
+    """No event is handled while the STARTs of a recovery are made, so the daemon would look idle."""
+    answers = []
+
+    def working() -> bool:
+        answers.append(hangs or len(answers) < 3)
+        return answers[-1]
+
+    async def run() -> None:
+        ours = ServiceManager(iter(("OK", "RECOVERED")).__next__, working)
+        ours.schedule_update()
+        await until(manager, "STATUS=OK")
+        answers.clear()
+        ours.schedule_update()
+        await until(manager, "STATUS=RECOVERED")
+        assert answers[:4] == [True, True, True, hangs]
+        ours.close()
+
+    monkeypatch.setattr(notify, "MAX_INTERVAL", 10 * notify.MIN_INTERVAL)
+    asyncio.run(run())
