@@ -4,9 +4,7 @@ import socket
 import sys
 from typing import Any, ClassVar, Final, Self
 
-from libo2cb.engine.corosync.callbacks import (
-    Shutdown,
-)
+from libo2cb.engine.corosync.callbacks import Shutdown
 from libo2cb.engine.corosync.errors import NOT_EXIST, OK, CorosyncError
 from libo2cb.engine.corosync.handles import MODEL_V1, Handle, as_callback, to_text
 from libo2cb.engine.corosync.libraries import FFI, call_with_retry, connect, libraries, retry_for_code

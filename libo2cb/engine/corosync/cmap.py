@@ -3,10 +3,7 @@
 import struct
 from typing import Any, ClassVar, Final, Self
 
-from libo2cb.engine.corosync.callbacks import (
-    KeyChanged,
-    Value,
-)
+from libo2cb.engine.corosync.callbacks import KeyChanged, Value
 from libo2cb.engine.corosync.errors import INVALID_PARAM, NO_SECTIONS, NOT_EXIST, OK, CorosyncError
 from libo2cb.engine.corosync.handles import Handle, as_callback, to_text
 from libo2cb.engine.corosync.libraries import FFI, call_with_retry, connect, libraries, retry_for_code

@@ -3,11 +3,7 @@
 import select
 from typing import Any, ClassVar, Final, Self
 
-from libo2cb.engine.corosync.callbacks import (
-    Confchg,
-    Message,
-    TotemConfchg,
-)
+from libo2cb.engine.corosync.callbacks import Confchg, Message, TotemConfchg
 from libo2cb.engine.corosync.errors import OK, TRY_AGAIN, CorosyncError
 from libo2cb.engine.corosync.handles import DISPATCH_ONE_NONBLOCKING, MODEL_V1, Handle, as_callback, to_numbers
 from libo2cb.engine.corosync.libraries import FFI, call_with_retry, connect, libraries

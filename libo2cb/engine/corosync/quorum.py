@@ -2,10 +2,7 @@
 
 from typing import Any, ClassVar, Final, Self
 
-from libo2cb.engine.corosync.callbacks import (
-    NodeList,
-    Quorate,
-)
+from libo2cb.engine.corosync.callbacks import NodeList, Quorate
 from libo2cb.engine.corosync.handles import MODEL_V1, Handle, as_callback, to_numbers
 from libo2cb.engine.corosync.libraries import FFI, call_with_retry, connect, libraries
 from protocol.identity import Ring
