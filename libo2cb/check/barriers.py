@@ -1,4 +1,6 @@
-"""Where GFS2 is safer without barriers. For `check` and `setup volume`.
+"""Where OCFS2 needs barriers, and where GFS2 is safer without them. For `check` and `setup volume`.
+
+OCFS2 has none unless it is mounted with barrier=1. It then never flushes the disk's cache, not even for fsync.
 
 With barriers GFS2 sends a commit record without waiting for the blocks that it commits. On multipath the record can
 overtake them, and a failure of the node then leaves a journal with a gap. Without barriers GFS2 waits, but does not
@@ -13,7 +15,7 @@ from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.human import some
 from libo2cb.volumes import table
-from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine
 
 TURN_OFF: Final = "barrier"
 """gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps barriers, and `check` says so."""
@@ -21,13 +23,31 @@ WHY: Final = (
     f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order"
     " on multipath. This disk reports no volatile write cache; remove the option before you enable one."
 )
+FOR_OCFS2: Final = "barrier=1"
 _SHOWN_IF_OFF: Final = "nobarrier"
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/gfs2.md"
 
 
 def are_off(mount: FstabLine) -> bool:
-    """Whether a mount has no barriers. The kernel's table of mounts has the word the right way round."""
+    """Whether a mount has no barriers. The kernel's table of mounts has GFS2's word the right way round."""
+    if mount.fstype == "ocfs2":
+        return mount.values("barrier")[-1:] in ([], ["0"])
     return _SHOWN_IF_OFF in mount.options
+
+
+def for_ocfs2(*entries: FstabLine) -> list[str]:
+    """The option that a setup adds to these entries of an OCFS2 volume; none if the operator has made a choice."""
+    return [] if any(entry.values("barrier") for entry in entries) else [FOR_OCFS2]
+
+
+def ocfs2_remarks(entry: FstabLine, mount: FstabLine | None) -> list[str]:
+    """What a setup leaves to the operator, given an OCFS2 volume's entry afterwards, and its present mount."""
+    why = "OCFS2 never flushes the disk's write cache"
+    if not entry.values("barrier"):
+        return [f"Warning: {entry.origin} sets the options, so add {FOR_OCFS2} there. Without it {why}."]
+    if mount and are_off(mount) and entry.values("barrier")[-1] != "0":
+        return [f"Note: the next mount of {entry.mount_point} applies {FOR_OCFS2}. Until then {why}."]
+    return []
 
 
 def should_turn_off(device: Path, entry: FstabLine | None) -> bool:
@@ -47,6 +67,10 @@ def _may_lose_its_cache(device: Path) -> bool:
 def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
     """What can go wrong with this mount, and what to do."""
     volatile = _may_lose_its_cache(device)
+    if mount.fstype == "ocfs2":
+        what = "OCFS2 has no barriers, so it never flushes the volatile write cache that the disk reports"
+        do = f"put {FOR_OCFS2} into its options in fstab or its mount unit; then unmount it, and mount it again"
+        return (what, do) if volatile and are_off(mount) else None
     if are_off(mount):
         what = "GFS2 has no barriers, and the disk reports a volatile write cache"
         return (what, "unless that cache survives a power loss, turn it off on the array") if volatile else None
@@ -58,10 +82,10 @@ def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
 
 
 def check_barriers(mounts: Iterable[FstabLine]) -> Iterator[CheckLine]:
-    """One note for each risk. Only mounts count, because the meaning of the option in fstab depends on the kernel."""
+    """One note for each risk. Only mounts count: fstab may be newer, and kernels differ on GFS2's option."""
     points: dict[tuple[str, str], list[str]] = {}
     for mount in mounts:
-        device = table.device_of(mount.source) if mount.fstype == "gfs2" and "ro" not in mount.options else None
+        device = table.device_of(mount.source) if mount.fstype in CLUSTER_TYPES and "ro" not in mount.options else None
         if device and (risk := _risk(mount, device)):
             points.setdefault(risk, []).append(mount.mount_point)
     for (what, do), affected in points.items():

@@ -7,7 +7,7 @@ import socket
 from collections.abc import Iterator
 from dataclasses import replace
 
-from libo2cb.check import barriers, cluster, errors_panic, fencing, o2cb, volumes
+from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.entries import check_mounted
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
@@ -139,6 +139,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         mounts = table.mounted().values()
         yield from errors_panic.check_errors_panic(config.fencing, (*entries, *mounts))
         yield from barriers.check_barriers(mounts)
+        yield from direct_writes.check_writers(mounts)
         if config.engine.volume:
             yield o2cb.TESTED
             yield from o2cb.check_control_volume(entries, config.engine.volume)
@@ -159,4 +160,5 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         classic_volumes=engine_kind(config.engine.kind).classic_volumes,
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
+    yield from direct_writes.check_layouts(seen, name)
     yield from check_mounted(table.expected_mounts(entries, table.mounted()))

@@ -7,7 +7,7 @@ import shlex
 from contextlib import suppress
 from pathlib import Path
 
-from libo2cb.check import barriers, errors_panic
+from libo2cb.check import barriers, direct_writes, errors_panic
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.check.peers import peer_settings
@@ -76,8 +76,11 @@ def _set_up(
     new_type = (options.type or "ocfs2") if options.format else ""
     request = volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
     plan, wanted, entry = volume.plan(request, _this_node(config, engine, storage))
-    of_gfs2 = errors_panic.remarks(config.fencing, entry) if type_of(wanted.volume) == "gfs2" else []
-    for remark in (*_remarks(config, report, engine, disk), *of_gfs2, *[barriers.WHY] * wanted.drops_barriers):
+    if type_of(wanted.volume) == "gfs2":
+        of_options = [*errors_panic.remarks(config.fencing, entry), *[barriers.WHY] * wanted.drops_barriers]
+    else:
+        of_options = barriers.ocfs2_remarks(entry, table.mounted().get(str(point)))
+    for remark in (*_remarks(config, report, engine, disk), *of_options):
         common.print_result(f"{clean(remark)}\n")
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
@@ -96,7 +99,7 @@ def _set_up(
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
-    common.print_result("\n".join(("", *map(clean, _next_steps(report, request)))))
+    common.print_result("\n".join(("", *map(clean, _next_steps(report, request, type_of(wanted.volume))))))
     return code
 
 
@@ -198,7 +201,7 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
     return remarks
 
 
-def _next_steps(report: Ocfs2Report, request: volume.Request) -> list[str]:
+def _next_steps(report: Ocfs2Report, request: volume.Request, fstype: str) -> list[str]:
     command = (COMMAND, "setup", "volume", *[errors_panic.FLAG] * request.panics)
     again = shlex.join((*command, volume.portable_path(request.disk), str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
@@ -208,4 +211,6 @@ def _next_steps(report: Ocfs2Report, request: volume.Request) -> list[str]:
         steps.append(f"Then set up fencing (see {COMMAND} fence setup --help), and prove it:  {COMMAND} fence now NODE")
     if proxmox.is_installed():
         steps.append(f"Then on one node:      {proxmox.add_storage(request.mount_point)}")
+    if fstype == "ocfs2":
+        steps.append(f"Warning: {direct_writes.RISK}. Before a guest or a database uses it, {direct_writes.REMEDY}")
     return steps

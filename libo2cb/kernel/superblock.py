@@ -45,6 +45,7 @@ INCOMPAT_LOCAL_MOUNT = 0x0008
 INCOMPAT_USERSPACE_STACK = 0x0080
 INCOMPAT_EXTENDED_SLOT_MAP = 0x0100
 INCOMPAT_CLUSTER_INFO = 0x4000
+INCOMPAT_APPEND_DIO = 0x8000
 GLOBAL_HEARTBEAT = 0x01
 
 CLASSIC_STACK = "o2cb"
@@ -70,6 +71,7 @@ class Superblock:
         cluster: cluster name, up to 16 bytes; "" for a local volume, or a classic one without a name.
         global_heartbeat: whether the o2cb stack heartbeats on dedicated devices.
         extended_slot_map: whether its slot map has 32 bits for a node id.
+        append_dio: whether a direct write may extend a file without going through the page cache.
     """
 
     uuid: str
@@ -81,6 +83,7 @@ class Superblock:
     cluster: str
     global_heartbeat: bool
     extended_slot_map: bool = True
+    append_dio: bool = False
 
     @property
     def local(self) -> bool:
@@ -263,6 +266,7 @@ def _decode(block: bytes, size: int, name: str) -> Superblock:
         cluster=cluster,
         global_heartbeat=bool(flags & GLOBAL_HEARTBEAT),
         extended_slot_map=bool(incompat & INCOMPAT_EXTENDED_SLOT_MAP),
+        append_dio=bool(incompat & INCOMPAT_APPEND_DIO),
     )
 
 

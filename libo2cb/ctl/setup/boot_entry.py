@@ -101,9 +101,9 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     unit = f"ocfs2-lvm@{wanted.group}.service" if wanted.group else fstab.CLUSTER_UNIT
     patience = [_WAIT_FOR_DEVICE] if wanted.group or wanted.late else []
     ours = ("_netdev", "nofail", *patience, f"x-systemd.requires={unit}", *[errors_panic.OPTION] * wanted.panics)
-    in_order = [barriers.TURN_OFF] * wanted.drops_barriers
     if own is None:
-        return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), (*ours, *in_order))
+        new = (*ours, *_barrier_options(wanted))
+        return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), new)
     line = next(each for each in fstab.parse(text) if each.number == own.number)  # without what drop-ins add
     options = [option for option in line.options if option != "noauto" or not own.noauto]
     automatic = replace(own, options=(*own.options, "auto"))
@@ -111,5 +111,11 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
         options = [*(option for option in options if not _CLUSTER_DEPENDENCY.fullmatch(option)), *ours]
     if wanted.panics and not errors_panic.is_set(line):
         options = errors_panic.with_option(options)
-    text = fstab_edit.with_options(text, line, [*options, *in_order] or ["defaults"])
+    text = fstab_edit.with_options(text, line, [*options, *_barrier_options(wanted, own, line)] or ["defaults"])
     return fstab_edit.with_source(text, line, wanted.source) if _KERNEL_NAME.fullmatch(line.source) else text
+
+
+def _barrier_options(wanted: Wanted, *present: FstabLine) -> list[str]:
+    if type_of(wanted.volume) == "ocfs2":
+        return barriers.for_ocfs2(*present)
+    return [barriers.TURN_OFF] * wanted.drops_barriers

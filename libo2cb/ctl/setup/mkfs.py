@@ -71,6 +71,7 @@ class NewVolume:
         else:
             # Without block64 the journals cannot address more than 16 TiB.
             options = [f"--label={label}", "-N", str(slots), "-b", str(BLOCK_BYTES), "-J", "block64"]
+            options.append("--fs-features=noappend-dio")  # with that feature a growing file loses direct writes
             if not self.small_files and disk.size >= slots * _VMSTORE_BYTES_PER_SLOT:
                 options += ["-T", "vmstore"]
             options += [f"--cluster-stack={self.stack}", f"--cluster-name={self.cluster}"]

@@ -5,9 +5,12 @@ The tests supply what a step says in prose, such as the edit of a file. Guests h
 
 import re
 import shlex
+from pathlib import Path
 
 import pytest
 
+from libo2cb.volumes.fstab import FSTAB_OPTIONS
+from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.pair import DISK
 from tests.real.vm.lab.site import INSTALL, site
@@ -17,6 +20,7 @@ from tests.support.stock_guests import everywhere, typed
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SETUP = "ocfs2_ctl setup volume --yes"
+APPEND_DIO = Path(__file__).with_name("images") / "append_dio.c"
 
 
 def follow(cluster, title, by_hand=None, *, subject=0, names=None):
@@ -144,6 +148,26 @@ def test_volumes_are_removed_and_a_missing_journal_is_named():
         everywhere(cluster, "touch /srv/web/$HOSTNAME; sync /srv/web")
         follow(cluster, "Removing a volume on shared LVM", {1: "sed -i /web/d /etc/fstab"})
         assert everywhere(cluster, "lvs --noheadings; ! grep -Ew 'ocfs2|gfs2' /proc/mounts") == ["", ""]
+
+
+def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
+    with site(nodes=2) as cluster:
+        disk = cluster.disks[0].device
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {disk}")
+        typed(
+            cluster, 1, f"mkfs.ocfs2 -b 4096 -C 128K -N 2 -J size=4M --cluster-stack=cman --cluster-name={NAME} {disk}"
+        )
+        line = f"{disk} /srv/vm ocfs2 {FSTAB_OPTIONS} 0 0"
+        everywhere(cluster, f"echo {line} >/etc/fstab; systemctl daemon-reload; systemctl start /srv/vm")
+        typed(cluster, 1, "echo kept | dd of=/srv/vm/file conv=fsync")
+        assert "has the feature append-dio" in typed(cluster, 2, "ocfs2_ctl check")
+        typed(cluster, 1, "systemctl stop /srv/vm")
+        typed(cluster, 1, f"tunefs.ocfs2 --fs-features=noappend-dio {disk}", fails=True)  # n2 has it mounted
+
+        assert "append-dio" not in follow(cluster, "Removing append-dio")
+        everywhere(cluster, "findmnt -no OPTIONS /srv/vm | grep barrier=1")
+        all_share_the_volume(cluster, 1, 2)
+        typed(cluster, 2, f"{cache.program(APPEND_DIO, '-pthread')} /srv/vm/grown")
 
 
 DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails here

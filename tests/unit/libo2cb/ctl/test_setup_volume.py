@@ -220,6 +220,58 @@ def test_a_remount_turns_barriers_off_and_never_on(machine, monkeypatch, *, in_f
     assert ("barrier" in machine.line().options) == (in_fstab != "nobarrier")
 
 
+@pytest.mark.parametrize("flags", [(), ("--small-files",)])
+def test_a_new_ocfs2_volume_has_barriers_and_no_append_dio(machine, flags):
+    code, output = machine.run("--yes", "--format", *flags)
+    assert (code, machine.line().values("barrier"), read_superblock(machine.image).append_dio) == (0, ["1"], False)
+    assert "images.md" in output
+    assert "next mount" not in output
+
+
+@pytest.mark.parametrize(
+    ("in_fstab", "mounted", "values", "deferred"),
+    [
+        ("noatime", "rw", ["1"], True),
+        ("barrier=1", "rw", ["1"], True),
+        ("noatime", "rw,barrier=1", ["1"], False),
+        ("barrier=0", "rw", ["0"], False),
+    ],
+)
+def test_a_mounted_ocfs2_volume_gets_barriers_only_in_fstab(
+    machine, monkeypatch, *, in_fstab, mounted, values, deferred
+):
+    machine.make(*ocfs2())
+    machine.fstab.write_text(f"{machine.device} {machine.point} ocfs2 {in_fstab} 0 0\n")
+    machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
+    monkeypatch.setattr(table, "MOUNTS", machine.home / "mounts")
+    table.MOUNTS.write_text(f"{machine.device} {machine.point} ocfs2 {mounted} 0 0\n")
+    code, output = machine.run("--yes")
+    assert (code, machine.line().values("barrier"), "the next mount" in output) == (0, values, deferred), output
+    assert machine.calls() == ["systemctl daemon-reload"]
+    assert "Nothing needs to change" in machine.run("--yes")[1]
+
+
+def test_a_mount_unit_without_barriers_is_named_and_left_alone(machine):
+    machine.make(*ocfs2())
+    unit = machine.home / "etc/systemd/system" / unit_name(str(machine.point))
+    unit.parent.mkdir(parents=True)
+    order = f"Requires={fstab.CLUSTER_UNIT}\nAfter={fstab.CLUSTER_UNIT}"
+    unit.write_text(f"[Unit]\n{order}\n[Mount]\nWhat={machine.device}\nType=ocfs2\nOptions=_netdev\n")
+    code, output = machine.run("--yes")
+    assert (code, machine.fstab.read_text()) == (0, ROOT_LINE), output
+    assert ".mount sets the options, so add barrier=1 there" in output
+
+
+@pytest.mark.parametrize(
+    ("cache", "options", "noted"),
+    [("write back", "rw", 1), ("write back", "rw,barrier=1", 0), ("write back", "ro", 0), ("write through", "rw", 0)],
+)
+def test_check_names_ocfs2_without_barriers_on_a_volatile_cache(machine, cache, options, noted):
+    machine.attributes(queue__write_cache=cache)
+    lines = check_barriers(fstab.parse(f"{machine.device} /srv/vm ocfs2 {options} 0 0"))
+    assert [(line.grade, "barrier=1" in line.do) for line in lines] == [(Grade.NOTE, True)] * noted
+
+
 def test_errors_panic_is_offered_with_its_price_and_applied_only_on_request(machine, monkeypatch):
     assert "only for GFS2" in machine.refuses("--format", "--errors-panic")
     machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
@@ -447,7 +499,7 @@ def test_an_existing_line_keeps_its_options_and_is_made_to_wait_for_the_cluster(
     machine.make(*ocfs2())
     machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 noatime,x-systemd.requires=o2cb.service 0 0\n")
     assert machine.run("--yes")[0] == 0
-    assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 noatime,{fstab.FSTAB_OPTIONS} 0 0\n"
+    assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 noatime,{fstab.FSTAB_OPTIONS},barrier=1 0 0\n"
 
 
 def test_the_line_names_the_disk_by_its_identifier_and_escapes_the_mount_point(machine, monkeypatch):

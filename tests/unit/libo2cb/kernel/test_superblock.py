@@ -43,6 +43,7 @@ EXPECTED = Superblock(
     stack="cman",
     cluster="demo",
     global_heartbeat=False,
+    append_dio=True,
 )
 
 needs_mkfs = pytest.mark.skipif(

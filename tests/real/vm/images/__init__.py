@@ -1,0 +1,1 @@
+"""Disk images of virtual machines on OCFS2 and GFS2."""
