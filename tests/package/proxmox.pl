@@ -2,7 +2,8 @@
 # prints the result as JSON on the last line. They are our own, and have only what the plugin uses.
 #
 # The mount table is HOME/mounts. The volume is frozen while HOME/frozen is locked. If HOME/slow exists, the next access
-# takes so long that the base class gives up. SETTINGS in the environment is the input of `read_section` and `update`.
+# takes so long that the base class gives up. SETTINGS in the environment is the input of `read_section`, `update`
+# and `start_guest`. HOME/nodes stands for /etc/pve/nodes.
 
 use strict;
 use warnings;
@@ -19,6 +20,8 @@ BEGIN {
 
 sub PVE::Storage::APIVER { $API }
 sub PVE::RESTEnvironment::is_worker { $CALLER eq 'task' }
+
+sub PVE::RESTEnvironment::log_warn { -e "$HOME/no log" ? die "no log\n" : push our @WARNINGS, @_ }
 
 sub PVE::ProcFSTools::parse_proc_mounts {
     open my $table, '<', "$HOME/mounts" or die $!;
@@ -58,12 +61,27 @@ sub PVE::Storage::DirPlugin::read_section {
 
 sub PVE::Storage::DirPlugin::update { $_[0]->check_config($_[1], decode_json($ENV{SETTINGS}), 0, 1) }
 
+sub PVE::Storage::DirPlugin::activate_volume { die "volume '$_[1]:$_[3]' does not exist\n" if $_[3] =~ /missing/ }
+
+sub PVE::Storage::DirPlugin::parse_volname {
+    my ($vmid, $name) = $_[1] =~ m{(\d+)/([^/]+)$} or return 'iso';
+    return ('images', $name, $vmid, undef, undef, scalar $name =~ /^base-/);
+}
+
+# Returns the warnings that activating a volume has put into the task's log.
+sub PVE::Storage::DirPlugin::start_guest {
+    my ($class, $id, $scfg) = @_;
+    $class->activate_volume($id, $scfg, decode_json($ENV{SETTINGS})->{volume}, undef, {});
+    return our @WARNINGS;
+}
+
 require OCFS2Plugin;
 
 $| = 1;
 {
     no warnings 'once';
     $PVE::Storage::Custom::OCFS2Plugin::RUN_DIRECTORY = "$HOME/run";
+    $PVE::Storage::Custom::OCFS2Plugin::NODES_DIRECTORY = "$HOME/nodes";
     ($PVE::Storage::Custom::OCFS2Plugin::ANSWER_SECONDS) = $ENV{ANSWER_SECONDS} =~ /(\d+)/;
 }
 my $scfg = { path => $PATH, 'ocfs2-socket' => $SOCKET };

@@ -5,6 +5,7 @@ proxmox.pl stands in for Proxmox VE's modules, so this tests the plugin's logic 
 
 import fcntl
 import json
+import shlex
 import shutil
 import socket
 import subprocess
@@ -23,6 +24,7 @@ from tests.real.vm.lab.machine import SOURCE
 
 pytestmark = pytest.mark.skipif(not shutil.which("perl"), reason="there is no Perl (Debian: perl)")
 ACTIVE = [1000, 600, 400, 1]
+IMAGE = "100/vm-100-disk-0.raw"
 PATIENT = 60
 """Seconds that the plugin waits for an answer, where the test expects one."""
 
@@ -43,6 +45,12 @@ class Host:
 
     def call(self, *arguments, **options):
         return result(self.begin(*arguments, **options))
+
+    def guest(self, config):
+        """On another node, as at the start of a migration."""
+        folder = self.home / "nodes/other/qemu-server"
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "100.conf").write_text(config)
 
     def touched_by(self):
         return [int(pid) for pid in (self.home / "touched").read_text().split()]
@@ -99,6 +107,59 @@ def test_the_storage_cannot_be_made_local_and_an_older_section_is_still_read(hos
     assert host.call("update", shared=1) == [{}]
     for written in (0, 1):
         assert host.call("read_section", shared=written) == host.call("read_section")
+
+
+@pytest.mark.parametrize(
+    ("line", "safe"),
+    [
+        ("scsi0: {},discard=on,iothread=1,size=32G", "{},discard=on,iothread=1,size=32G,cache=writeback"),
+        ("virtio12: {},aio=native,cache=none,size=1T", "{},size=1T,cache=writeback"),
+        ("sata1: cache=directsync,aio=threads,file={}", "aio=threads,file={},cache=writethrough"),
+        ("ide0: {},model=it's;$x,ro=0", "{},model=it's;$x,ro=0,cache=writeback"),
+    ],
+)
+@pytest.mark.parametrize("volume", ["100/vm-100-disk-0.raw", "9/base-9-disk-0.qcow2/100/vm-100-disk-0.qcow2"])
+def test_a_direct_cache_mode_gets_a_warning_with_a_command_that_keeps_the_other_options(host, line, safe, volume):
+    host.guest(f"#scsi1: a comment\nscsi5: vm:100/vm-100-disk-1.raw\n{line.format(f'vm:{volume}')}\n")
+    [warning] = host.call("start_guest", "task", volume=volume)
+    command = shlex.split(warning.partition("start it: ")[2])
+    assert command == ["qm", "set", "100", f"--{line.partition(':')[0]}", safe.format(f"vm:{volume}")]
+    host.guest(f"scsi0: {command[-1]}\n")
+    assert host.call("start_guest", "task", volume=volume) == []
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        "scsi0: {},cache=writeback\n\n[before]\nscsi0: {}",
+        "scsi0: {},ro=1",
+        "ide2: {},media=cdrom",
+        "efidisk0: {}\nunused0: {}",
+        "scsi0: other{}",
+        "\0 not a configuration",
+    ],
+)
+def test_a_disk_without_direct_writes_gets_no_warning(host, config):
+    host.guest(config.replace("{}", f"vm:{IMAGE}"))
+    assert host.call("start_guest", "task", volume=IMAGE) == []
+
+
+def test_templates_containers_and_gfs2_get_no_warning(host):
+    host.guest(f"scsi0: vm:{IMAGE}\nscsi1: vm:100/base-100-disk-1.raw")
+    for volume in ("100/base-100-disk-1.raw", "101/vm-101-disk-0.raw", "iso/debian.iso"):
+        assert host.call("start_guest", "task", volume=volume) == []
+    (host.home / "mounts").write_text("/dev/sdb /srv/vm gfs2\n")
+    assert host.call("start_guest", "task", volume=IMAGE) == []
+
+
+def test_only_the_base_class_can_fail_the_activation_of_a_disk(host):
+    assert "does not exist" in host.call("start_guest", "task", volume="100/missing.raw")
+    host.guest(f"scsi0: vm:{IMAGE}")
+    (host.home / "no log").touch()
+    task = host.begin("start_guest", "task", volume=IMAGE)
+    assert task.stdout.readline() == f"cannot check the cache mode of vm:{IMAGE}: no log\n"
+    with task:
+        assert json.loads(task.stdout.read()) == []
 
 
 @pytest.mark.long

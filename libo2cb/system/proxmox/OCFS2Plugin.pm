@@ -6,6 +6,7 @@ package PVE::Storage::Custom::OCFS2Plugin;
 #
 # It is the type "dir", except while the volume is frozen for a recovery. Any access to the volume then waits for a
 # cluster lock, and cannot be killed. So the status does not touch the volume itself, and a task waits for the recovery.
+# It also warns of a disk whose cache mode can lose writes on OCFS2.
 
 use strict;
 use warnings;
@@ -35,6 +36,7 @@ use constant {
 our $ANSWER_SECONDS = 3;    # for the daemon, and for the volume
 our $TASK_SECONDS = 300;    # for a recovery
 our $RUN_DIRECTORY = '/run/ocfs2';
+our $NODES_DIRECTORY = '/etc/pve/nodes';
 
 my $JSON = JSON::PP->new->ascii;
 
@@ -117,11 +119,17 @@ sub daemon_report {
     return;
 }
 
+# The mount that has this path: its source, mount point and type.
+sub mount_of {
+    my ($path) = @_;
+    my @above = grep { index("$path/", $_->[1] =~ s{/?$}{/}r) == 0 } PVE::ProcFSTools::parse_proc_mounts()->@*;
+    return reduce { length $b->[1] >= length $a->[1] ? $b : $a } @above;
+}
+
 # The mount point of the volume that has the storage's path. Dies if there is none: guests would fill the root disk.
 sub mount_point {
     my ($storeid, $path) = @_;
-    my @above = grep { index("$path/", $_->[1] =~ s{/?$}{/}r) == 0 } PVE::ProcFSTools::parse_proc_mounts()->@*;
-    my $mount = reduce { length $b->[1] >= length $a->[1] ? $b : $a } @above;
+    my $mount = mount_of($path);
     return $mount->[1] if $mount && $mount->[2] =~ /^(?:ocfs2|gfs2)$/;
     die "storage '$storeid' is not available: $path is not on a mounted OCFS2 or GFS2 volume; see: ocfs2_ctl check\n";
 }
@@ -202,6 +210,50 @@ sub on_volume {
     }
 }
 
+# Cache modes
+
+# The disks in force of a virtual machine, as pairs of a key and its options. EFI disks and TPM states take no cache mode.
+# The file is read here, because PVE::QemuConfig itself needs PVE::Storage, and during a migration looks on the wrong node.
+sub guest_disks {
+    my ($vmid) = @_;
+    my ($path) = glob "$NODES_DIRECTORY/*/qemu-server/$vmid.conf" or return;
+    open my $file, '<', $path or return;
+    my @disks;
+    while (my $line = <$file>) {
+        last if $line =~ /^\[/;    # snapshots and pending changes
+        push @disks, [$1, [split /,/, $2]] if $line =~ /^((?:ide|sata|scsi|virtio)\d+):\s*(.*\S)/;
+    }
+    return @disks;
+}
+
+# As drive_uses_cache_direct() of qemu-server decides it, but only for a disk that the guest can write to.
+sub writes_directly {
+    my %options = map { /^([^=]+)=(.*)/ } @_;
+    return 0 if ($options{media} // '') eq 'cdrom' || ($options{ro} // '') =~ /^(?:1|on|yes|true)$/i;
+    return ($options{cache} // 'none') =~ /^(?:off|none|directsync)$/;
+}
+
+sub shell_word { return $_[0] =~ m{^[\w,.:=/@+-]+$}a ? $_[0] : "'" . ($_[0] =~ s/'/'\\''/gr) . "'" }
+
+sub cache_warnings {
+    my ($class, $storeid, $scfg, $volname) = @_;
+    my ($content, undef, $vmid, undef, undef, $is_template) = $class->parse_volname($volname);
+    return if $content ne 'images' || $is_template || mount_of($scfg->{path})->[2] ne 'ocfs2';
+    my @warnings;
+    for my $disk (guest_disks($vmid)) {
+        my ($key, $options) = @$disk;
+        next if !any { s/^(?:file|volume)=//r eq "$storeid:$volname" } @$options;
+        next if !writes_directly(@$options);
+        # With directsync the guest sees no write cache, and may rely on that.
+        my $mode = (any { $_ eq 'cache=directsync' } @$options) ? 'writethrough' : 'writeback';
+        # QEMU refuses aio=native without direct I/O.
+        my $safe = join ',', (grep { !/^cache=|^aio=native$/ } @$options), "cache=$mode";
+        push @warnings, "$key of VM $vmid uses direct I/O, with which OCFS2 can lose writes that the guest has flushed."
+            . " Run this, then shut the VM down and start it: qm set $vmid --$key " . shell_word($safe);
+    }
+    return @warnings;
+}
+
 # The storage interface
 
 sub activate_storage {
@@ -210,6 +262,16 @@ sub activate_storage {
     my $seconds = PVE::RESTEnvironment->is_worker() ? $TASK_SECONDS : 0;
     on_volume($storeid, $scfg, $seconds, sub { $class->SUPER::activate_storage($storeid, $scfg, {}); return });
     return;
+}
+
+sub activate_volume {
+    my ($class, $storeid, $scfg, $volname, @rest) = @_;
+    my $result = $class->SUPER::activate_volume($storeid, $scfg, $volname, @rest);
+    # A task with warnings still succeeds. Nor may an error on the way to one keep a guest from starting.
+    local $@;
+    eval { PVE::RESTEnvironment::log_warn($_) for cache_warnings($class, $storeid, $scfg, $volname); 1 }
+        or warn "cannot check the cache mode of $storeid:$volname: $@";
+    return $result;
 }
 
 sub status {
