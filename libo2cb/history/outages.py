@@ -53,9 +53,9 @@ class Outage:
         fenced: when each was fenced.
         acknowledged: those that an operator confirmed to be off.
         requested: those that an operator asked this node to fence.
-        stuck: those that were to be fenced because they hung the others, each with the cause.
         attempts: how often this node started a fence.
         errors: why attempts failed, each reason once.
+        stuck: the nodes that were to be fenced because they hung the others, each with the cause.
     """
 
     node: str
@@ -75,9 +75,9 @@ class Outage:
     fenced: dict[str, float] = field(default_factory=dict)
     acknowledged: set[str] = field(default_factory=set)
     requested: set[str] = field(default_factory=set)
-    stuck: dict[str, str] = field(default_factory=dict)
     attempts: int = 0
     errors: dict[str, None] = field(default_factory=dict)
+    stuck: dict[str, str] = field(default_factory=dict)
 
 
 def outages(node: str, entries: Iterable[Entry]) -> list[Outage]:

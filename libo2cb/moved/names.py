@@ -273,6 +273,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.tools.waiting": {"Waiting": "WaitDisplay"},
     "libo2cb.ctl.watch": {
         "LEAST": "libo2cb.ctl.usage.status:MIN_SECONDS",
+        "MAX_SECONDS": "libo2cb.ctl.usage.status:MAX_SECONDS",
+        "MIN_SECONDS": "libo2cb.ctl.usage.status:MIN_SECONDS",
         "MOST": "libo2cb.ctl.usage.status:MAX_SECONDS",
         "Picture": "Screen",
         "SECONDS": "libo2cb.ctl.usage.status:SECONDS",
