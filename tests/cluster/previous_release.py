@@ -1,4 +1,4 @@
-"""Nodes whose ocfs2_controld runs the real controller of the previous release, from the repository's history.
+"""Nodes whose ocfs2_controld runs the real controller of an earlier release, from the repository's history.
 
 Only the types that cross its boundary are today's: events, actions, settings and messages. The old code ignores their
 new fields, as it does on the wire; tests/simulation/older.py covers the encoding.
@@ -17,9 +17,11 @@ from ocfs2_controld.runtime import handover_file
 from protocol.frozen import replace
 from protocol.handshake import Version
 from tests.cluster.healthy_nodes import HealthyNodes
+from tests.releases import PREVIOUS, RELEASES
 from tests.simulation.older import unpack
 
-COMMIT, VERSION = "f932867", Version(1, 4)
+WITHOUT_SELF_CHECK = next(release for release in RELEASES if release.commit == "f932867")
+"""The last release that asks no fence device about its own node, and keeps no account of running calls."""
 _PACKAGE = "ocfs2_controld"
 _SHARED = ("core.actions", "core.events", "core.filesystem", "core.settings", "drivers.dlm.state")
 _USED = (
@@ -29,7 +31,7 @@ _USED = (
 
 
 @cache
-def released():
+def released(release=PREVIOUS):
     """The modules of that release, by the last part of their names. Raises NoHistory."""
 
     def loaded():
@@ -37,7 +39,7 @@ def released():
 
     today = loaded()
     with tempfile.TemporaryDirectory() as tree:
-        unpack(Path(tree), COMMIT)
+        unpack(Path(tree), release.commit)
         for name in today.keys() - {f"{_PACKAGE}.{x}" for x in _SHARED}:
             del sys.modules[name]
         sys.path.insert(0, tree)
@@ -55,14 +57,15 @@ def _is_old(state):
 
 
 class MixedReleases(HealthyNodes):
-    """The cluster. `outdated` has the nodes that start the previous release."""
+    """The cluster. `outdated` has the nodes that start `release`."""
 
+    release = PREVIOUS
     outdated = frozenset()
     _answered_late = frozenset()
 
     def start_ocfs2(self, number):
         if number in self.outdated:
-            self.versions[number] = VERSION
+            self.versions[number] = Version(1, self.release.group_minor)
         else:
             self.versions.pop(number, None)
         super().start_ocfs2(number)
@@ -70,10 +73,10 @@ class MixedReleases(HealthyNodes):
     def _begin(self, node, settings):
         if node.number not in self.outdated:
             if type(node.handover) is not type(NO_HANDOVER):
-                written = released().handover_file.encode(node.handover, node.boot, 0.0)
+                written = released(self.release).handover_file.encode(node.handover, node.boot, 0.0)
                 node.handover = handover_file.decode(written.encode(), node.boot, 0.0)
             return super()._begin(node, settings)
-        old = released()
+        old = released(self.release)
         inherited = old.fencing.NO_HANDOVER if node.handover is NO_HANDOVER else node.handover
         return old.controller.begin(replace(self._settings(node, settings), driver=old.driver.DLM), inherited)
 
@@ -81,16 +84,16 @@ class MixedReleases(HealthyNodes):
         if not _is_old(state):
             return super()._ocfs2_step(state, taken)
         self._stepped_at[self._number_of(state)] = self.now
-        return released().controller.step(state, self.now, taken)
+        return released(self.release).controller.step(state, self.now, taken)
 
     def _next_wake(self, state, now):
-        return released().timers.next_wake(state, now) if _is_old(state) else super()._next_wake(state, now)
+        return released(self.release).timers.next_wake(state, now) if _is_old(state) else super()._next_wake(state, now)
 
     def _handover_of(self, node):
-        return released().handover.leave(node.ocfs2) if _is_old(node.ocfs2) else super()._handover_of(node)
+        return released(self.release).handover.leave(node.ocfs2) if _is_old(node.ocfs2) else super()._handover_of(node)
 
     def _cluster_view(self, state, *keys, now):
-        return (released().view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
+        return (released(self.release).view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
 
     def _waits_beside_an_older_release(self, number):
         state = self.nodes[number].ocfs2
@@ -107,19 +110,22 @@ class MixedReleases(HealthyNodes):
             self.harm(number, "silent devices beside an older release")
         super()._lose(number, how, call)
 
-    # What that release does outside its controller.
+    # What WITHOUT_SELF_CHECK does outside its controller.
+
+    def _lacks_self_check(self, number):
+        return self.release == WITHOUT_SELF_CHECK and _is_old(self.nodes[number].ocfs2)
 
     def _has_answer(self, node):
-        return not _is_old(node.ocfs2) and super()._has_answer(node)
+        return not self._lacks_self_check(node.number) and super()._has_answer(node)
 
     def _report_ended_calls(self, number):
-        if not _is_old(self.nodes[number].ocfs2):
+        if not self._lacks_self_check(number):
             super()._report_ended_calls(number)
 
     def _is_wanted(self, call):
-        return _is_old(self.nodes[call.caller.node].ocfs2) or super()._is_wanted(call)
+        return self._lacks_self_check(call.caller.node) or super()._is_wanted(call)
 
     def _is_cut_off(self, number):
         """It takes any closed port for its own fence."""
         host = self.hosts[number]
-        return bool(host.closed - host.silent) if _is_old(self.nodes[number].ocfs2) else super()._is_cut_off(number)
+        return bool(host.closed - host.silent) if self._lacks_self_check(number) else super()._is_cut_off(number)

@@ -18,9 +18,10 @@ from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.dlm_audit import calls_of
 from tests.real.vm.lab.guest import GuestDied
+from tests.releases import PREVIOUS
 from tests.simulation import older
 
-LAST_RELEASE: Final = older.RELEASES[-1]
+LAST_RELEASE: Final = PREVIOUS.commit
 _SPARE_SECTOR: Final = 5
 """Neither OCFS2 nor GFS2 nor LVM uses it."""
 
@@ -484,11 +485,8 @@ def update_from_the_last_release(context: RoundContext) -> None:
     cluster.shut_down(old)
     (boot,) = cluster.boot_up([old.number])
     boot.release = cache.entry(f"release-{LAST_RELEASE}", lambda new: older.unpack(new, LAST_RELEASE))
-    config = "/etc/ocfs2/controld.toml"
-    cluster.run(boot.number, f"sed -i.new '/^stuck =/d' {config}").check()  # that release does not know the key
     cluster.in_background(boot, cluster.join)
     context.checker.await_writes([boot])
-    cluster.run(boot.number, f"mv {config}.new {config}").check()
     context.add(boot)  # it may be the one that fences
     if context.plan.nodes > 2:
         _during_a_failure(context)

@@ -110,9 +110,13 @@ class Node:
 
     # Processes.
 
-    def start(self, daemon: Daemon, *, parks: bool = True) -> Process:
-        """Start one daemon without waiting for it. Without `parks` it has no descriptor store."""
-        command = (*self.lab.prefix(self.name), sys.executable, "-m", daemon, "--config", str(self.home.config))
+    def start(self, daemon: Daemon, *, parks: bool = True, source: Path | None = None) -> Process:
+        """Start one daemon without waiting for it. Without `parks` it has no descriptor store.
+
+        `source` is another source tree, such as that of an earlier release.
+        """
+        python = ("env", f"PYTHONPATH={source}", sys.executable, "-P") if source else (sys.executable,)
+        command = (*self.lab.prefix(self.name), *python, "-m", daemon, "--config", str(self.home.config))
         process = power.start_daemon(self.home, daemon, command, parks=parks)
         if store := read_record(self.home.processes / "store.json"):
             self.lab.keep(store)

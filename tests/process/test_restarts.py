@@ -3,16 +3,16 @@
 import os
 import signal
 import socket
-import sys
 from pathlib import Path
 
 import pytest
 
-from libo2cb.sandbox import power
+from libo2cb.daemon.cli import VERSION
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.tools.mount import PAUSE
 from tests.process.conftest import Up
-from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Lab, Node, exit_code, until
+from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Node, exit_code, until
+from tests.releases import PREVIOUS
 from tests.simulation.older import NoHistory, unpack
 
 pytestmark = pytest.mark.process
@@ -81,7 +81,7 @@ def test_a_cluster_is_updated_node_by_node(up: Up, tmp_path: Path) -> None:
     vm = lab.volume("vm")
     nodes = [lab[name] for name in ("n1", "n2", "n3")]
     for node in nodes:
-        start_old(lab, node, tmp_path)
+        start_old(node, tmp_path)
     for node in nodes:
         node.mount(vm, "/vm")
     for node in nodes:
@@ -107,14 +107,51 @@ def test_a_cluster_is_updated_node_by_node(up: Up, tmp_path: Path) -> None:
     assert not any(node.lines(OCFS2, "group_stopped") for node in nodes)
 
 
-def start_old(lab: Lab, node: Node, tree: Path) -> None:
-    """Replace ocfs2_controld on a node without mounts by that of another source tree."""
-    node.signal(OCFS2, signal.SIGTERM)
-    assert node.exit_code(OCFS2) == 0
+@pytest.mark.long
+def test_an_update_from_the_previous_release_keeps_the_mounts_and_the_recovery(up: Up, tmp_path: Path) -> None:
+    """Both daemons are replaced under a mount. n3 then fails while n2 still runs the previous release."""
+    try:
+        unpack(tmp_path, PREVIOUS.commit)
+    except NoHistory as why:
+        pytest.skip(f"this checkout lacks the history with the old version: {why}")
+    lab = up(3, NodeSettings(driver="dlm", fencing="manual", grace=300.0, join=120.0))
+    n1, n2, n3, vm = lab["n1"], lab["n2"], lab["n3"], lab.volume("vm")
+    for node in (n1, n2, n3):
+        start_old(node, tmp_path, (O2CB, OCFS2))
+    for node in (n1, n2, n3):
+        node.mount(vm, "/vm")
+    assert n1.ocfs2().version == n1.o2cb().version == PREVIOUS.version
+
+    def update(node):
+        lab.rest()
+        node.mark()
+        for daemon in (O2CB, OCFS2):
+            node.tool("hb_ctl", "--replace", daemon).check()
+            assert node.exit_code(daemon) == 0
+            node.start(daemon)
+        node.ready()
+        node.group(vm)
+        lab.rest()
+        assert node.ocfs2().version == node.o2cb().version == VERSION
+        assert not node.lines(OCFS2, "group_stopped")
+
+    update(n1)
+    lab.power_off("n3")
+    n2.group(vm, "stopped", lost=["n3"])
+    n2.fenced("n3")
+    for node in (n1, n2):
+        node.group(vm, members=["n1", "n2"], lost=[])
+    update(n2)
+
+
+def start_old(node: Node, tree: Path, daemons: tuple[Daemon, ...] = (OCFS2,)) -> None:
+    """Replace daemons on a node without mounts by those of another source tree."""
+    for daemon in reversed(daemons):
+        node.signal(daemon, signal.SIGTERM)
+        assert node.exit_code(daemon) == 0
     node.mark()
-    program = ("env", f"PYTHONPATH={tree}", sys.executable, "-P", "-m", OCFS2, "--config", str(node.home.config))
-    record = node.home.processes / f"{OCFS2}.json"
-    lab.keep(power.spawn((*lab.prefix(node.name), *program), node.log(OCFS2), record, config=node.home.config))
+    for daemon in daemons:
+        node.start(daemon, source=tree)
     node.ready()
 
 

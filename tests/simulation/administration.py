@@ -12,11 +12,12 @@ from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
 from tests.cluster.own_devices import FABRICS
-from tests.cluster.previous_release import released
+from tests.cluster.previous_release import WITHOUT_SELF_CHECK, released
 from tests.cluster.reservations import blank
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2
 from tests.cluster.stuck import StuckNodes
 from tests.cluster.votequorum import LastManStanding, QuorumDevice
+from tests.releases import PREVIOUS
 from tests.simulation.fencing import StorageFaults
 from tests.simulation.maintenance import Maintenance
 from tests.simulation.older import NoHistory
@@ -312,11 +313,13 @@ class AdministrationRun:
         self.beside_older = r.random() < 0.15
         if self.beside_older:
             w.outdated = frozenset(self._some_nodes())
+            w.release = PREVIOUS if seed % 3 else WITHOUT_SELF_CHECK
             try:
-                released()
+                released(w.release)
             except NoHistory:  # a source archive has only this release
                 w.outdated = frozenset()
-        w.spares_new_boots = w.fails_half_way = not self.beside_older
+        self.has_known_faults = w.release == WITHOUT_SELF_CHECK
+        w.spares_new_boots = w.fails_half_way = not self.has_known_faults
         w.san = blank(r.choice((1, 2)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
         self.faults = Administration(w, self.trace.append)
@@ -336,8 +339,7 @@ class AdministrationRun:
         """Run. Raises InvariantViolation if an invariant is violated."""
         begin(self.cluster)
         for _ in range(self.random.choice((1, 2))):
-            # The previous release is known to fail the long episodes.
-            if self.random.random() < 0.5 and not self.beside_older:
+            if self.random.random() < 0.5 and not self.has_known_faults:
                 self._maintenance()
             else:
                 self._episode()

@@ -6,6 +6,7 @@ encoding.
 """
 
 import importlib
+import os
 import subprocess
 import sys
 from collections.abc import Mapping
@@ -19,12 +20,13 @@ from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.group.reconcile import Alone
 from protocol import group
 from protocol.group import to_json
+from tests.releases import RELEASES
 
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
 """The released commit that uses version 1.0."""
-RELEASES: Final = (USED, "0b6eca3", "aa10482", "35223fe", "f932867")
-"""A released commit for each minor version, the latest last."""
+BY_MINOR: Final = {1: "0b6eca3"} | {release.group_minor: release.commit for release in RELEASES}
+"""A commit for each minor version of the group protocol. No release had 1.1."""
 _PACKAGES: Final = ("libo2cb", "protocol", "ocfs2_controld")
 _LATER_NAMES: Final = {
     "ocfs2_controld.change": "ocfs2_controld.group.reconcile",
@@ -38,17 +40,20 @@ class NoHistory(Exception):
     """The checkout is not a clone of the repository, or is a shallow one."""
 
 
-def unpack(into: Path, commit: str = USED) -> None:
-    """Extract the old daemons' source into a directory.
+def unpack(into: Path, commit: str = USED, *, whole: bool = False) -> None:
+    """Extract the old daemons' source into a directory, or the whole tree.
 
     Raises:
-        NoHistory: the commit is not available.
+        NoHistory: the commit is not available. Tests skip then.
+        RuntimeError: the same in CI, which must not pass without the tests beside earlier releases.
     """
-    packed = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", commit, *_PACKAGES, "o2cb_controld"], capture_output=True, check=False
-    )
+    paths = () if whole else (*_PACKAGES, "o2cb_controld")
+    packed = subprocess.run(["git", "-C", str(ROOT), "archive", commit, *paths], capture_output=True, check=False)
     if packed.returncode:
-        raise NoHistory(packed.stderr.decode(errors="replace").strip())
+        why = packed.stderr.decode(errors="replace").strip()
+        if os.environ.get("CI"):
+            raise RuntimeError(f"CI needs the release {commit} ({why}): give it a clone with the whole history")
+        raise NoHistory(why)
     into.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", str(into)], input=packed.stdout, check=True)
 

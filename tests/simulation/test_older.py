@@ -6,15 +6,16 @@ import pytest
 
 from ocfs2_controld.group import delivery, views
 from protocol.handshake import Version
+from tests.releases import RELEASES
 from tests.simulation.dlm import DlmRun
-from tests.simulation.older import RELEASES, Compared, NoHistory, load, unpack
+from tests.simulation.older import BY_MINOR, Compared, NoHistory, load, unpack
 from tests.simulation.scheduler import Run
 from tests.transcripts.cluster_commands import Interpreter
 
 
 def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compared:
     try:
-        unpack(tmp_path, RELEASES[minor])
+        unpack(tmp_path, BY_MINOR[minor])
     except NoHistory as why:
         pytest.skip(f"the old version needs the repository's history, which is not available: {why}")
     both = Compared(load(tmp_path), (views.reconcile, delivery.apply), {})
@@ -85,8 +86,8 @@ def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, 
     assert both.changes > 20
 
 
-def test_the_last_release_computes_the_same_table(tmp_path, monkeypatch):
-    minor = len(RELEASES) - 1
+@pytest.mark.parametrize("minor", [release.group_minor for release in RELEASES[-2:]])
+def test_the_last_releases_compute_the_same_table(minor, tmp_path, monkeypatch):
     both = beside(minor, tmp_path, monkeypatch)
     for run in map(DlmRun, range(5)):
         run.cluster.versions = {1: Version(1, minor)}

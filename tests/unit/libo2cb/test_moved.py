@@ -14,27 +14,6 @@ from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.step import Step
 
 ROOT = Path(__file__).parents[3]
-IMPORTABLE = ROOT / "tests" / "data" / "importable.txt"
-"""A line for each module of a release: its name, then the public names that are promised."""
-
-FRESH = """
-import importlib, sys, warnings
-warnings.simplefilter("error")
-for line in sys.stdin:
-    module, *names = line.split()
-    found = importlib.import_module(module)
-    missing = [name for name in names if not hasattr(found, name)]
-    if missing:
-        print(module, "lacks", *missing)
-"""
-
-
-def test_every_released_name_can_be_imported():
-    fresh = (sys.executable, "-c", FRESH)
-    done = subprocess.run(fresh, input=IMPORTABLE.read_text(), capture_output=True, text=True, check=False)
-    assert (done.stdout, done.stderr) == ("", "")
-
-
 PACKAGES = {old.rpartition(".")[0] for old in MOVED}
 
 

@@ -1,0 +1,97 @@
+"""A program that was written against any release keeps working."""
+
+import re
+import shutil
+
+import pytest
+
+from libo2cb.daemon.cli import VERSION
+from tests.releases import PREVIOUS, RELEASES, offer
+from tests.releases.records import added_by, lost, recorded
+from tests.simulation.older import ROOT, NoHistory, unpack
+
+BREAKS = (
+    # The file, the text and its replacement, and the item that is then lost.
+    ("libo2cb/moved/names.py", '"MIN_SECONDS": ', '"OTHER": ', "name libo2cb.tools.watch:MIN_SECONDS"),
+    ("libo2cb/moved/modules.py", '"ocfs2_controld.voice"', '"ocfs2_controld.other"', "module ocfs2_controld.voice"),
+    ("libo2cb/daemon/cli.py", '"-D"', '"-E"', "flag o2cb_controld -D"),
+    ("libo2cb/ctl/parser.py", '    "fence unfence": ', "    # ", "command ocfs2_ctl fence unfence"),
+    (
+        "libo2cb/history/outages.py",
+        "    ended: bool",
+        "    new: int = 0\n    ended: bool",
+        "name libo2cb.history.outages",
+    ),
+    ("libo2cb/config/model.py", "    join_delay: ", "    delay: ", "key timeouts.join_delay"),
+    ("libo2cb/status/schema_health.py", "    ago: ", "    since: ", "field Ocfs2Report.journal_replays[].ago"),
+    ("libo2cb/status/schema_groups.py", '"leaving"', '"leaving", "new"', "field Ocfs2Report.groups[].state"),
+    ("docs/troubleshooting.md", "`journal_replay`", "`replay`", "code journal_replay"),
+    ("libo2cb/status/metrics.py", '"node kind"', '"node code"', "metric ocfs2_kernel_problems"),
+)
+
+
+def test_nothing_that_a_release_offered_is_lost():
+    assert lost(recorded()) == []
+
+
+def test_each_kind_of_loss_is_found(tmp_path):
+    for folder in (*offer.LIBRARIES, *offer.DAEMONS, "docs"):
+        shutil.copytree(ROOT / folder, tmp_path / folder)
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    for name, old, new, _ in BREAKS:
+        text = (tmp_path / name).read_text()
+        assert old in text, name
+        (tmp_path / name).write_text(text.replace(old, new))
+    (tmp_path / "libo2cb/system/units/ocfs2-leave.service").unlink()
+    found = lost(recorded(), tmp_path)
+    expected = (*(item for *_, item in BREAKS), "unit ocfs2-leave.service")
+    assert [item for item in expected if not any(line.startswith(item) for line in found)] == []
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "fits"),
+    [
+        ("(a, b=)", "(a, b=, c=, *, d=)", True),
+        ("(a, *, b)", "(a=, b=)", True),
+        ("(a, /)", "(other, /)", True),
+        ("(*, a)", "(**options)", True),
+        ("(a, b)", "(b, a)", False),
+        ("(a, b=)", "(a, c=, b=)", False),
+        ("(a, b=)", "(a, b)", False),
+        ("(a, b)", "(a, *, b)", False),
+        ("(a)", "(a, /)", False),
+        ("(a)", "(a, *, b)", False),
+        ("(a, *more)", "(a)", False),
+        ("(**options)", "(*, a=)", False),
+    ],
+)
+def test_a_signature_may_change_only_so_that_old_calls_fit(old, new, fits):
+    assert offer.accepts(old, new) is fits
+
+
+def test_the_version_is_later_than_the_previous_release():
+    assert [*map(int, VERSION.split("."))] > [*map(int, PREVIOUS.version.split("."))]
+
+
+def test_the_supported_modules_are_those_that_contributing_md_lists():
+    section = (ROOT / "CONTRIBUTING.md").read_text().partition("## The Python API")[2].partition("\n## ")[0]
+    assert sorted(re.findall(r"(?m)^\| `(\S+)` \|", section)) == sorted(offer.SUPPORTED)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.commit)
+def test_a_list_has_all_that_its_release_offered(release):
+    """So a failure of the first test cannot be cured by deleting a line."""
+    try:
+        assert added_by(release) == recorded([release])
+    except NoHistory as why:
+        pytest.skip(f"needs the repository's history: {why}")
+
+
+def test_a_missing_release_skips_a_test_only_outside_ci(tmp_path, monkeypatch):
+    monkeypatch.delenv("CI", raising=False)
+    with pytest.raises(NoHistory):
+        unpack(tmp_path, "0" * 40)
+    monkeypatch.setenv("CI", "true")
+    with pytest.raises(RuntimeError, match="whole history"):
+        unpack(tmp_path, "0" * 40)
