@@ -1,5 +1,6 @@
 # make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scenario)
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
+# make quick   about a minute, for use between edits: lint, types, the promises, transcripts and fast unit tests
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
 # make test    every part once, in about 10 minutes; as root on Debian it installs what it needs, and asks first
 # make long    the further cases: 25 to 45 minutes. tests/README.md has the commands of what takes longer still
@@ -15,7 +16,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: demo demo-kernel kernel test long check bench deb test-deb proofs apart failures clean venv lint system
+.PHONY: demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures clean venv lint system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -42,7 +43,7 @@ DEBIAN += perl
 
 venv: $(STAMP)
 
-$(STAMP): pyproject.toml constraints.txt
+$(STAMP): pyproject.toml constraints.txt libo2cb/daemon/cli.py # the last has the version
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 	  echo "This needs Python 3.11 or later; $(PYTHON) is $$($(PYTHON) -V 2>&1). Say: make PYTHON=/path/to/python3" >&2; exit 1; }
 	@if ! $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null; then \
@@ -69,11 +70,16 @@ lint: $(STAMP)
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 
+# Left to make check: the unit tests that run commands or start processes.
+quick: lint
+	$(PYTEST) -q --durations 0 --durations-min 5 -m 'not slow and not process and not long and not apart' \
+	  tests/releases tests/transcripts tests/unit $(addprefix --ignore tests/unit/libo2cb/,ctl daemon sandbox tools)
+
 check: lint
 	@echo 'Checking that the tests outside CI can be set up'
 	@plan=$$($(BIN)/pytest -q -m apart --setup-plan) || { sed -n '/^=.* ERRORS =/,$$p' <<<"$$plan"; exit 1; }
 	$(PYTEST) -m '(not slow and not process and not long and not apart) or short' \
-	  $(wildcard tests/unit tests/kernel tests/engine tests/transcripts tests/simulation tests/search tests/mutation tests/process)
+	  $(wildcard tests/releases tests/unit tests/kernel tests/engine tests/transcripts tests/simulation tests/search tests/mutation tests/process)
 
 system:
 	@if [ "$$(id -u)" != 0 ]; then \
