@@ -10,7 +10,10 @@ from pathlib import Path
 from typing import Final
 
 _UNITS: Final = "o2cb_controld ocfs2_controld 'ocfs2-*' corosync corosync-qdevice sbd lvmlockd dlm multipathd"
-_PACKAGES: Final = "ocfs2-controld 'corosync*' libknet1* ocfs2-tools gfs2-utils 'lvm2*' 'fence-agents*' sbd systemd"
+_PACKAGES: Final = (
+    "ocfs2-controld 'corosync*' libknet1* ocfs2-tools gfs2-utils 'lvm2*' 'fence-agents*' sbd systemd"
+    " multipath-tools nvme-cli sg3-utils"
+)
 _JOURNAL: Final = "journalctl --output=short-iso-precise --lines=200000"
 _DEBUGFS: Final = "/sys/kernel/debug"
 _SHOW: Final = "grep --text --no-messages --with-filename --recursive ''"

@@ -1,4 +1,4 @@
-"""Checks this node's side of sbd and of SCSI reservations: the disks, and what sbd and multipathd really use."""
+"""Checks this node's side of sbd and of reservations: the disks, and what sbd and multipathd really use."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -8,10 +8,12 @@ from typing import Final
 from libo2cb.config import ConfigError, Fencing, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence import sbd, sbd_settings, shared_disk
-from libo2cb.fence.scsi import multipath, record
-from libo2cb.fence.scsi.disk import MPATHPERSIST, SAVE_KEYS, Disk, agents_of, disks_of, named_disks
+from libo2cb.fence.scsi import multipath, nvme, record, topology
+from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.rules import UNFENCE
+from libo2cb.fence.scsi.sg import SAVE_KEYS, Scsi
+from libo2cb.fence.scsi.tools import MPATHPERSIST, NVME_CLI
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, failed, note
@@ -32,8 +34,11 @@ def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iter
     for table in fencing.devices_of(node):
         yield from _check_sbd(table, fencing.timeout) if table.is_sbd else ()
     with suppress(DeviceError):
-        for disk in disks_of(agents_of(fencing, node), fencing.timeout):
+        disks = disks_of(agents_of(fencing, node), fencing.timeout)
+        for disk in disks:
             yield from _check_reserved_disk(disk, run_dir)
+        for why, do in topology.lvm_reservations([disk.path for disk in disks], fencing.timeout) if disks else ():
+            yield failed("fencing", why, do)
 
 
 def _check_sbd(table: FenceDevice, timeout: float) -> Iterator[CheckLine]:
@@ -85,6 +90,9 @@ def _check_reserved_disk(disk: Disk, run_dir: Path | None) -> Iterator[CheckLine
     device = block.in_sysfs(disk.path)
     if why := device and shared_disk.divergence(device):
         yield failed("fencing", f"reservations on {disk.path} fence nobody: {why}", shared_disk.ALTERNATIVES)
+    if disk.tool is NVME_CLI:
+        yield from _check_namespace(disk)
+        return
     if device and disk.tool is not MPATHPERSIST and multipath.maps(device):
         what = f"{disk.path} has several paths, and {disk.agent.name} leaves those without a key that come up later"
         by_hand = f"name the multipath device, write fence_mpath as the agent, and {_KEY_FROM_FILE}"
@@ -95,10 +103,23 @@ def _check_reserved_disk(disk: Disk, run_dir: Path | None) -> Iterator[CheckLine
         except DeviceError as trouble:
             yield failed("fencing", f"nothing registers new paths to {disk.path}: {trouble}", trouble.do)
     if (kept := disk.persistence()) and not kept.active and disk.read().keys:
-        what = f"the keys on {disk.path} do not survive a restart of the storage, which can undo a fence"
         option = "" if disk.tool is MPATHPERSIST or disk.agent.option("aptpl") else "add aptpl = true to the options; "
         do = f"{option}{SAVE_KEYS}; then on every node: ocfs2_ctl replace; {UNFENCE}"
-        yield note("fencing", what, do if kept.capable else "it cannot keep them: prefer a power device or sbd")
+        yield _forgetful(disk, do if kept.capable else "")
+
+
+def _check_namespace(disk: Disk) -> Iterator[CheckLine]:
+    try:
+        nvme.require_one_host_id(disk.path)
+    except DeviceError as trouble:
+        yield failed("fencing", str(trouble), trouble.do)
+    if (kept := disk.persistence()) and not kept.active and disk.read().keys:
+        yield _forgetful(disk, "reboot a node, whose registration turns that on" if kept.capable else "")
+
+
+def _forgetful(disk: Disk, do: str) -> CheckLine:
+    what = f"the keys on {disk.path} do not survive a restart of the storage, which can undo a fence"
+    return note("fencing", what, do or "it cannot keep them: prefer a power device or sbd")
 
 
 def _check_multipathd(disk: Disk, device: Path, run_dir: Path | None) -> Iterator[CheckLine]:
@@ -114,7 +135,7 @@ def _check_multipathd(disk: Disk, device: Path, run_dir: Path | None) -> Iterato
     elif key in disk.read().keys and (stored := multipath.stored_key(device, disk.timeout)) != key:
         what = f"multipathd has stored {f'the key {stored:#x}' if stored else 'no key'} for {disk.path}, not {key:#x}"
         # multipathd registers each new path with this flag or without, which decides it for the keys of all nodes.
-        stored_as = f"{key:#x}{':aptpl' if disk.wants_aptpl() else ''}"
+        stored_as = f"{key:#x}{':aptpl' if Scsi(disk.agent, disk.timeout).wants_aptpl(disk.live_paths()) else ''}"
         yield failed("fencing", what, f"multipathd setprkey map {block.attribute(device, 'dm/name')} key {stored_as}")
 
 

@@ -1,4 +1,4 @@
-"""Finds the SCSI keys that were forgotten when a node was added or removed."""
+"""Finds the reservation keys that were forgotten when a node was added or removed, or logged in anew."""
 
 import shlex
 from collections.abc import Iterator
@@ -6,8 +6,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from libo2cb.config import Fencing
-from libo2cb.fence.scsi import record
-from libo2cb.fence.scsi.disk import MPATHPERSIST, SG_PERSIST, agents_of, disks_of, read
+from libo2cb.fence.scsi import nvme, record, sg, tools
+from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
+from libo2cb.fence.scsi.rules import Reading
+from libo2cb.fence.scsi.tools import NVME_CLI, SG_PERSIST
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, failed, note
@@ -23,15 +25,30 @@ def check_keys(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[Ch
     silent = " ".join(each.name for each in nodes if each.member and not each.announced)
     with suppress(DeviceError):  # the tests of the devices report that
         for disk in disks_of(agents_of(fencing, node), fencing.timeout):
-            for key in sorted(disk.read().keys - {known.own.key, *(each.key for each in nodes)}):
+            reading = disk.read()
+            yield from _check_registrations(disk, reading, known.own.key, node)
+            for key in sorted(reading.keys - {known.own.key, *(each.key for each in nodes)}):
                 what = f"the key {key:#x} on {disk.path} belongs to no node, so a removed machine may still write there"
                 if silent:
                     yield note("fencing", f"{what}, unless it is that of {silent}", f"on {silent}: ocfs2_ctl check")
                     continue
-                program = "mpathpersist" if disk.tool is MPATHPERSIST else "sg_persist"
-                keys = f"--param-rk={known.own.key:#x} --param-sark={key:#x}"
-                do = f"{program} --out --preempt-abort --prout-type=5 {keys} {shlex.quote(disk.path)}"
-                yield failed("fencing", what, do)
+                yield failed("fencing", what, _removal(disk, reading.paths[0].disk, known.own.key, key))
+
+
+def _removal(disk: Disk, path: str, own: int, key: int) -> str:
+    if disk.tool is NVME_CLI:
+        return f"nvme {NVME_CLI.preempting.format(key=own, victim=key)} {shlex.quote(path)}"
+    keys = f"--param-rk={own:#x} --param-sark={key:#x}"
+    return f"sg_persist --out --preempt-abort --prout-type=5 {keys} {shlex.quote(path)}"
+
+
+def _check_registrations(disk: Disk, reading: Reading, key: int, node: str) -> Iterator[CheckLine]:
+    """Each new iSCSI session can leave a registration behind, and an array has room for only so many."""
+    count, paths = reading.listed.count(key), len(block.paths(disk.path))
+    if count > paths:
+        what = f"{disk.path} has {count} registrations of this node, which has {paths} path{'s' * (paths > 1)} to it"
+        do = f"unmount its volumes, run `ocfs2_ctl fence now {shlex.quote(node)}` on another node, and reboot this one"
+        yield note("fencing", f"{what}: old ones pile up until the storage refuses a new one", do)
 
 
 def foreign_reservation(fencing: Fencing, path: str) -> str:
@@ -39,9 +56,15 @@ def foreign_reservation(fencing: Fencing, path: str) -> str:
     device = block.in_sysfs(path)
     for leaf in block.leaves(device) if device and fencing.mode == "manual" else ():
         disk = block.device_node(leaf.name)
-        if block.identity(disk) and read(disk, "sg_persist", SG_PERSIST, fencing.timeout).reserved:
-            do = f"ocfs2_ctl fence setup scsi {shlex.quote(path)}"
-            return (
-                f"{disk} has a SCSI reservation, and this node has no key for it; if the cluster fences so, run: {do}"
-            )
+        if kind := _reserved_by(disk, fencing.timeout):
+            do = f"ocfs2_ctl fence setup {kind} {shlex.quote(path)}"
+            return f"{disk} has a reservation, and this node has no key for it; if the cluster fences so, run: {do}"
     return ""
+
+
+def _reserved_by(disk: str, timeout: float) -> str:
+    """The name of the setup for a disk that is reserved; empty for any other."""
+    if nvme.is_namespace(disk):
+        report = tools.run(disk, "nvme", NVME_CLI, f"{NVME_CLI.read} --eds", timeout)
+        return "nvme" if nvme.parse(disk, report.output).reserved else ""
+    return "scsi" if block.identity(disk) and sg.read(disk, "sg_persist", SG_PERSIST, timeout).reserved else ""

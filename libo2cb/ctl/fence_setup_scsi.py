@@ -3,28 +3,40 @@
 import argparse
 import asyncio
 import shlex
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TypeAlias
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.config import find_config
+from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, scsi
+from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
+from libo2cb.engine.port import EngineUp
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 
+Planner: TypeAlias = Callable[[Config, Path, Sequence[str], EngineUp | None], Plan]
+
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, and change."""
+    return set_up(options, "scsi", scsi.plan)
+
+
+def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
+    """The same for either transport."""
     config = common.configuration(options.config)
     if config.kernel.driver == "classic":
         raise common.Failure("kernel.driver is classic, which fences by its own disk heartbeat")
     asked = asyncio.run(ask_engine(config))
     engine = None if isinstance(asked, CheckLine) else asked[0]
     try:
-        plan = scsi.plan(config, find_config(options.config), options.devices, engine)
+        plan = planner(config, find_config(options.config), options.devices, engine)
     except DeviceError as trouble:
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
@@ -32,7 +44,7 @@ def run(options: argparse.Namespace) -> int:
     steps, then = with_restart(with_stuck(plan.changes, config, path, plan.disks), config, path)
     if changes.apply(steps, yes=options.yes, dry_run=options.dry_run):
         common.print_result(
-            f"\nOn every other node:   {COMMAND} fence setup scsi {shlex.join(plan.disks)}\n"
+            f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join(plan.disks)}\n"
             f"Then on every node:    {then}\n"
             f"To prove it:           {COMMAND} fence now NODE, and reboot NODE"
         )

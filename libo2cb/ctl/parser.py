@@ -31,6 +31,7 @@ SUBCOMMANDS: Final = {
     "config": "print the configuration, and whether the daemons use it",
     "fence": "set up, test and run fencing",
     "fence setup": "set up a fencing method",
+    "fence setup nvme": "fence by NVMe reservations on the shared disks",
     "fence setup sbd": "fence by sbd, with a small shared disk and a watchdog",
     "fence setup scsi": "fence by SCSI reservations on the shared disks",
     "fence test": "test the fence devices without fencing a node",

@@ -21,6 +21,7 @@ from libo2cb.config.values import PASSWORD_LIKE
 from libo2cb.fence.metadata import Metadata, parse_metadata
 from libo2cb.fence.outlet import Outlet
 from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
+from libo2cb.fence.scsi.tables import BUILT_IN
 from libo2cb.fence.secret_file import DeviceError, read_secrets
 from libo2cb.fence.timing import Timing
 from libo2cb.wording import one_line
@@ -52,13 +53,13 @@ _known_metadata: dict[tuple[str, int], Metadata] = {}
 
 def install_advice(agent: str) -> str:
     """How to get an agent. Debian 13 has a package for each, and its fence-agents does not bring in fence_sbd."""
-    if agent in {"fence_sbd", "fence_scsi", "fence_mpath"}:
-        return f"apt-get install fence-agents-{agent.removeprefix('fence_')} (on Debian 12: fence-agents)"
+    if agent == "fence_sbd":
+        return "apt-get install fence-agents-sbd (on Debian 12: fence-agents)"
     return "apt-get install fence-agents"
 
 
 class FenceAgent:
-    """A device's agent, with its secrets read and its metadata asked for.
+    """A device's agent, with its secrets read and its metadata asked for. For reservations it only holds the options.
 
     Args:
         device: its table, for one node.
@@ -81,12 +82,12 @@ class FenceAgent:
         self._timeout = timeout
         self._transcript = [] if transcript is None else transcript
         program = shutil.which(device.agent, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
-        if program is None:
+        if program is None and self.name not in BUILT_IN:
             do = f"{install_advice(self.name)}, or correct agent in controld.toml"
             raise DeviceError(f"the program {device.agent} is not installed on this node", do)
-        self._program = program
+        self._program = program or device.agent
         self._secrets = read_secrets(device.secrets) if device.secrets else []
-        self.metadata = self._ask_metadata()
+        self.metadata = BUILT_IN.get(self.name) or self._ask_metadata()
         # An agent writes an unknown option to syslog with its value, and with a talkative one it logs its secrets.
         usable = {s.name: s.value for s in self._secrets if self._knows(s.name) and s.name not in VERBOSE_OPTIONS}
         self.options = dict(device.options) | usable
@@ -158,7 +159,8 @@ class FenceAgent:
                 raise DeviceError(why, f"{ours}; remove {name} from controld.toml")
             if not self._knows(name):
                 near = [self.metadata.spellings[n] for n in difflib.get_close_matches(name, self.metadata.options, 1)]
-                do = f"write {near[0]} in controld.toml" if near else f"correct controld.toml; see `man {self.name}`"
+                manual = "controld.toml" if self.name in BUILT_IN else self.name
+                do = f"write {near[0]} in controld.toml" if near else f"correct controld.toml; see `man {manual}`"
                 raise DeviceError(f"{self.name} has no option {name}", do)
         for secret in self._secrets:
             if not self._knows(secret.name):

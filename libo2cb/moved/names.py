@@ -126,7 +126,14 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.engine.votes": {"ONE_EACH": "DEFAULT_VOTES", "Votes.suffice": "has_quorum"},
     "libo2cb.fence.agent": {"FenceAgent.aim": "outlet"},
     "libo2cb.fence.runner": {"DEATH_SECONDS": "KILL_SECONDS", "KEPT_BYTES": "MAX_OUTPUT_BYTES"},
+    "libo2cb.ctl.setup.scsi": {"BY_ID": "libo2cb.ctl.setup.reservations:BY_ID"},
     "libo2cb.fence.scsi.advice": {"check": "libo2cb.check.fencing:check_reservations"},
+    "libo2cb.fence.scsi.disk": {
+        "Disk.adopt": "test_connection",  # nothing has to be prepared for a preemption any more
+        "guard": "libo2cb.moved.agent_calls:guard",
+        **{name: f"libo2cb.fence.scsi.sg:{name}" for name in ("SAVE_KEYS", "parse", "read")},
+        **{name: f"libo2cb.fence.scsi.tools:{name}" for name in ("MPATHPERSIST", "send", "tool_of")},
+    },
     "libo2cb.fence.scsi.topology": {
         name: f"libo2cb.kernel.block:{name}"
         for name in (

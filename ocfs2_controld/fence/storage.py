@@ -1,4 +1,4 @@
-"""Rules for fencing that leaves its target running, as SCSI reservations do. Pure.
+"""Rules for fencing that leaves its target running, as reservations do. Pure.
 
 A has removed B's key, B has not noticed and is trying to remove A's, and the network heals. The disk refuses a node
 without a key, so B's attempt can only fail, and A need not reset for it. A Statement therefore lists the nodes whose
@@ -35,6 +35,13 @@ def keys_read(s: Step, keys: KeysRead) -> None:
     keyless = keys.removed if s.state.engine.local in keys.registered else frozenset()
     if (keyless, keys.own_lost) != (s.state.fencing.keyless, s.state.fencing.key_lost):
         s.state.fencing = replace(s.state.fencing, keyless=keyless, key_lost=keys.own_lost)
+    _lock_out(s, keyless)
+
+
+def _lock_out(s: Step, nodes: frozenset[int]) -> None:
+    fencing = s.state.fencing
+    if new := nodes - s.state.engine.members - fencing.locked_out:
+        s.state.fencing = replace(fencing, locked_out=fencing.locked_out | new)
 
 
 def disks_tested(s: Step, join: float) -> None:
@@ -54,6 +61,13 @@ def fence_begins(s: Step, node: int) -> None:
 def key_removed(s: Step, node: int) -> None:
     """Note a fence that has succeeded, without waiting for the next read."""
     s.state.fencing = replace(s.state.fencing, keyless=(s.state.fencing.keyless or frozenset()) | {node})
+    _lock_out(s, frozenset({node}))
+
+
+def switched_off(s: Step, node: int) -> None:
+    """A power device leaves the key on the disks, which is then no reason for another fence."""
+    if node in s.state.fencing.locked_out:
+        s.state.fencing = replace(s.state.fencing, locked_out=s.state.fencing.locked_out - {node})
 
 
 def keyless_deadline(state: State) -> float | None:

@@ -33,7 +33,7 @@ from libo2cb.dlm_conf import parse_dlm_conf
 from libo2cb.engine.corosync import nodelist, quorum_device, votes
 from libo2cb.fence import secret_file
 from libo2cb.fence.metadata import parse_metadata
-from libo2cb.fence.scsi import disk
+from libo2cb.fence.scsi import nvme, sg
 from libo2cb.history import logs, svg
 from libo2cb.history import text as history_text
 from libo2cb.history.incidents import incidents
@@ -77,6 +77,7 @@ TOKENS: Final = (
     *(b"null", b"true", b"[]", b"{}", b'""', b"1979-05-27", b"\\ud800", b"\\u0000", b"[" * 2000, b".a" * 2000),
     *(text.encode() for text in ("\u00b2", "\u0663", "\u2028", "\ufeff", "\u201c", "\uff3b" * 900)),
 )
+RESV_REPORT: Final = b'{"gen":3,"rtype":5,"regctl":1,"ptpls":0,"regctlext":[{"rcsts":1,"rkey":7,"hostid":"0a"}]}'
 SG_PERSIST: Final = b"""  PR generation=0x2, Reservation follows:
     Key=0x0
     scope: LU_SCOPE,  type: Write Exclusive, all registrants
@@ -224,7 +225,8 @@ def parsers() -> dict[str, Parser]:
                 )
             ],
         ),
-        "sg_persist": Parser(as_text(lambda text: disk.parse("/dev/sdb", *text.partition("\n\n")[::2])), [SG_PERSIST]),
+        "sg_persist": Parser(as_text(lambda text: sg.parse("/dev/sdb", *text.partition("\n\n")[::2])), [SG_PERSIST]),
+        "nvme resv-report": Parser(as_text(lambda text: nvme.parse("/dev/nvme0n1", text, {"0a"})), [RESV_REPORT]),
         "corosync-quorumtool": Parser(as_text(quorum_device.parse), [QUORUMTOOL]),
         "logs": Parser(logs.parse, LOG_LINES),
         "history": Parser(_history, [(HISTORY / "n1.log").read_bytes()]),

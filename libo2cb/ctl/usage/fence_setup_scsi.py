@@ -1,10 +1,10 @@
 """Set up fencing by SCSI-3 persistent reservations on the shared disks.
 
-Checks that the disks support reservations, chooses fence_scsi or fence_mpath,
-and adds one device table for all nodes to controld.toml. Disks that are
-configured already, or that hold a shared volume known to this node, are
-included. It then restarts the daemons. It shows its changes and asks first, and
-writes no data to the disks. Run it on every node.
+Checks that the disks support reservations and that their paths agree, and adds
+one device table for all nodes to controld.toml. Disks that are configured
+already, or that hold a shared volume known to this node, are included. It then
+restarts the daemons. It shows its changes and asks first, and writes no data to
+the disks. It needs sg3-utils. Run it on every node.
 """
 
 import argparse

@@ -1,1 +1,1 @@
-"""Fencing by SCSI-3 persistent reservations, with fence_scsi or fence_mpath. Start reading at rules.py."""
+"""Fencing by persistent reservations, on SCSI disks and NVMe namespaces. Start reading at rules.py."""

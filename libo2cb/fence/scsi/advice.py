@@ -2,7 +2,7 @@
 
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import ALL_NODES
-from libo2cb.fence.scsi import topology
+from libo2cb.fence.scsi import nvme, topology
 from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.kernel import block
 
@@ -17,7 +17,8 @@ def refusal(fencing: Fencing, device: str) -> str:
         return ""
     if not (outside := " ".join(block.uncovered(volume, (path for each in lists for path in each)))):
         return ""
+    kind = "nvme" if nvme.is_namespace(device) else "scsi"
     return (
-        f"the SCSI reservations do not cover {outside}, so a fenced node could still write to {device}; "
-        f"run on every node: ocfs2_ctl fence setup scsi {outside}"
+        f"the reservations do not cover {outside}, so a fenced node could still write to {device}; "
+        f"run on every node: ocfs2_ctl fence setup {kind} {outside}"
     )

@@ -1,187 +1,31 @@
-"""One shared disk: reading its reservation, and changing it through fence_scsi or fence_mpath. Every call blocks.
+"""One shared disk with all its paths, of either transport. Every call blocks.
 
-A registration belongs to one connection, and the list of keys does not say to which. So `Disk.test_connection` asks.
-
-The agents do more than they are asked to. `on` also reserves the disk, and in fence-agents 4.16 `off` of
-fence_scsi first registers the caller, which lets a fenced node back in. So an agent never gets the real sg_persist or
-mpathpersist, but a guard that passes on only the commands that the step needs.
+Readings and tests go to every path. A reservation and a preemption go to one: sent to each, they would make gateways
+that keep separate keys look alike.
 """
 
 import os
-import re
-import shlex
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
-from copy import copy
+import random
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Final, Self
+from typing import Final
 
 from libo2cb.config import Fencing
-from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
-from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
-from libo2cb.fence.scsi import topology
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.runner import execute
+from libo2cb.fence.scsi import nvme, parallel, paths, tools, topology
+from libo2cb.fence.scsi.keys import NOBODYS_KEY, Keys
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.fence.secret_file import DeviceError, NotInstalled
+from libo2cb.fence.scsi.sg import Scsi
+from libo2cb.fence.scsi.tools import MAX_ATTEMPTS, NVME_CLI, SG_PERSIST, Answer, Outcome, Persistence, Tool
+from libo2cb.fence.scsi.transport import Transport
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
-from libo2cb.wording import one_line
-from protocol.frozen import frozen
+from protocol.frozen import EMPTY, FrozenMap, frozen
 
-MAX_ATTEMPTS: Final = 4
-"""Tries of one command. After a change by another node, a disk fails one command for each queued unit attention."""
-_NOT_READY: Final = 2
-"""The exit code of both tools for the sense key NOT READY."""
-_CONFLICT: Final = 24
-"""The exit code of sg_persist for RESERVATION CONFLICT."""
-SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
-"""Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
-_HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
-
-
-@frozen
-class Tool:
-    """The program through which an agent sends its commands.
-
-    Attributes:
-        option: the agent's option that names it.
-        package: the Debian package that has it.
-        read: its arguments for reading; -k or -r follows.
-        register: its arguments for registering a key, whichever was registered before.
-        reserve: its arguments for a reservation of type 5, "write exclusive, registrants only".
-        registering: the arguments that mark the agent's commands for registering, which the guard never passes on.
-        preempting: the argument that marks its command for removing a key.
-    """
-
-    option: str
-    package: str
-    read: str
-    register: str
-    reserve: str
-    registering: tuple[str, ...]
-    preempting: str
-
-
-# -y opens the disk read-only: udev probes a disk again each time that it was open for writing.
-SG_PERSIST: Final = Tool(
-    "sg_persist_path",
-    "sg3-utils",
-    read="-n -i -y",
-    register="-n -o -I -S {key:x}",
-    reserve="-n -o -R -T 5 -K {key:x}",
-    registering=("-I", "-P"),
-    preempting="-A",
-)
-MPATHPERSIST: Final = Tool(
-    "mpathpersist_path",
-    "multipath-tools",
-    read="-i",
-    register="-o --register-ignore --param-sark={key:x}",
-    reserve="-o --reserve --prout-type=5 --param-rk={key:x}",
-    registering=("--register",),
-    preempting="--preempt-abort",
-)
-
-
-def tool_of(agent: FenceAgent) -> Tool | None:
-    """The agent's tool; None if it does not fence by reservations."""
-    return next((tool for tool in (SG_PERSIST, MPATHPERSIST) if tool.option in agent.metadata.options), None)
-
-
-def guard(program: str, allowed: Sequence[str], errors: str = os.devnull) -> str:
-    """A command line that runs a program for reads and for commands with one of these arguments, and else fails.
-
-    What the program prints as errors for those commands goes to the file `errors`, because the agents discard it.
-    """
-    run, file = f'exec {shlex.join(_words(program))} "$@"', shlex.quote(errors)
-    writes = f"{'|'.join(allowed)}) [ -w {file} ] && exec 2>>{file}; {run};; " if allowed else ""
-    script = f'for a; do case $a in -i|-V) {run};; {writes}esac; done; echo "refused: $*" >&2; exit 1'
-    return shlex.join(("/bin/sh", "-c", script, "guard"))
-
-
-def _words(program: str) -> list[str]:
-    try:
-        return shlex.split(program)  # as the agents do
-    except ValueError as error:
-        raise DeviceError(f"{program} is not a valid command line: {error}", "correct it in controld.toml") from None
-
-
-def parse(disk: str, reservation: str, keys: str) -> Reading:
-    """The reading in the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
-    holder = _HOLDER.search(reservation)
-    found = [int(key, 16) for key in re.findall(r"^\s+0x([0-9a-f]+)\s*$", keys, re.MULTILINE)]
-    count = re.search(r"(\d{1,9}) registered reservation key", keys)
-    kind = re.search(r"scope.*type\s*[:=]\s*(.*\S)", reservation)
-    unknown = any(
-        text.strip() and not it and "PR generation" not in text for text, it in ((reservation, holder), (keys, found))
-    )
-    if unknown or (count and int(count[1]) != len(found)):
-        return Reading(disk, error="the answer is incomplete or not understood")
-    if kind and "registrants" not in kind[1].lower():
-        return Reading(disk, error=f'another program has reserved it as "{kind[1]}"')
-    # The types for "all registrants" show the holder 0.
-    if holder and (not found or int(holder[1], 16) not in {0, *found}):
-        return Reading(disk, error="the reservation keeps changing")
-    return Reading(disk, frozenset(found), reserved=bool(holder))
-
-
-def read(path: str, program: str, tool: Tool, timeout: float) -> Reading:
-    """Read a disk's reservation and then its keys, so that a holder who has gone in between is noticed."""
-    reading = Reading(path)
-    for _ in range(MAX_ATTEMPTS):
-        try:
-            answers = [send(path, program, tool, f"{tool.read} {what}", timeout) for what in ("-r", "-k")]
-        except DeviceError as trouble:
-            return Reading(path, error=str(trouble))
-        if not (reading := parse(path, *answers)).error:
-            break
-    return reading
-
-
-def send(path: str, program: str, tool: Tool, arguments: str, timeout: float) -> str:
-    """Send a command that does no harm when it is repeated; returns the answer.
-
-    Raises:
-        DeviceError: it failed.
-    """
-    result = _run(path, program, arguments, timeout)
-    if not result.ok:
-        raise _failure(path, program, tool, result)
-    return result.output
-
-
-def _run(path: str, program: str, arguments: str, timeout: float) -> FenceResult:
-    command = (*_words(program), *arguments.split(), "-d", path)
-    result = FenceResult(None, "", 0.0)
-    for _ in range(MAX_ATTEMPTS):
-        result = execute(Path(command[0]).name, command, timeout, kept=OUTPUT_BYTES)
-        if result.code in {0, None, _CONFLICT, 126, 127} or not Path(path).exists():
-            break
-    return result
-
-
-def _failure(path: str, program: str, tool: Tool, result: FenceResult) -> DeviceError:
-    if result.code in {126, 127}:
-        why = f"{_words(program)[0]} is not installed (package {tool.package})"
-        return NotInstalled(why, f"apt-get install {tool.package}")
-    why = result.text if Path(path).exists() else "there is no such device"
-    return DeviceError(why, "check this node's connection to the disk")
-
-
-@frozen
-class Persistence:
-    """Whether a disk keeps its keys over a restart of the storage (APTPL).
-
-    Attributes:
-        capable: it could.
-        active: it does. The last registration of any node decides that for all keys.
-    """
-
-    capable: bool
-    active: bool
-
-    @classmethod
-    def of(cls, capabilities: str) -> Self:
-        """From sg_persist's answer to REPORT CAPABILITIES."""
-        return cls("(PTPL_C): 1" in capabilities, "(PTPL_A): 1" in capabilities)
+_BLOCK_BYTES: Final = 4096
+_SECTOR_BYTES: Final = 512
+_FROM_THE_DISK: Final = frozenset({Outcome.DONE, Outcome.CONFLICT})
 
 
 @frozen
@@ -191,10 +35,22 @@ class Connection:
     Attributes:
         refused: the key is not registered for this connection, or for one of its paths.
         complaint: the key is registered, but the disk answers with this error; empty if it does not.
+        accepted: the paths on which the key is registered.
+        failures: the errors of the other paths. They prove nothing: a path may be down.
     """
 
     refused: bool = False
     complaint: str = ""
+    accepted: frozenset[str] = frozenset()
+    failures: FrozenMap[str, str] = EMPTY
+
+    def failure(self, reading: Reading) -> str:
+        """The error of a path that fails the test although it can be read; empty if there is none."""
+        return next((f"{it.disk}: {self.failures[it.disk]}" for it in reading.paths if it.disk in self.failures), "")
+
+    def confirms(self, reading: Reading) -> bool:
+        """Whether each path of this reading has accepted the key."""
+        return not self.refused and not reading.error and all(each.disk in self.accepted for each in reading.paths)
 
 
 @frozen
@@ -204,8 +60,8 @@ class Disk:
     Attributes:
         path: as it is configured.
         identity: the same on every node; empty if the kernel knows none.
-        agent: this node's own agent for it.
-        tool: the agent's.
+        agent: this node's own table for it.
+        tool: that which registers it.
         timeout: seconds for each command.
     """
 
@@ -216,64 +72,50 @@ class Disk:
     timeout: float
 
     @property
-    def _program(self) -> str:
-        return self.agent.option(self.tool.option)
+    def transport(self) -> Transport:
+        """The commands for a single path."""
+        return (nvme.Nvme if self.tool is NVME_CLI else Scsi)(self.agent, self.timeout)
+
+    def live_paths(self) -> list[str]:
+        """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""
+        if self.tool is NVME_CLI:  # the states of a controller are not those of a SCSI device
+            return block.paths(self.path)
+        return block.live_paths(self.path) or block.paths(self.path)
 
     def read(self) -> Reading:
-        """Read it now."""
-        return read(self.path, self._program, self.tool, self.timeout)
-
-    def _direct(self) -> tuple[str, list[str]]:
-        """The program sg_persist, and the paths on which it reaches the disk now.
-
-        mpathpersist will not do. After a conflict on one path it removes the key from all the others, and version
-        0.9.4 misreads the capabilities.
-        """
-        paths = block.live_paths(self.path)
-        if self.tool is SG_PERSIST:
-            return self._program, paths
-        return "sg_persist", [path for path in paths if path != self.path]
+        """Read every live path now. doubts.py also remembers those that have disagreed."""
+        reading, earlier = Reading(self.path), list[Reading]()
+        for _ in range(MAX_ATTEMPTS):
+            answers = list(parallel.on_each(self.live_paths(), self.transport.read, lambda it: not it.error).values())
+            reading, earlier = paths.combine(self.path, answers, earlier), answers
+            if reading.split or paths.agree(answers):
+                break
+        return reading
 
     def persistence(self) -> Persistence | None:
         """Ask the disk; None if it does not answer."""
-        program, paths = self._direct()
-        for path in paths:
-            with suppress(DeviceError):
-                return Persistence.of(send(path, program, SG_PERSIST, f"{SG_PERSIST.read} -c", self.timeout))
-        return None
-
-    def wants_aptpl(self) -> bool:
-        """Whether a registration needs that flag. One without it makes the storage forget the keys of all nodes."""
-        if self.agent.option("aptpl"):
-            return True
-        found = self.persistence()
-        # fence_mpath has no option with which an administrator could ask for it.
-        return found is not None and (found.active or (found.capable and self.tool is MPATHPERSIST))
-
-    def _aptpl(self) -> str:
-        return " -Z" if self.wants_aptpl() else ""
+        return self.transport.persistence(self.live_paths())
 
     def test_connection(self, key: int) -> Connection:
-        """Send a plain REGISTER with our key as both old and new key, which can never add a registration."""
-        program, paths = self._direct()
-        arguments = f"-n -y -o -G -K {key:x} -S {key:x}{self._aptpl()}"
-        results = [_run(path, program, arguments, self.timeout) for path in paths]
-        if any(result.code == _CONFLICT for result in results):
+        """Find out on which paths our key is registered."""
+        renew = self.transport.renew
+        answers = parallel.on_each(
+            self.live_paths(), lambda it: renew(it, key), lambda it: it.outcome in _FROM_THE_DISK
+        )
+        outcomes = {answer.outcome for answer in answers.values()}
+        if Outcome.CONFLICT in outcomes:
             return Connection(refused=True)
-        # Any other error proves nothing: a path may be down, and the readings show whether the disk is.
-        unsaved = results and all(result.code == _NOT_READY for result in results)
-        return Connection(complaint=results[0].text if unsaved else "")
+        if outcomes == {Outcome.NOT_READY}:
+            return Connection(complaint=next(iter(answers.values())).text, accepted=frozenset(answers))
+        failures = FrozenMap({path: answer.text for path, answer in answers.items() if not answer.ok})
+        return Connection(accepted=frozenset(answers.keys() - failures.keys()), failures=failures)
 
-    def register(self, key: int, *, present: bool, adopted: bool = False) -> str:
+    def register(self, key: int, *, present: bool) -> str:
         """Register a key for this connection, without reserving the disk.
-
-        The command is our own. The agents take a listed key for success, and fence_mpath cannot replace the key that
-        multipathd has stored, for instance from before this node was renamed.
 
         Args:
             key: this node's.
             present: the disk lists it already, perhaps for an earlier connection.
-            adopted: the agent has noted it in this boot. A mount may be waiting, and agents are slow to start.
 
         Returns:
             The error with which the disk has answered although it has registered the key; empty if there was none.
@@ -281,59 +123,91 @@ class Disk:
         Raises:
             DeviceError: it failed.
         """
-        paths = block.paths(self.path) if self.tool is SG_PERSIST else [self.path]
-        moved = present and self.tool is SG_PERSIST and len(paths) == 1 and self.test_connection(key).refused
-        arguments = self.tool.register.format(key=key) + self._aptpl()
-        results = {path: _run(path, self._program, arguments, self.timeout) for path in paths}
-        failed = {path: result for path, result in results.items() if not result.ok}
-        for path, result in failed.items():
-            if (present and result.code != _NOT_READY) or key not in self.read().keys:
-                raise _failure(path, self._program, self.tool, result)
-        if moved:
-            self._take_over(key)
-        if not adopted:
-            self.adopt(key)
-        return next((result.text for result in failed.values()), "")
-
-    def _take_over(self, key: int) -> None:
-        """Move the reservation here if an earlier connection of this node holds it: LIO lets no other one write.
-
-        The disk refuses this from a node that has been fenced meanwhile.
-        """
-        holder = _HOLDER.search(send(self.path, self._program, self.tool, f"{self.tool.read} -r", self.timeout))
-        if holder and int(holder[1], 16) == key:
-            send(self.path, self._program, self.tool, f"-n -o -P -T 5 -K {key:x} -S {key:x}", self.timeout)
-
-    def adopt(self, key: int) -> None:
-        """Have the agent note the key in its own files, which its `off` needs. Nothing is written to the disk."""
-        self._call(self.agent, "on", key, ())
+        if (reading := self.read()).error:
+            raise DeviceError(reading.error, reading.remedy or "check this node's connection to the disk")
+        failed = self.transport.register(self.path, key, reading)
+        for answer in failed:
+            if (present and answer.outcome is not Outcome.NOT_READY) or key not in self.read().keys:
+                raise tools.failure(answer, self.tool)
+        return next((answer.text for answer in failed), "")
 
     def reserve(self, key: int) -> None:
-        """Reserve it.
+        """Reserve it, unless another node has been faster.
 
         Raises:
-            DeviceError: it failed, perhaps because another node was faster.
+            DeviceError: it failed.
         """
-        send(self.path, self._program, self.tool, self.tool.reserve.format(key=key), self.timeout)
+        answer = self._on_one_path(lambda path: self.transport.reserve(path, key), lambda it: not it.reserved)
+        if answer is not None and not answer.ok:
+            raise tools.failure(answer, self.transport.tool)
 
-    def preempt(self, key: int, agent: FenceAgent) -> DeviceError | None:
-        """Remove a key, with the victim's agent if that is for the same tool. Only a reading tells if it has worked."""
-        return self._call(agent if tool_of(agent) is self.tool else self.agent, "off", key, (self.tool.preempting,))
+    def preempt(self, key: int, agent: FenceAgent | None = None, *, own: int = 0) -> DeviceError | None:  # noqa: ARG002 (released)
+        """Remove a key, and wait for the abort of its writes. Only a reading tells whether the key is gone.
 
-    def _call(self, agent: FenceAgent, action: str, key: int, allowed: Sequence[str]) -> DeviceError | None:
-        """Call an agent for this disk alone: with several it would go on after losing the first."""
-        guarded = copy(agent)
-        kept = {k: v for k, v in agent.options.items() if k not in {"plug", "port", "nodename", "delay"}}
-        # In memory: a fence has to work with every filesystem full.
-        with os.fdopen(os.memfd_create("errors"), errors="replace") as errors:
-            program = guard(agent.option(self.tool.option), allowed, f"/proc/{os.getpid()}/fd/{errors.fileno()}")
-            guarded.options = kept | {"devices": self.path, "key": f"{key:x}", self.tool.option: program}
-            try:
-                guarded.call(action)
-            except DeviceError as trouble:
-                cause = one_line(errors.read(TEXT_CHARACTERS))
-                return DeviceError(f"{trouble}; {cause}", trouble.do) if cause else trouble
-        return None
+        Args:
+            key: the victim's.
+            agent: not used.
+            own: this node's key; by default that of its table.
+
+        Returns:
+            None if the disk has confirmed the command.
+        """
+        own = own or Keys(self.agent, "", self.timeout).of([self.agent])
+        answer = self._on_one_path(lambda path: self.transport.preempt(path, own, key), lambda it: key in it.keys)
+        answer = answer or Answer(Outcome.FAILED, text="it has gone meanwhile")
+        return None if answer.ok else tools.failure(answer, self.transport.tool)
+
+    def _on_one_path(self, send: Callable[[str], Answer], is_needed: Callable[[Reading], bool]) -> Answer | None:
+        """The next path is tried only if all still show that the command has had no effect. None if none was tried."""
+        if len(all_paths := block.paths(self.path)) == 1:
+            return send(all_paths[0])
+        answer, tried = None, set[str]()
+        while answer is None or answer.outcome not in {Outcome.DONE, Outcome.UNANSWERED}:
+            if (reading := self.read()).error:
+                return answer or Answer(Outcome.FAILED, text=reading.error)
+            path = next((each.disk for each in reading.paths if each.disk not in tried), None)
+            if path is None or not is_needed(reading):
+                break
+            tried.add(path)
+            answer = send(path)
+        return answer
+
+    def try_preempt(self, own: int, reading: Reading) -> Answer:
+        """Preempt a key that is not there. A disk that has the command answers with a conflict, and changes nothing."""
+        answer = Answer(Outcome.FAILED, text=f"somebody has registered the key {NOBODYS_KEY:#x}")
+        for each in reading.paths if NOBODYS_KEY not in reading.keys else ():
+            answer = self.transport.preempt(each.disk, own or NOBODYS_KEY, NOBODYS_KEY)
+            if answer.outcome in {*_FROM_THE_DISK, Outcome.UNSUPPORTED}:
+                break
+        return answer
+
+    def drain(self, reading: Reading) -> None:
+        """Read a block on one of the paths of this reading, past our cache. The storage is unlikely to have cached it.
+
+        Raises:
+            DeviceError: no path has delivered it.
+        """
+        if not _has_driver(self.path):
+            return
+        why = ""
+        for path in (each.disk for each in reading.paths):
+            device = block.in_sysfs(path)
+            blocks = int((device and block.attribute(device, "size")) or 0) * _SECTOR_BYTES // _BLOCK_BYTES
+            where = f"skip={random.randrange(max(1, blocks))}"  # noqa: S311 (no secret)
+            # A process, because a read cannot be given a time-out.
+            command = ("dd", f"if={path}", "of=/dev/null", "iflag=direct", f"bs={_BLOCK_BYTES}", where, "count=1")
+            if (result := execute("a read", (*command, "status=none"), self.timeout)).ok:
+                return
+            why = result.text
+        raise DeviceError(f"{self.path} cannot be read, so it may still hold writes: {why}", "see the storage's log")
+
+
+def _has_driver(path: str) -> bool:
+    """False for a file that only a program in sg_persist_path can make sense of. It has no queue to read through."""
+    try:
+        return bool(os.major(Path(path).stat().st_rdev))
+    except OSError:
+        return True  # the read reports that it is gone
 
 
 def named_disks(options: Mapping[str, str]) -> list[str]:
@@ -342,7 +216,7 @@ def named_disks(options: Mapping[str, str]) -> list[str]:
 
 
 def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
-    """Those of a node's agents that fence by reservations.
+    """Those of a node's tables that fence by reservations.
 
     Raises:
         DeviceError: one of them cannot be used.
@@ -355,22 +229,23 @@ def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
             if topology.names_reservations(table):
                 raise
         else:
-            found += [agent] if tool_of(agent) else []
+            found += [agent] if tools.tool_of(agent) else []
     return found
 
 
 def disks_of(agents: Iterable[FenceAgent], timeout: float) -> list[Disk]:
-    """The disks of this node's agents, in an order that is the same on all nodes.
+    """The disks of this node's tables, in an order that is the same on all nodes.
 
     Raises:
         DeviceError: they cannot be listed.
     """
     disks: dict[Path, Disk] = {}
     for agent in agents:
-        tool = tool_of(agent) or SG_PERSIST
-        paths = named_disks(agent.options)
-        if not paths and tool is SG_PERSIST:  # fence_scsi then takes the disks of the shared volume groups
-            paths = list(topology.shared_volumes(_words(agent.option("vgs_path")), timeout))
-        for path in paths:
-            disks.setdefault(Path(path).resolve(), Disk(path, block.identity(path), agent, tool, timeout))
+        tool = tools.tool_of(agent) or SG_PERSIST
+        names = named_disks(agent.options)
+        if not names and tool is SG_PERSIST:  # as with fence_scsi, that means the disks of the shared volume groups
+            names = list(topology.shared_volumes(tools.words(agent.option("vgs_path")), timeout))
+        identity = nvme.identity if tool is NVME_CLI else block.identity
+        for path in names:
+            disks.setdefault(Path(path).resolve(), Disk(path, identity(path), agent, tool, timeout))
     return sorted(disks.values(), key=lambda disk: (disk.identity, disk.path))

@@ -10,11 +10,13 @@ from typing import Final
 
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.runner import execute
-from libo2cb.fence.scsi.disk import MPATHPERSIST, tool_of
+from libo2cb.fence.scsi.tools import MPATHPERSIST, NVME_CLI, SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError
 
 AGENT_KEY_FILE: Final = Path("/var/run/cluster.key")
-"""Where `on` of fence_scsi notes the key that it has registered."""
+"""Where fence_scsi, which releases before 0.4 ran, has noted the key that it has registered."""
+NOBODYS_KEY: Final = 0x6F63_6673_3274_6573
+"""For the test of PREEMPT AND ABORT. It is longer than a derived key, and is refused as an option."""
 _KEY: Final = re.compile(r"(0x)?0*[1-9a-f][0-9a-f]{0,15}", re.IGNORECASE)
 _CMAP_BYTES: Final = 1 << 20
 
@@ -30,7 +32,7 @@ def _digest(name: str) -> str:
 
 def positional(agent: FenceAgent) -> bool:
     """Whether the key comes from the node's position in the nodelist, which shifts when a node is removed."""
-    return tool_of(agent) is not MPATHPERSIST and not agent.option("key") and agent.option("key_value") != "hash"
+    return tool_of(agent) is SG_PERSIST and not agent.option("key") and agent.option("key_value") != "hash"
 
 
 def noted_by_agent() -> int:
@@ -61,7 +63,10 @@ class Keys:
         Raises:
             DeviceError: it cannot be derived.
         """
-        keys = {self._of(agent): agent.node for agent in agents}
+        tables = list(agents)
+        # A node has one key. NVMe disks that are added to a cluster take the one that it has on its SCSI disks.
+        deciding = [each for each in tables if tool_of(each) is not NVME_CLI or each.option("key")] or tables
+        keys = {self._of(agent): agent.node for agent in deciding}
         if len(keys) > 1:
             why = f"the tables for {next(iter(keys.values()))} give it different keys"
             raise DeviceError(why, "give it the same option key in all its tables in controld.toml")
@@ -78,6 +83,10 @@ class Keys:
             if not _KEY.fullmatch(key):
                 why = f'the key "{key}" of {agent.node} is not a hexadecimal number of 1 to 16 digits other than 0'
                 raise DeviceError(why, "correct it in controld.toml")
+            if int(key, 16) == NOBODYS_KEY:
+                raise DeviceError(
+                    f'the key "{key}" of {agent.node} is kept for tests', "choose another in controld.toml"
+                )
             return int(key, 16)
         if positional(agent):
             return int(f"{_digest(self._cluster)}{self._position(name):04d}", 16)

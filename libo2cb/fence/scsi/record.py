@@ -24,11 +24,15 @@ class Record:
         boot: the id of the boot that it belongs to.
         own: this node's registration.
         cluster: the nodes and their keys.
+        locked_out: the ids of the absent nodes whose key is gone.
+        returned: the names of those whose key has come back, until an operator has taken note.
     """
 
     boot: str
     own: Registration
     cluster: Cluster
+    locked_out: frozenset[int] = frozenset()
+    returned: frozenset[str] = frozenset()
 
 
 def save(run_dir: Path, record: Record) -> None:
@@ -50,7 +54,9 @@ def load(run_dir: Path | None) -> Record | None:
         data = json.loads((run_dir / FILE).read_bytes())
         own, cluster = data["own"], data["cluster"]
         nodes = tuple(Node(**node | {"disks": frozenset(node["disks"])}) for node in cluster["nodes"])
-        registration = Registration(own["key"], frozenset(own["disks"]), frozenset(own["lost"]), own["fenced"])
-        return Record(data["boot"], registration, Cluster(**cluster | {"nodes": nodes}))
-    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+        disks, lost, blank = frozenset(own["disks"]), frozenset(own["lost"]), frozenset(own.get("blank", ()))
+        registration = Registration(own["key"], disks, lost, own["fenced"], blank)
+        absent = frozenset(data.get("locked_out", ())), frozenset(data.get("returned", ()))
+        return Record(data["boot"], registration, Cluster(**cluster | {"nodes": nodes}), *absent)
+    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None

@@ -1,4 +1,4 @@
-"""The decisions of fencing by SCSI reservations. Pure: readings of the disks and a view of the cluster go in.
+"""The decisions of fencing by reservations, SCSI or NVMe. Pure: readings of the disks and a view of the cluster go in.
 
 Each node registers a key with every shared disk, and one of them reserves it. From then on only registered nodes can
 write, and to fence a node is to remove its key (PREEMPT AND ABORT). The disk serializes these commands and refuses them
@@ -10,13 +10,14 @@ the disk would let it register again. Hence the rules:
 2. A fence never registers, and takes the disks in the same order on all nodes. The loser stops at the first disk.
 3. A node is fenced if the key that it registered in this boot is gone and the disk is reserved. A key that is missing
    for any other reason calls for the operator, and the node fences nobody.
-4. A node registers only with quorum, and never by itself in a boot that has lost its key.
+4. A node registers only with quorum, and never by itself in a boot that has lost its key. An answer with neither
+   keys nor a reservation is forgiven, if the key is then listed again and passes the test of its connection.
 5. A disk is reserved only after every node with a mount has registered, and every node of the ring has said
    whether it has one. That includes a node whose corosync is restarting.
 6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
 
 The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
-reads again.
+reads again. paths.py says what a disk with several paths shows, and abort.py when the writes of a victim have ended.
 """
 
 import shlex
@@ -28,6 +29,7 @@ from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
 STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/upgrading.md describes under "Migrating keys"'
+NEW_HOST_ID: Final = "write a new UUID to /etc/nvme/hostid and a new name to /etc/nvme/hostnqn, and reboot this node"
 
 
 @frozen
@@ -38,6 +40,12 @@ class Reading:
         reserved: whether there is a reservation. Every type of it keeps unregistered nodes from writing.
         error: why it could not be read; the other fields then mean nothing.
         refused: a test before this reading has shown that our key is not registered for our connection.
+        confirmed: such a test has shown that it is.
+        holder: the key that holds the reservation; 0 if none does, or all do.
+        listed: with SCSI, each key as often as it is registered.
+        host_key: with NVMe, the key that this node's host id has; None if it has none.
+        paths: the answers of the single paths. They are kept when they disagree.
+        remedy: what to do if the error is that its paths disagree, or have disagreed; else empty.
     """
 
     disk: str
@@ -45,6 +53,17 @@ class Reading:
     reserved: bool = False
     error: str = ""
     refused: bool = False
+    confirmed: bool = False
+    holder: int = 0
+    listed: tuple[int, ...] = ()
+    host_key: int | None = None
+    paths: tuple["Reading", ...] = ()
+    remedy: str = ""
+
+    @property
+    def split(self) -> bool:
+        """Whether its paths cannot be trusted to share their keys."""
+        return bool(self.remedy)
 
 
 @frozen
@@ -55,12 +74,14 @@ class Registration:
         disks: those on which it has been seen registered.
         lost: those of them on which it has been missing since.
         fenced: the disk that has shown this node to be fenced; empty if none has. Final.
+        blank: those of the lost that have shown nothing at all whenever it was missing.
     """
 
     key: int
     disks: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
     fenced: str = ""
+    blank: frozenset[str] = frozenset()
 
 
 @frozen
@@ -77,6 +98,7 @@ class Node:
         uncovered: a volume that it uses on another disk; empty if there is none.
         undeclared: it is in our partition or about to return, but has not said whether it has a lockspace.
         restarting: its fence is held, because its corosync may only be restarting.
+        split: it has announced that the paths of one of its disks disagree.
     """
 
     number: int
@@ -90,6 +112,7 @@ class Node:
     uncovered: str = ""
     undeclared: bool = False
     restarting: bool = False
+    split: bool = False
 
 
 @frozen
@@ -184,8 +207,20 @@ def observe(own: Registration, readings: Sequence[Reading]) -> Registration:
     """Note a lost key. The readings must have begun after `own` was registered."""
     gone = [each for each in readings if not each.error and each.disk in own.disks and own.key not in each.keys]
     # A key that went before the disk was reserved again was lost with the target, and not by a fence.
-    fenced = own.fenced or next((each.disk for each in gone if each.reserved and each.disk not in own.lost), "")
-    return replace(own, lost=own.lost | {each.disk for each in gone}, fenced=fenced)
+    kept = (each for each in readings if each.disk in own.disks and each.disk not in own.lost)
+    fenced = own.fenced or next((each.disk for each in kept if _shuts_out(each, own.key)), "")
+    # Hyper-V's driver turns each failure into an empty answer, and an array may give one during a failover.
+    empty = {each.disk for each in gone if not each.keys and not each.reserved}
+    blank = (own.blank | (empty - own.lost)) - ({each.disk for each in gone} - empty)
+    forgiven = blank.intersection(each.disk for each in readings if each.confirmed and own.key in each.keys)
+    lost = (own.lost | {each.disk for each in gone}) - forgiven
+    return replace(own, lost=lost, fenced=fenced, blank=blank - forgiven)
+
+
+def _shuts_out(reading: Reading, key: int) -> bool:
+    """If its paths disagree, one is enough: the fence has hit that gateway, and this node must not use the other."""
+    answers = reading.paths if reading.split else () if reading.error else (reading,)
+    return any(each.reserved and key not in each.keys for each in answers)
 
 
 def is_cut_off(own: Registration, readings: Sequence[Reading]) -> bool | Blocked:
@@ -204,7 +239,7 @@ def is_cut_off(own: Registration, readings: Sequence[Reading]) -> bool | Blocked
 def registered(own: Registration, readings: Sequence[Reading]) -> Registration:
     """Note our key on the disks that show it, after a Register of these disks."""
     disks = {each.disk for each in readings if not each.error and own.key in each.keys}
-    return replace(own, disks=own.disks | disks, lost=own.lost - disks)
+    return replace(own, disks=own.disks | disks, lost=own.lost - disks, blank=own.blank - disks)
 
 
 def adoptable(own: Registration, readings: Sequence[Reading], cluster: Cluster) -> tuple[Reading, ...]:
@@ -267,6 +302,8 @@ def unreadable(readings: Sequence[Reading]) -> Blocked | None:
     if not readings:
         return Blocked("no shared disk is known", "name the disks in the option devices in controld.toml")
     for each in readings:
+        if each.split:
+            return Blocked(each.error, each.remedy)
         if each.error:
             why = f"cannot read the reservation of {each.disk}: {each.error}"
             return Blocked(why, "check this node's connection to the disk")
@@ -276,6 +313,9 @@ def unreadable(readings: Sequence[Reading]) -> Blocked | None:
 def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Fenced | Blocked | None:
     """Why not even an operator may have the key registered."""
     for each in missing:
+        if cluster.mounted and each.reserved and each.disk in own.blank:
+            why = f"{each.disk} lists this node's key again, but has not accepted it for this connection"
+            return Blocked(why, "if that lasts, reboot this node, or unmount its volumes")
         if cluster.mounted and each.reserved and each.disk in own.lost:
             return Fenced(f"another node has reserved {each.disk} without this node's key {own.key:#x}")
         # We may have been fenced before we kept a record, and our cache would overwrite what was recovered since.
@@ -291,10 +331,18 @@ def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> 
         return Blocked(why, f"restore the link; or, if {absent[0]} is powered off: ocfs2_ctl fence ack {absent[0]}")
     if cluster.being_fenced:
         return Blocked("this node registers with the shared disks once the fence of its previous boot has ended")
-    for node in cluster.nodes:
-        if node.number != cluster.local and node.key == own.key:
+    return _clash(own, missing, cluster)
+
+
+def _clash(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Blocked | None:
+    """Why the disks could not tell this node from another."""
+    for node in (node for node in cluster.nodes if node.number != cluster.local):
+        if node.key == own.key:
             do = STABLE_KEYS if cluster.shifted else "give each node its own option key in controld.toml"
             return Blocked(f"this node and {node.name} would have the same key {own.key:#x}", do)
+        # To register would replace the key of that node, and the two could never be fenced apart.
+        for each in (each for each in missing if each.host_key == node.key != 0):
+            return Blocked(f"this node reaches {each.disk} with the NVMe host id of {node.name}", NEW_HOST_ID)
     if cluster.shifted and any(own.key in each.keys for each in missing):
         return Blocked(f"the nodelist has changed, and key {own.key:#x} may be that of another node", STABLE_KEYS)
     return None
@@ -367,6 +415,11 @@ def _out_of_reach(victim: int, cluster: Cluster) -> Blocked | None:
     if cluster.replaced and all(node.number != victim for node in cluster.nodes):
         why = f"the node id of {cluster.replaced} belongs to another machine now, so its key is not known"
         return Blocked(why, f"power it off, then: ocfs2_ctl fence ack {shlex.quote(cluster.replaced)}")
+    # This node may reach only one of two gateways.
+    for node in (node for node in cluster.nodes if node.member or node.number == victim):
+        if node.split and node.number != cluster.local:
+            why = f"{node.name} has found that the paths of a disk disagree, so a fenced node could still write"
+            return Blocked(why, "power the failed node off, then: ocfs2_ctl fence ack NODE")
     ours = next((node.disks for node in cluster.nodes if node.number == cluster.local), frozenset())
     for node in (node for node in cluster.nodes if node.number in {victim, cluster.local}):
         if node.uncovered:
@@ -425,6 +478,13 @@ def presence(readings: Sequence[Reading], cluster: Cluster) -> tuple[frozenset[i
             node.number for node in nodes if all(each.reserved and node.key not in each.keys for each in readings)
         ),
     )
+
+
+def came_back(locked_out: Iterable[int], readings: Sequence[Reading], cluster: Cluster) -> frozenset[int]:
+    """The ids of the absent nodes that have a key again. `locked_out` had none before these readings began."""
+    keys = _all_keys(readings) - {node.key for node in cluster.nodes if node.member}
+    known = (node for node in cluster.nodes if node.announced or not cluster.shifted)
+    return frozenset(node.number for node in known if node.key in keys).intersection(locked_out)
 
 
 def _all_keys(readings: Sequence[Reading]) -> frozenset[int]:

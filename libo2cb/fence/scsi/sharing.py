@@ -9,8 +9,8 @@ from typing import Final
 from libo2cb.fence.scsi.rules import Cluster, Reading
 
 SAME_DISKS: Final = (
-    "give all nodes the same shared disks: ocfs2_ctl fence setup scsi DEVICE. Without a shared disk, as on DRBD, use a"
-    " power device"
+    "give all nodes the same shared disks: ocfs2_ctl fence setup scsi DEVICE, or nvme. Without a shared disk, as on"
+    " DRBD, use a power device"
 )
 
 

@@ -1,20 +1,22 @@
-"""Where SCSI reservations are relied on, and the shared LVM disks that they must then cover."""
+"""Where reservations are relied on, and the shared LVM disks that they must then cover."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.runner import execute
+from libo2cb.fence.scsi.tables import BUILT_IN
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 
 _VGS_OUTPUT_BYTES: Final = 1 << 20
 
 
 def names_reservations(table: FenceDevice) -> bool:
     """Whether a table is recognisably for reservations. For a wrapper of another name only its metadata tells."""
-    return any(agent in Path(table.agent).name for agent in ("fence_scsi", "fence_mpath"))
+    return any(agent in Path(table.agent).name for agent in BUILT_IN)
 
 
 def relied_on(fencing: Fencing, node: str) -> bool:
@@ -35,10 +37,39 @@ def shared_volumes(vgs: Sequence[str], timeout: float, groups: Collection[str] |
     Raises:
         DeviceError: vgs failed.
     """
-    columns = ("--noheadings", "--nolocking", "--shared", "--separator", ":", "--options", "vg_attr,vg_name,pv_name")
-    result = execute("vgs", (*vgs, *columns), timeout, kept=_VGS_OUTPUT_BYTES)
+    rows = _volumes(vgs, timeout, "vg_name")
+    return [volume for shared, group, volume in rows if shared and (groups is None or group in groups)]
+
+
+def lvm_reservations(disks: Collection[str], timeout: float) -> Iterator[tuple[str, str]]:
+    """Why and what to do, for each group that has LVM's own reservations and is shared or on these disks. Blocks."""
+    try:
+        rows = _volumes(("vgs",), timeout, "vg_name,vg_persist")
+    except DeviceError:  # there is no LVM, or it is older than 2.03.34, which has added the column
+        return
+    groups = set()
+    for shared, columns, volume in rows:
+        group, _, persist = columns.partition(":")
+        device = block.in_sysfs(volume)
+        if persist and (shared or (device and not block.uncovered(device, disks))):
+            groups.add(group)
+    for group in sorted(groups):
+        why = (
+            f"LVM manages reservations for the volume group {group}: it would replace this node's key, which resets it"
+        )
+        yield why, f"vgchange --setpersist n {group}"
+
+
+def _volumes(vgs: Sequence[str], timeout: float, columns: str) -> list[tuple[bool, str, str]]:
+    """For each physical volume: whether its group is shared, these columns, and its device."""
+    options = ("--noheadings", "--nolocking", "--shared", "--separator", ":", "--options", f"vg_attr,{columns},pv_name")
+    result = execute("vgs", (*vgs, *options), timeout, kept=_VGS_OUTPUT_BYTES)
     if not result.ok:
         raise DeviceError(f"vgs cannot list the shared disks: {result.text}", "name them in the option devices")
-    rows = [line.strip().split(":", 2) for line in result.output.splitlines() if ":/" in line]
-    shared = [row for row in rows if row[2:] and row[0][5:] in {"c", "s"}]
-    return [volume for _, group, volume in shared if groups is None or group in groups]
+    rows = []
+    for line in result.output.splitlines():
+        before, found, device = line.strip().partition(":/")
+        attributes, _, values = before.partition(":")
+        if found and values:  # from LVM 2.03.37 on, more letters follow the sixth
+            rows.append((attributes[5:6] in {"c", "s"}, values, f"/{device}"))
+    return rows

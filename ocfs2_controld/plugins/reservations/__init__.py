@@ -1,1 +1,1 @@
-"""Registers this node with the shared disks, and watches its SCSI reservation key."""
+"""Registers this node with the shared disks, and watches its reservation key."""

@@ -7,27 +7,35 @@ changes the connection without a trace, so it is also repeated from time to time
 import time
 from collections.abc import Iterable, Iterator
 from functools import partial
+from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.fence.scsi.disk import SAVE_KEYS, Connection, Disk
+from libo2cb.fence.scsi import doubts
+from libo2cb.fence.scsi.disk import Connection, Disk
 from libo2cb.fence.scsi.rules import UNFENCE, Reading, Registration
+from libo2cb.fence.scsi.sg import SAVE_KEYS
 from libo2cb.kernel import block
 from libo2cb.threads import in_thread
 from protocol.frozen import replace
 
 TEST_SECONDS: Final = 60.0
+MAX_FAILURES: Final = 3
+"""Tests in a row that fail on a path that can be read, until status reports it."""
 
 
 class _Test(NamedTuple):
     answer: Connection
     connection: object
     expires: float
+    failure: str = ""
+    failures: int = 0
 
 
 class Connections:
     """Used by the plugin's one task. Only the commands to the disks run in threads."""
 
-    def __init__(self) -> None:
+    def __init__(self, run_dir: Path) -> None:
+        self._run_dir = run_dir
         self._tests: dict[str, _Test] = {}
         self._complaints: dict[str, str] = {}  # the errors with which disks have answered a registration
         self._join = 0.0
@@ -52,24 +60,34 @@ class Connections:
         return [reading for reading, _ in results]
 
     def _read(self, disk: Disk, own: Registration) -> tuple[Reading, _Test | None]:
-        if own.fenced or disk.path not in own.disks - own.lost:
-            return disk.read(), None
-        test, connection = self._tests.get(disk.path), block.connection(disk.path)
+        if own.fenced or disk.path not in own.disks - (own.lost - own.blank):
+            return doubts.read(disk, self._run_dir), None
+        old, connection = self._tests.get(disk.path), block.connection(disk.path)
         # A refusal can pass by itself: multipathd registers a new path a moment after the kernel has found it.
-        if test is None or test.answer.refused or test.connection != connection or test.expires <= time.monotonic():
-            test = _Test(disk.test_connection(own.key), connection, time.monotonic() + TEST_SECONDS)
-        reading = replace(disk.read(), refused=test.answer.refused)
+        unsettled = old is None or old.answer.refused or old.failure or disk.path in own.blank
+        if old and not unsettled and old.connection == connection and time.monotonic() < old.expires:
+            reading = doubts.read(disk, self._run_dir)
+            return reading, None if reading.error else old
+        answer, expires = disk.test_connection(own.key), time.monotonic() + TEST_SECONDS
+        reading = doubts.read(disk, self._run_dir)
+        failure = answer.failure(reading)
+        test = _Test(answer, connection, expires, failure, (old.failures if old else 0) + 1 if failure else 0)
+        reading = replace(reading, refused=answer.refused, confirmed=answer.confirms(reading))
         return reading, None if reading.error else test
 
     async def register(self, disk: Disk, key: int, reading: Reading) -> None:
         """See `Disk.register`. The next reading tests the result."""
-        call = partial(disk.register, key, present=key in reading.keys, adopted=reading.refused)
+        call = partial(disk.register, key, present=key in reading.keys)
         self._complaints[disk.path] = await in_thread(call, "reservations")
         self._tests.pop(disk.path, None)
 
     def faults(self) -> Iterator[tuple[str, str]]:
-        """Why and what to do, for each disk that registers our key but answers with an error."""
+        """Why and what to do, for each disk that answers our registration, or the test of it, with an error."""
         for path, test in self._tests.items():
             if complaint := test.answer.complaint or self._complaints.get(path):
                 why = f"{path} has registered this node's key, but may not have saved it: {complaint}"
                 yield why, f"{SAVE_KEYS}; otherwise see the storage's log. Afterwards, on every node: {UNFENCE}"
+            # Hyper-V's driver reports a reservation conflict as an error of the transport.
+            elif test.failures >= MAX_FAILURES:
+                why = f"the test of this node's connection to {path} keeps failing, so its key may not be valid there"
+                yield f"{why}: {test.failure}", "see the storage's log; a reboot of this node registers it anew"

@@ -12,7 +12,7 @@ from typing import Final
 
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.fence.scsi import record, request, rules, sharing
+from libo2cb.fence.scsi import doubts, record, request, rules, sharing
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
@@ -26,6 +26,7 @@ from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.plugins.reservations import view
 from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
+from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
 from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey
 from protocol.frozen import replace
 from protocol.reservations import Announcement
@@ -51,7 +52,8 @@ class Reservations(Plugin):
         self._fencing = context.config.fencing
         self._run = context.config.sockets.run
         self._exchange = KeyExchange(context, self._follow)
-        self._connections = Connections()
+        self._connections = Connections(self._run)
+        self._returned = ReturnedKeys(context)
         self._writer = Worker("reservations")
         self._wake = asyncio.Event()
         self._server: asyncio.Server | None = None
@@ -75,7 +77,8 @@ class Reservations(Plugin):
         """Follow the cluster."""
         old, self._state = self._state, state
         parts = ("engine", "channel", "table", "locals", "mounts", "kernel_read")
-        if old is None or any(getattr(state, part) is not getattr(old, part) for part in parts):
+        moved = old is None or any(getattr(state, part) is not getattr(old, part) for part in parts)
+        if moved or (old and old.fencing.locked_out != state.fencing.locked_out):
             self._follow()
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
@@ -87,9 +90,10 @@ class Reservations(Plugin):
     def _faults(self) -> Iterator[tuple[str, str]]:
         if self._survey and self._survey.uncovered:
             why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
-            yield why, "run on every node: ocfs2_ctl fence setup scsi DEVICE"
+            yield why, "run on every node: ocfs2_ctl fence setup scsi DEVICE, or nvme for such a disk"
         yield from self._connections.faults()
         if self._survey is not None:
+            yield from self._returned.faults(self._cluster())
             overdue = asyncio.get_running_loop().time() - MISSING_KEY_SECONDS
             missing = (why for why, since in self._missing_keys.items() if since <= overdue)
             for why in list(sharing.differences(self._cluster(), self._exchange.present)) or missing:
@@ -134,7 +138,11 @@ class Reservations(Plugin):
             self._wake.set()
 
     def _save(self) -> asyncio.Future[None]:
-        return self._writer.do(partial(self._write, record.Record(self._boot, self._own, self._cluster())))
+        new = record.Record(self._boot, self._own, self._cluster(), self._watched(), self._returned.names)
+        return self._writer.do(partial(self._write, new))
+
+    def _watched(self) -> frozenset[int]:
+        return self._returned.watched(self._state) if self._state else frozenset()
 
     def _write(self, new: record.Record) -> None:
         if new != self._saved:
@@ -155,8 +163,10 @@ class Reservations(Plugin):
         known = await self._writer.do(partial(record.load, self._run))
         if known is not None and known.boot == self._boot:
             self._own = known.own
+            self._returned.inherited, self._returned.names = known.locked_out, known.returned
             for node in filter(lambda node: node.announced, known.cluster.nodes):
-                announcement = Announcement(node.key, node.registering, tuple(sorted(node.disks)), node.uncovered)
+                disks = tuple(sorted(node.disks))
+                announcement = Announcement(node.key, node.registering, disks, node.uncovered, node.split)
                 self._exchange.announced[node.number] = announcement
 
     # The task.
@@ -213,6 +223,10 @@ class Reservations(Plugin):
         cluster = self._cluster()
         if not self._own.disks:  # once it is registered, a key stays for the rest of the boot
             self._own = rules.Registration((cluster.mounted and found.noted) or found.keys[cluster.local])
+        if operator:
+            self._returned.names = frozenset()
+            for disk in found.disks.values():
+                await in_thread(partial(doubts.forget_removed_paths, disk, self._run), "reservations")
         tried: dict[rules.UnfenceStep, DeviceError | None] = {}
         while True:
             readings = await self._read(found)
@@ -227,25 +241,25 @@ class Reservations(Plugin):
             tried[step] = await self._carry_out(step, disks)
 
     async def _read(self, found: Survey) -> list[rules.Reading]:
+        watched = self._watched()
         readings = await self._connections.read(found.disks.values(), self._own)
         self._own = rules.observe(self._own, readings)
         if self._own.fenced:  # before anything that could fail or wait
             self._report(rules.unfence_step(self._own, readings, self._cluster()))
-        adopted = rules.adoptable(self._own, readings, self._cluster())
-        for each in adopted:
-            await in_thread(partial(found.disks[each.disk].adopt, self._own.key), "reservations")
-            self._own = rules.registered(self._own, [each])
-        if adopted:  # again, with a test of their connections
-            return await self._read(found)
+        if adopted := rules.adoptable(self._own, readings, self._cluster()):
+            self._own = rules.registered(self._own, adopted)
+            return await self._read(found)  # again, with a test of their connections
         registering = not self._registered
         identities = tuple(sorted(disk.identity for disk in found.disks.values() if disk.identity))
-        ours = Announcement(self._own.key, registering, identities, found.uncovered)
+        ours = Announcement(self._own.key, registering, identities, found.uncovered, any(it.split for it in readings))
         await self._exchange.announce(self._cluster().local, ours)
         now, missing = asyncio.get_running_loop().time(), self._missing_keys
         absent = sharing.missing_keys(readings, self._cluster(), self._exchange.present)
         self._missing_keys = {why: missing.get(why, now) for why in absent}
         if not rules.unreadable(readings):
-            self.context.post(KeysRead(*rules.presence(readings, self._cluster()), own_lost=bool(self._own.lost)))
+            cluster = self._cluster()
+            returned = self._returned.find(watched & self._watched(), readings, cluster)
+            self.context.post(KeysRead(*rules.presence(readings, cluster), bool(self._own.lost), returned))
         await self._save()
         return readings
 

@@ -7,8 +7,9 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.fence.scsi import topology
-from libo2cb.fence.scsi.disk import SG_PERSIST, Disk, agents_of, disks_of
+from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
+from libo2cb.fence.scsi.tools import SG_PERSIST
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 from libo2cb.kernel.mounts import KernelMounts

@@ -1,8 +1,10 @@
-"""A stand-in for sg_persist and mpathpersist: persist.py TOOL INITIATOR ARGUMENT... A disk is a JSON file.
+"""A stand-in for sg_persist, mpathpersist and nvme: persist.py TOOL INITIATOR ARGUMENT... A disk is a JSON file.
 
 It follows SPC-4 for reservations of type 5, and prints what Debian's tools print. A preempted initiator gets a unit
 attention. If the script DISK.INITIATOR.ACTION exists, it is removed and run before that command is carried out.
 With "cannot_save" the disk answers as LIO does without its directory pr/. "prkey" is multipathd's stored key.
+"fails" gives the exit code of an action that is refused, and "fails_after" that of one that is carried out first.
+With "blank" it answers that it has neither keys nor a reservation, and with "ignores" a preemption changes nothing.
 """
 
 # It starts very often, so it does without pathlib and subprocess.
@@ -13,7 +15,7 @@ import json
 import os
 import sys
 
-NOT_READY, SYNTAX_ERROR, UNIT_ATTENTION, CONFLICT, NO_DEVICE = 2, 1, 6, 24, 15
+NOT_READY, SYNTAX_ERROR, ILLEGAL_REQUEST, UNIT_ATTENTION, CONFLICT, NO_DEVICE = 2, 1, 5, 6, 24, 15
 ACTIONS = {
     "-k": "keys",
     "-r": "reservation",
@@ -27,6 +29,12 @@ ACTIONS = {
     "-A": "preempt",
     "-P": "preempt",
     "--preempt-abort": "preempt",
+    "resv-report": "keys",
+    "id-ns": "capabilities",
+    "--rrega=0": "ignore",
+    "--rrega=2": "register",
+    "--racqa=0": "reserve",
+    "--racqa=2": "preempt",
 }
 
 
@@ -61,6 +69,13 @@ def show(tool, action, disk):
         )
 
 
+def show_nvme(action, disk):
+    entries = [{"cntlid": 65535, "rcsts": 0, "rkey": key, "hostid": host} for host, key in disk["keys"].items()]
+    report = {"rtype": 5 * (disk["holder"] is not None), "regctl": len(entries), "ptpls": int(disk["aptpl"])}
+    rescap = disk.get("rescap", 0xFE | disk.get("capable", True))
+    print(json.dumps({"rescap": rescap} if action == "capabilities" else {**report, "regctlext": entries}, indent=2))
+
+
 def change(disk, me, action, own, other):
     """Returns whether the disk accepts the command."""
     keys = disk["keys"]
@@ -76,7 +91,7 @@ def change(disk, me, action, own, other):
         disk["holder"] = me
     elif other not in keys.values():
         return False
-    else:
+    elif not disk.get("ignores"):
         takes_over = keys.get(disk["holder"]) == other
         for each in [each for each, key in keys.items() if key == other and not (takes_over and each == me)]:
             del keys[each]
@@ -86,15 +101,44 @@ def change(disk, me, action, own, other):
     return True
 
 
+def carry_out(tool, me, action, disk, words):
+    """Returns the exit code."""
+
+    def key(*names):
+        text = next((words[words.index(name) + 1] for name in names if name in words), "0")
+        return int(text, 10 if tool == "nvme" else 16)
+
+    new, persistent = key("-S", "--param-sark", "--nrkey", "--prkey"), "-Z" in words or "--cptpl" in words
+    if me in disk["attention"] and tool == "sg":  # mpathpersist retries by itself
+        disk["attention"].remove(me)
+        return UNIT_ATTENTION
+    if code := disk.get("fails", {}).get(action) or ILLEGAL_REQUEST * (persistent and not disk.get("capable", True)):
+        print("Illegal request" if code == ILLEGAL_REQUEST else "Transport error", file=sys.stderr)
+        return code
+    if action in {"keys", "reservation", "capabilities"}:
+        shown = empty() if disk.get("blank") else disk
+        return show_nvme(action, shown) if tool == "nvme" else show(tool, action, shown)
+    if tool == "mpath" and action == "register" and disk.get("prkey", new) != new:
+        print("configured reservation key doesn't match", file=sys.stderr)
+        return SYNTAX_ERROR
+    taken = tool == "nvme" and action == "ignore" and disk["keys"].get(me, new) != new
+    if taken or not change(disk, me, action, key("-K", "--param-rk", "--crkey"), new):
+        print("NVMe status: Conflict(0x4083)" if tool == "nvme" else "PR out: Reservation conflict", file=sys.stderr)
+        return 1 if tool == "nvme" else CONFLICT
+    if action in {"ignore", "register"} and disk.get("cannot_save"):
+        print("PR out (Register): Device not ready", file=sys.stderr)
+        return NOT_READY
+    if action in {"ignore", "register"}:
+        disk["aptpl"] = persistent or (tool == "nvme" and disk["aptpl"])
+    return disk.get("fails_after", {}).get(action)
+
+
 def main(tool, me, *arguments):
     if "-V" in arguments:
         return 0
     words = [part for word in arguments for part in word.split("=", 1)]
-
-    def value(*names):
-        return next((words[words.index(name) + 1] for name in names if name in words), "0")
-
-    path, action = os.path.realpath(value("-d")), next(ACTIONS[word] for word in words if word in ACTIONS)
+    path = os.path.realpath(words[words.index("-d") + 1] if "-d" in words else words[-1])
+    action = next(ACTIONS[word] for word in (*arguments, *words) if word in ACTIONS)
     if os.path.exists(hook := f"{path}.{me}.{action}"):
         os.rename(hook, f"{hook}.ran")
         if os.spawnl(os.P_WAIT, "/bin/sh", "sh", f"{hook}.ran"):
@@ -103,23 +147,8 @@ def main(tool, me, *arguments):
         return NO_DEVICE
     with open(path, "r+") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        disk, code, new = json.load(file), 0, int(value("-S", "--param-sark"), 16)
-        if me in disk["attention"] and tool == "sg":  # mpathpersist retries by itself
-            disk["attention"].remove(me)
-            code = UNIT_ATTENTION
-        elif "-i" in words:
-            show(tool, action, disk)
-        elif tool == "mpath" and action == "register" and disk.get("prkey", new) != new:
-            print("configured reservation key doesn't match", file=sys.stderr)
-            code = SYNTAX_ERROR
-        elif not change(disk, me, action, int(value("-K", "--param-rk"), 16), new):
-            print("PR out: Reservation conflict", file=sys.stderr)
-            code = CONFLICT
-        elif action in {"ignore", "register"} and disk.get("cannot_save"):
-            print("PR out (Register): Device not ready", file=sys.stderr)
-            code = NOT_READY
-        elif action in {"ignore", "register"}:
-            disk["aptpl"] = "-Z" in words
+        disk = json.load(file)
+        code = carry_out(tool, me, action, disk, words)
         # In one write, so that a node that is powered off just now leaves a whole file.
         os.pwrite(file.fileno(), json.dumps(disk).ljust(file.tell()).encode(), 0)
     return code

@@ -1,4 +1,4 @@
-"""Debian's fence_scsi and fence_mpath, of releases 12 and 13, on disks that are files of persist.py."""
+"""Disks that are files of persist.py, tables for them, and the agents that releases before 0.4 ran on them."""
 
 import fcntl
 import json
@@ -7,11 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
 from tests.real.fence import persist
 from tests.real.fence.agents import PACKAGES, script
 from tests.real.vm.lab import cache
 
 PYTHON_PACKAGES = PACKAGES[1:]
+TOOLS = {SCSI: "sg", MULTIPATH: "mpath", NVME: "nvme"}
 _AGENT = """#!{python} -S
 import runpy, sys, syslog
 sys.path[:0] = ["{agents}/usr/share/fence", "{libraries}/usr/lib/python3/dist-packages"]
@@ -70,35 +72,47 @@ class Lun:
 
 
 class Storage:
-    """LUNs, and for each node an agent and a tool."""
+    """LUNs, and for each node a table and a tool.
 
-    def __init__(self, directory, agent="fence_scsi", release=13, luns=1):
-        try:
-            agents, libraries = storage_agents(release), cache.unpacked(*PACKAGES)
-            self._trees = {"agents": cache.compiled(agents), "libraries": cache.compiled(libraries)}
-        except cache.Unavailable as why:
-            pytest.skip(str(why))
-        self.directory, self.agent = directory, agent
-        self.luns = [Lun(directory / f"lun{number}") for number in range(luns)]
+    Args:
+        agent: the name in the table.
+        release: of Debian, whose program of that name each node gets; None for no program.
+    """
 
-    def tool(self, initiator):
-        return f"{sys.executable} -S {persist.__file__} {'sg' if self.agent == 'fence_scsi' else 'mpath'} {initiator}"
+    def __init__(self, directory, agent=SCSI, release=None, luns=1):
+        self.directory, self.agent, self._trees = directory, agent, None
+        if release:
+            try:
+                agents, libraries = storage_agents(release), cache.unpacked(*PACKAGES)
+                self._trees = {"agents": cache.compiled(agents), "libraries": cache.compiled(libraries)}
+            except cache.Unavailable as why:
+                pytest.skip(str(why))
+        self.luns = [Lun(directory / f"{TOOLS[agent]}{number}") for number in range(luns)]
 
-    def table(self, local, node="*", initiator=None, **options):
-        """A [[fencing.device]] of the file on the node `local`."""
+    def tool(self, initiator, agent=None):
+        return f"{sys.executable} -S {persist.__file__} {TOOLS[agent or self.agent]} {initiator}"
+
+    def program(self, local):
+        """Where the agent of that node is, if it has one."""
         home = self.directory / local
         home.mkdir(exist_ok=True)
         program = home / self.agent
-        if not program.exists():
+        if self._trees and not program.exists():
             program.write_text(_AGENT.format(python=sys.executable, name=self.agent, home=home, **self._trees))
             program.chmod(0o755)
-        tool = self.tool(initiator or local)
-        own = {"mpathpersist_path": tool, "store_path": home}
-        if self.agent == "fence_scsi":
-            own = {"sg_persist_path": tool, "sg_turs_path": "/bin/true"}
-        options = {"devices": ",".join(str(lun.path) for lun in self.luns), **own, **options}
+        return program
+
+    def table(self, local, node="*", initiator=None, **options):
+        """A [[fencing.device]] of the file on the node `local`."""
+        tool, sg_persist = self.tool(initiator or local), self.tool(initiator or local, SCSI)
+        own = {
+            SCSI: {"sg_persist_path": tool, "sg_turs_path": "/bin/true"},
+            MULTIPATH: {"mpathpersist_path": tool, "sg_persist_path": sg_persist, "store_path": self.directory / local},
+            NVME: {"nvme_path": tool},
+        }
+        options = {"devices": ",".join(str(lun.path) for lun in self.luns), **own[self.agent], **options}
         pairs = ", ".join(f"{name} = {json.dumps(value, default=str)}" for name, value in options.items())
-        return f'[[fencing.device]]\nnode = "{node}"\nagent = "{program}"\noptions = {{ {pairs} }}\n'
+        return f'[[fencing.device]]\nnode = "{node}"\nagent = "{self.program(local)}"\noptions = {{ {pairs} }}\n'
 
     def writers(self, nodes):
         """For each LUN, those of these nodes that can write to it."""

@@ -1,21 +1,26 @@
-"""Real daemons on the sandbox, fenced by Debian's agents. Nobody unfences by hand unless a test says so."""
+"""Real daemons on the sandbox, fenced by reservations. Nobody unfences by hand unless a test says so."""
 
+import re
 from contextlib import contextmanager
 
 import pytest
 
 from libo2cb.fence.scsi import record
 from libo2cb.fence.scsi.keys import hashed
+from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
 from tests.process.lab import CLUSTER, OCFS2, Lab, NodeSettings, until
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Storage
+from tests.simulation.older import NoHistory, unpack
 from tests.support.fence_agents import configure, typed, until_action
 
 pytestmark = pytest.mark.process
+LAST_WITH_AGENTS = "1a9a91a3"
+"""Release 0.3.0."""
 
 
 def reserve(storage, node, **options):
-    hashing = {"key_value": "hash"} if storage.agent == "fence_scsi" else {}
+    hashing = {"key_value": "hash"} if storage.agent == SCSI else {}
     configure(node, f'kind = "agents"\ndelay = 0\nretry = 0.5\n{storage.table(node.name, **hashing | options)}')
 
 
@@ -47,16 +52,11 @@ def restart(node):
 
 
 @pytest.mark.parametrize(
-    ("agent", "release", "luns"),
-    [
-        ("fence_scsi", 13, 2),
-        pytest.param("fence_scsi", 12, 1, marks=pytest.mark.apart),
-        pytest.param("fence_mpath", 13, 1, marks=pytest.mark.apart),
-        pytest.param("fence_mpath", 12, 2, marks=pytest.mark.apart),
-    ],
+    ("agent", "luns"),
+    [(SCSI, 2), pytest.param(MULTIPATH, 1, marks=pytest.mark.apart), pytest.param(NVME, 2, marks=pytest.mark.apart)],
 )
-def test_of_two_nodes_one_keeps_the_disks_and_the_other_resets_and_returns(tmp_path, agent, release, luns):
-    storage = Storage(tmp_path, agent, release, luns)
+def test_of_two_nodes_one_keeps_the_disks_and_the_other_resets_and_returns(tmp_path, agent, luns):
+    storage = Storage(tmp_path, agent, luns=luns)
     with cluster(storage, 2) as lab:
         volume = mounted(lab)
         assert all(lun["keys"] == {name: hashed(CLUSTER, name) for name in lab.nodes} for lun in storage.luns)
@@ -142,8 +142,7 @@ def test_reservations_are_introduced_under_mounts_and_adopted_without_a_record(t
 
         log = lun["log"]
         n1.kill(OCFS2)
-        for path in (n1.home.run / record.FILE, tmp_path / "n1" / "store.key"):
-            path.unlink()
+        (n1.home.run / record.FILE).unlink()
         n1.start(OCFS2)
         n1.ready()
         n1.group(volume, members=["n1", "n2"])
@@ -220,3 +219,84 @@ def test_nodes_that_each_reserve_a_different_disk_report_it_before_a_failure(tmp
         until_action(lab["n1"], "n2 has registered its key, but")
         for command in ("--fence-test", "--check"):
             assert "another disk there" in typed(lab["n1"], command, code=2)
+
+
+@pytest.mark.parametrize(
+    "fails",
+    [pytest.param({}, marks=pytest.mark.long), pytest.param({"register": 35}, marks=pytest.mark.apart)],
+    ids=["test passes", "test keeps failing"],
+)
+def test_an_empty_answer_is_forgiven_once_the_key_passes_the_test_of_its_connection(tmp_path, fails):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    with cluster(storage, 1) as lab:
+        mounted(lab)
+        n1, log = lab["n1"], lun["log"]
+        lun.set(blank=True)
+        until_action(n1, "has lost this node's key")
+        lun.set(blank=False, fails=fails)
+        if fails:
+            until_action(n1, "has not accepted it for this connection")
+            until_action(n1, "keeps failing")
+            lun.set(fails={})
+        until("status is OK", lambda: n1.tool("hb_ctl", "-I").wait() == 0)
+        assert (lun["log"], lab.is_on("n1")) == (log, True)
+
+
+@pytest.mark.long
+def test_a_key_that_comes_back_is_removed_again_and_reported_until_the_operator_has_seen_it(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    with cluster(storage, 3) as lab:
+        n1, volume, keys = lab["n1"], mounted(lab), lun["keys"]
+        lab.power_off("n3")
+        n1.group(volume, members=["n1", "n2"], lost=[])
+        lun.set(keys=keys)
+        until("the key is removed again", lambda: "n3" not in lun["keys"])
+        until("the record has it", lambda: (known := record.load(n1.home.run)).locked_out and known.returned)
+        restart(n1)
+        until_action(n1, "may have been written to")
+
+        lab.power_on("n3")
+        lab["n3"].ready()
+        lab["n3"].mount(volume, "/vm")
+        until_action(n1, "may have been written to")
+        typed(n1, "--unfence")
+        assert "written to" not in n1.ocfs2().model_dump_json()
+        assert (lun["keys"], len(n1.lines(OCFS2, "key_returned"))) == (keys, 1)
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("agent", [SCSI, MULTIPATH])
+@pytest.mark.parametrize(("survivor", "victim"), [("n1", "n2"), ("n2", "n1")], ids=["old fences", "new fences"])
+def test_a_node_that_still_runs_the_agent_shares_the_keys_and_is_updated_under_a_mount(
+    tmp_path, agent, survivor, victim
+):
+    try:
+        unpack(tmp_path / "old", LAST_WITH_AGENTS)
+    except NoHistory as why:
+        pytest.skip(str(why))
+    storage = Storage(tmp_path, agent, 12)
+    with Lab.up(2, NodeSettings(driver="dlm", join=60.0), daemons=False) as lab:
+        for node in lab.nodes.values():
+            reserve(storage, node)
+            if node.name == "n1":  # that release takes this option for fence_scsi's
+                config = node.home.config
+                config.write_text(re.sub(r', sg_persist_path = "[^"]*", store', ", store", config.read_text()))
+            for daemon in ("o2cb_controld", OCFS2):
+                node.start(daemon, source=tmp_path / "old" if node.name == "n1" else None)
+        for node in lab.nodes.values():
+            node.ready()
+        volume = mounted(lab)
+        keys = {name: hashed(CLUSTER, name) for name in lab.nodes}
+        assert (storage.luns[0]["keys"], lab["n2"].ocfs2().nodes[0].version) == (keys, "0.3.0")
+        lab.power_off(victim)
+        lab[survivor].group(volume, members=[survivor], lost=[])
+        assert storage.writers(lab.nodes) == [[survivor]]
+
+        log = storage.luns[0]["log"]
+        reserve(storage, lab[survivor])
+        restart(lab[survivor])
+        lab[survivor].group(volume, members=[survivor], lost=[])
+        typed(lab[survivor], "--unfence")
+        assert (storage.luns[0]["keys"], storage.luns[0]["log"]) == ({survivor: keys[survivor]}, log)

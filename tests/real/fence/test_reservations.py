@@ -1,102 +1,54 @@
-"""Fences by Debian's fence_scsi and fence_mpath, one call at a time. Node n has the key n."""
+"""Fences by reservations, one call at a time. test_reservation_paths.py has the disks with several paths."""
 
 import re
 import subprocess
 
 import pytest
 
+from libo2cb.check.keys import check_keys
 from libo2cb.config import parse
-from libo2cb.engine.port import ConfiguredNode
-from libo2cb.fence import levels
-from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.method import FenceContext
+from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.scsi import record
-from libo2cb.fence.scsi.disk import agents_of, disks_of
-from libo2cb.fence.scsi.keys import Keys
-from libo2cb.fence.scsi.rules import Cluster, Node, Registration
+from libo2cb.fence.scsi import abort, record
+from libo2cb.fence.scsi.disk import agents_of
+from libo2cb.fence.scsi.keys import NOBODYS_KEY, Keys, hashed
+from libo2cb.fence.scsi.tables import BUILT_IN, MULTIPATH, NVME, SCSI
 from libo2cb.fence.secret_file import DeviceError
+from protocol.frozen import replace
 from tests.real.fence.agents import script
+from tests.real.fence.pair import NODES, Machine, pair
 from tests.real.fence.storage import Storage
 from tests.support.fence_agents import HEAD
-from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
-NODES = ("n1", "n2")
 APART = pytest.mark.apart
-every_agent = pytest.mark.parametrize(
-    "kind",
-    [
-        ("fence_scsi", 13),
-        pytest.param(("fence_scsi", 12), marks=pytest.mark.long),
-        ("fence_mpath", 12),
-        pytest.param(("fence_mpath", 13), marks=APART),
-    ],
-    ids=lambda kind: f"{kind[0]}-{kind[1]}",
-)
+every_agent = pytest.mark.parametrize("agent", [SCSI, MULTIPATH, NVME])
 
 
-class Machine:
-    """One of two nodes that have lost each other, without its daemon."""
-
-    def __init__(self, storage, number, initiator=None):
-        self.name, self.key = f"n{number}", number
-        tables = (storage.table(self.name, node, initiator, key=node[1:]) for node in NODES)
-        self.fencing = parse(HEAD + "".join(tables)).fencing
-        nodes = tuple(ConfiguredNode(int(node[1:]), node, "") for node in NODES)
-        self.context = FenceContext(self.name, nodes, frozenset(NODES), storage.directory / self.name)
-        self.disks = disks_of(agents_of(self.fencing, self.name), 60)
-
-    def register(self):
-        for disk in self.disks:
-            disk.register(self.key, present=self.key in disk.read().keys)
-        nodes = tuple(Node(n, f"n{n}", n, member=n == self.key, mounted=True) for n in (1, 2))
-        own = Registration(self.key, frozenset(disk.path for disk in self.disks))
-        record.save(self.context.run_dir, record.Record("boot", own, Cluster(self.key, nodes)))
-
-    def fence(self):
-        return levels.fence(self.fencing, f"n{3 - self.key}", self.context)
-
-
-def pair(storage, *, reserved=True):
-    machines = Machine(storage, 1), Machine(storage, 2)
-    for machine in machines:
-        machine.register()
-    for disk in machines[1].disks if reserved else ():
-        disk.reserve(2)
-    return machines
+@pytest.fixture(autouse=True)
+def short_wait(monkeypatch):
+    monkeypatch.setattr(abort, "UNSEEN_ABORT_SECONDS", 0.2)
 
 
 @every_agent
-def test_a_fence_needs_a_reservation_and_its_victim_cannot_fence_back(tmp_path, kind):
-    storage = Storage(tmp_path, *kind)
+def test_a_fence_needs_a_reservation_and_its_victim_cannot_fence_back(tmp_path, agent):
+    storage = Storage(tmp_path, agent)
     n1, n2 = pair(storage, reserved=False)
     assert (storage.luns[0]["keys"], storage.luns[0]["holder"]) == ({"n1": 1, "n2": 2}, None)
     assert "is not reserved" in n1.fence().text
 
-    # n2 has read the disk and found its key. It loses it before its agent has sent anything.
+    # n2 has read the disk and found its key. It loses it before it has sent anything.
     n2.disks[0].reserve(2)
     assert n1.fence().proved is Proof.STORAGE_LOST
     log = storage.luns[0]["log"]
-    n2.disks[0].read()  # takes the unit attention, as sg_turs would
-    assert n2.disks[0].preempt(1, n2.disks[0].agent)
+    assert n2.disks[0].preempt(1)
     assert n2.fence().proved is Proof.SELF_FENCED
     assert (storage.writers(NODES), storage.luns[0]["log"]) == ([["n1"]], log)
     with pytest.raises(DeviceError, match="has been fenced"):
         method_for(n2.fencing, n2.context).unfence()
 
 
-@pytest.mark.long
-def test_without_the_guard_the_agent_of_debian_13_lets_a_fenced_node_back_in(tmp_path):
-    storage = Storage(tmp_path)
-    n1, n2 = pair(storage)
-    assert n1.fence().ok
-    n2.disks[0].read()
-    FenceAgent(n2.fencing.devices_of("n1")[0], 60).call("off")
-    assert storage.writers(NODES) == [["n2"]]
-
-
-@pytest.mark.parametrize("agent", ["fence_scsi", pytest.param("fence_mpath", marks=APART)])
+@pytest.mark.parametrize("agent", [SCSI, pytest.param(MULTIPATH, marks=APART)])
 @pytest.mark.long
 def test_the_node_that_wins_the_first_disk_wins_all(tmp_path, agent):
     storage = Storage(tmp_path, agent, luns=2)
@@ -130,44 +82,143 @@ def test_already_off_does_not_count_after_a_restart_of_the_target(tmp_path):
 def test_a_disk_that_refuses_or_is_gone_fails_the_fence(tmp_path):
     storage = Storage(tmp_path)
     n1, _ = pair(storage)
-    storage.luns[0].before("n1", "preempt", "echo Illegal request >&2; false")
+    storage.luns[0].set(fails={"preempt": 5})
     assert re.search("key 0x2 is still on .*Illegal request", n1.fence().text)
     storage.luns[0].path.unlink()
     assert "no such device" in n1.fence().text
 
 
 @every_agent
-def test_a_new_boot_registers_its_own_connection_although_its_old_key_holds_the_disk(tmp_path, kind):
-    storage = Storage(tmp_path, *kind)
+def test_a_new_boot_registers_its_own_connection_although_its_old_key_holds_the_disk(tmp_path, agent):
+    storage = Storage(tmp_path, agent)
     storage.luns[0].set(keys={"old": 1, "n2": 2}, holder="old")
     Machine(storage, 1).register()
     assert storage.writers(NODES) == [["n1", "n2"]]
 
 
-@pytest.mark.parametrize("agent", ["fence_scsi", "fence_mpath"])
-def test_adopting_and_testing_write_nothing(tmp_path, agent):
+@every_agent
+def test_the_test_of_the_devices_writes_nothing(tmp_path, agent):
     storage = Storage(tmp_path, agent)
-    storage.luns[0].set(keys={"n1": 1, "n2": 2}, holder="n2")
-    n1 = Machine(storage, 1)
-    n1.disks[0].adopt(1)
-    assert [test.ok for test in method_for(n1.fencing, n1.context).test("n2")] == [True]
-    assert storage.luns[0]["log"] == []
-    assert n1.disks[0].preempt(2, n1.disks[0].agent) is None
+    n1, _ = pair(storage)
+    log, result = storage.luns[0]["log"], n1.test()
+    assert (result.ok, result.caveat, storage.luns[0]["log"]) == (True, False, log)
+
+
+def test_the_test_of_the_devices_finds_a_target_without_preempt_and_abort(tmp_path):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    storage.luns[0].set(fails={"preempt": 5})
+    assert (n1.test().ok, "does not support PREEMPT AND ABORT" in n1.test().text) == (False, True)
+    storage.luns[0].set(fails={"preempt": 35})  # as Hyper-V reports a conflict
+    assert (n1.test().ok, n1.test().caveat) == (True, True)
+
+
+def test_the_key_of_that_test_is_never_a_nodes(tmp_path):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    storage.luns[0].set(keys={"n1": 1, "n2": 2, "other": NOBODYS_KEY})
+    assert (n1.test().caveat, storage.writers(["other"])) == (True, [["other"]])
+    tables = agents_of(parse(HEAD + storage.table("n1", key=f"{NOBODYS_KEY:x}")).fencing, "n1")
+    with pytest.raises(DeviceError, match="kept for tests"):
+        Keys(tables[0], "demo", 60).of(tables)
+
+
+@pytest.mark.parametrize("first", ["confirmed", "failed", "another node"])
+def test_a_fence_waits_unless_it_has_seen_the_abort_succeed(tmp_path, first):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    if first == "failed":
+        storage.luns[0].set(fails_after={"preempt": 33})
+    elif first == "another node":
+        storage.luns[0].set(keys={"n1": 1}, holder="n1")
+    result = n1.fence()
+    assert (result.proved, "waiting 0.2 s" in result.output) == (Proof.STORAGE_LOST, first != "confirmed")
+
+
+def test_that_wait_ends_without_a_proof_when_the_node_is_back(tmp_path, monkeypatch):
+    monkeypatch.setattr(abort, "UNSEEN_ABORT_SECONDS", 3600)
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    storage.luns[0].set(keys={"n1": 1}, holder="n1")
+    n1.context = replace(n1.context, is_wanted=iter((True, False)).__next__)
+    assert n1.fence().proved is Proof.NOTHING
+
+
+def test_a_success_that_leaves_the_key_is_no_fence(tmp_path):
+    storage = Storage(tmp_path, NVME)
+    n1, _ = pair(storage)
+    storage.luns[0].set(ignores=True)
+    assert "has ignored the command" in n1.fence().text
+
+
+def test_disks_of_both_kinds_are_fenced_in_one_pass(tmp_path):
+    scsi, nvme = Storage(tmp_path), Storage(tmp_path, NVME)
+    n1, _ = pair(scsi, nvme)
+    result = n1.fence()
+    assert (result.proved, "waiting" in result.output) == (Proof.STORAGE_LOST, False)
+    assert scsi.writers(NODES) + nvme.writers(NODES) == [["n1"], ["n1"]]
+
+
+def test_nvme_disks_take_the_key_that_a_node_has_on_scsi(tmp_path):
+    def key(*tables):
+        agents = agents_of(parse(HEAD + "".join(tables)).fencing, "n1")
+        return Keys(agents[0], "demo", 60).of(agents)
+
+    nvme = Storage(tmp_path, NVME).table("n1")
+    assert (key(nvme), key(nvme, Storage(tmp_path).table("n1", key="a1"))) == (hashed("demo", "n1"), 0xA1)
+
+
+@every_agent
+def test_each_disk_decides_whether_its_keys_persist(tmp_path, agent):
+    storage = Storage(tmp_path, agent, luns=2)
+    storage.luns[1].set(capable=False)
+    n1 = Machine(storage, 1, **{"aptpl": True} if agent == SCSI else {})
+    n1.register()
+    assert [disk.test_connection(1).confirms(disk.read()) for disk in n1.disks] == [True, True]
+    assert [(lun["keys"], lun["aptpl"]) for lun in storage.luns] == [({"n1": 1}, True), ({"n1": 1}, False)]
+
+
+def test_a_disk_that_hides_its_capabilities_is_registered_without_the_flag_that_it_refuses(tmp_path):
+    storage = Storage(tmp_path)
+    storage.luns[0].set(capable=False, fails={"capabilities": 5})
+    Machine(storage, 1, aptpl=True).register()
+    assert storage.luns[0]["keys"] == {"n1": 1}
+
+
+def test_the_check_counts_old_registrations(tmp_path):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    assert not list(check_keys(n1.fencing, "n1", n1.context.run_dir))
+    storage.luns[0].log_in_again("n1")
+    storage.luns[0].set(keys=storage.luns[0]["keys"] | {"n1": 1})
+    (line,) = check_keys(n1.fencing, "n1", n1.context.run_dir)
+    assert "has 2 registrations of this node, which has 1 path " in line.what
 
 
 @pytest.mark.parametrize("release", [pytest.param(12, marks=APART), 13])
-@pytest.mark.parametrize("options", [{}, {"key_value": "hash"}, {"key": "00A1"}], ids=["position", "hash", "given"])
-def test_an_existing_configuration_keeps_the_key_that_its_agent_registers(tmp_path, release, options):
-    storage = Storage(tmp_path, release=release)
+@pytest.mark.parametrize(
+    ("agent", "options"),
+    [(SCSI, {}), (SCSI, {"key_value": "hash"}), (SCSI, {"key": "00A1"}), (MULTIPATH, {"plug": "a1"})],
+    ids=["position", "hash", "given", "plug"],
+)
+def test_an_existing_table_keeps_the_key_that_its_agent_registers(tmp_path, release, agent, options):
+    storage = Storage(tmp_path, agent, release)
     lines = ("totem.cluster_name (str) = demo", "nodelist.node.1.name (str) = n10", "nodelist.node.12.name (str) = n1")
     cmapctl = script(tmp_path / "cmapctl", f"printf '%s\\n' {subprocess.list2cmdline(lines)} | grep ^$1")
-    fencing = parse(HEAD + storage.table("n1", corosync_cmap_path=cmapctl, power_timeout=1, **options)).fencing
-    (agent,) = agents_of(fencing, "n1")
-    try:
-        agent.call("on")
-    except DeviceError:
-        assert "key" in options  # the agent compares keys as text, and does not find one in capitals
-    assert storage.luns[0]["keys"] == {"n1": Keys(agent, "", 60).of([agent])}
+    options = options | ({"corosync_cmap_path": cmapctl} if agent == SCSI else {})
+    (table,) = agents_of(parse(HEAD + storage.table("n1", power_timeout=1, **options)).fencing, "n1")
+    given = "".join(f"{name}={value}\n" for name, value in {**table.options, "action": "on"}.items())
+    # The agent compares keys as text, and reports a failure for one in capitals.
+    subprocess.run([storage.program("n1")], input=given, text=True, check="key" not in options)
+    assert storage.luns[0]["keys"] == {"n1": Keys(table, "", 60).of([table])}
+
+
+@pytest.mark.parametrize("release", [pytest.param(12, marks=APART), 13])
+@pytest.mark.parametrize("agent", [SCSI, MULTIPATH])
+def test_every_option_of_the_agent_is_still_accepted(tmp_path, release, agent):
+    command = [Storage(tmp_path, agent, release).program("n1"), "-o", "metadata"]
+    theirs = parse_metadata(subprocess.run(command, capture_output=True, text=True, check=True).stdout)
+    assert (theirs.given, theirs.options - BUILT_IN[agent].options) == (True, set())
 
 
 def test_the_test_of_a_connection_keeps_aptpl_and_never_lets_a_fenced_node_back_in(tmp_path):
@@ -189,21 +240,3 @@ def test_a_refused_registration_does_not_pass_because_an_old_connection_has_the_
     disk.agent.options["sg_persist_path"] = str(refusing)
     with pytest.raises(DeviceError, match="Illegal request"):
         disk.register(1, present=True)
-
-
-def test_on_multipath_a_new_key_replaces_the_stored_one_and_each_path_is_tested_alone(tmp_path, monkeypatch):
-    storage = Storage(tmp_path, "fence_mpath")
-    (lun,) = storage.luns
-    lun.set(prkey=0x77)
-    sysfs = Sysfs(tmp_path, monkeypatch)
-    sysfs.disk("sda", "1"), sysfs.disk("sdb", "1"), sysfs.mapped(lun.path.name, "mpath-31", "sda", "sdb")
-    # The first path is the connection through which the stand-in for mpathpersist registers.
-    by_path = f"case $* in *sda) me=n1;; *) me=late;; esac; exec {storage.tool('$me').replace(' mpath ', ' sg ')}"
-    script(tmp_path / "sg_persist", f'{by_path} -d {lun.path} "$@"')
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    disk = Machine(storage, 1).disks[0]
-    disk.register(1, present=False)
-    assert disk.test_connection(1).refused
-    assert (lun["keys"], lun["aptpl"]) == ({"n1": 1}, True)
-    (sysfs.sys / "sdb" / "device" / "state").write_text("blocked\n")
-    assert not disk.test_connection(1).refused

@@ -1,13 +1,20 @@
-"""`ocfs2_ctl fence setup scsi` with Debian's agents, on a made-up sysfs. Guests run it on real disks."""
+"""`ocfs2_ctl fence setup scsi` and `nvme`, on a made-up sysfs. Guests run them on real disks."""
+
+from types import SimpleNamespace
 
 import pytest
 
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import scsi
+from libo2cb.ctl.setup import changes, nvme, reservations, scsi
 from libo2cb.engine.port import ConfiguredNode, EngineUp
+from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import hashed
+from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.schema import PeerDaemon
+from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 from tests.real.fence.agents import device, script
 from tests.real.fence.storage import Lun, Storage
@@ -15,20 +22,20 @@ from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 
 class Machine(Sysfs):
-    """Has the agents in its PATH, and they name the stand-in as their tool."""
+    """Has the stand-ins for the tools in its PATH, and no fence agent."""
 
     def __init__(self, root, monkeypatch):
         super().__init__(root, monkeypatch)
         self.programs = root / "bin"
         self.programs.mkdir()
-        for agent, tool in (("fence_scsi", "/usr/bin/sg_persist"), ("fence_mpath", "/usr/sbin/mpathpersist")):
-            storage = Storage(root, agent)
-            storage.table("n1")
-            script(self.programs / agent, f"{root}/n1/{agent} | sed 's|{tool}|{storage.tool('n1')}|'")
+        for agent, tool in ((SCSI, "sg_persist"), (MULTIPATH, "mpathpersist"), (NVME, "nvme")):
+            # A path is named as in /dev, and leads to its multipath device.
+            path = f"for p; do :; done; n=${{p##*/}}; [ -e {self.sys}/$n/holders/dm-0 ] && p={self.dev}/dm-0"
+            script(self.programs / tool, f'{path}; exec {Storage(root, agent).tool("n1")} -d "$p" "$@"')
         script(self.programs / "multipathd", f"echo $* >{root}/multipathd")
         self.volume_group()
         monkeypatch.setenv("PATH", f"{self.programs}:/usr/bin:/bin")
-        monkeypatch.setattr(scsi, "BY_ID", self.by_id)
+        monkeypatch.setattr(reservations, "BY_ID", self.by_id)
         monkeypatch.setattr(scsi, "MULTIPATH_CONF", root / "multipath.conf")
         monkeypatch.setattr(scsi, "MULTIPATH_FILE", root / "conf.d" / "ours.conf")
         self.config = root / "controld.toml"
@@ -37,18 +44,26 @@ class Machine(Sysfs):
             f'[sockets]\nordering="{root}/o"\nclients="{root}/c"\nrun="{root}"\n[fencing]\nkind = "manual"\n'
         )
 
-    def volume_group(self, *disks):
-        script(
-            self.programs / "vgs",
-            "\n".join(["echo '  wz--n-:local:/dev/vda'", *(f"echo '  wz--ns:vg:{it}'" for it in disks)]),
-        )
+    def volume_group(self, *disks, attributes="wz--ns", persist=None):
+        """Without `persist`, LVM is too old to have that column."""
+        column = "exit 5" if persist is None else f"p={persist}:"
+        rows = ["wz--n-:local:${p:+:}/dev/vda", *(f"{attributes}:vg:${{p}}{it}" for it in disks)]
+        lines = [f"case $* in *vg_persist*) {column};; esac", *(f'echo "  {row}"' for row in rows)]
+        script(self.programs / "vgs", "\n".join(lines))
+
+    def namespace(self, name, eui, hosts=("n1",)):
+        self._add(name, self.sys / name, f"nvme-eui.{eui}", wwid=f"eui.{eui}")
+        for number, host in enumerate(hosts):
+            (controller := self.sys / name / "device" / f"nvme{number}").mkdir()
+            (controller / "hostid").write_text(f"{host}\n")
+        return Lun(self.dev / name)
 
     def lun(self, name, wwn):
         self.disk(name, wwn)
         return Lun(self.dev / name)
 
-    def set_up(self, *words):
-        return main(["fence", "setup", "scsi", "--config", str(self.config), "--yes", *map(str, words)])
+    def set_up(self, *words, kind="scsi"):
+        return main(["fence", "setup", kind, "--config", str(self.config), "--yes", *map(str, words)])
 
     def check(self):
         return [(line.grade, line.what) for line in check_fence_disks(load(self.config).fencing, "n1", None)]
@@ -58,9 +73,9 @@ class Machine(Sysfs):
         self.mapped("dm-0", "mpath-31", "sda", "sdb")
         return Lun(self.dev / "dm-0")
 
-    def plan(self, *devices, nodes=("n1", "n2")):
+    def plan(self, *devices, nodes=("n1", "n2"), kind=scsi):
         engine = EngineUp("demo", 1, tuple(ConfiguredNode(n, name, "") for n, name in enumerate(nodes, 1)))
-        return scsi.plan(load(self.config), self.config, list(map(str, devices)), engine)
+        return kind.plan(load(self.config), self.config, list(map(str, devices)), engine)
 
 
 @pytest.fixture
@@ -85,7 +100,7 @@ def test_all_shared_disks_get_one_table_with_stable_names_in_one_order(machine, 
 def test_a_path_of_a_multipath_device_selects_that_device(machine, tmp_path):
     path, _ = machine.disk("sda", "1"), machine.disk("sdb", "1")
     machine.mapped("dm-0", "mpath-31", "sda", "sdb")
-    Lun(machine.dev / "dm-0").set(type5=False)  # as mpathpersist can wrongly report
+    Lun(machine.dev / "dm-0")
     assert machine.set_up(path) == 0
     (table,) = load(machine.config).fencing.device
     assert (table.agent, table.options) == ("fence_mpath", (("devices", f"{machine.by_id}/dm-uuid-mpath-31"),))
@@ -187,6 +202,88 @@ def test_an_option_that_toml_changes_fails_the_check_the_test_and_the_setup(mach
 
 
 def test_all_missing_packages_are_named_at_once(machine, monkeypatch):
-    monkeypatch.setattr(scsi, "is_installed", lambda _: False)
-    with pytest.raises(Failure, match=r"fence-agents-scsi .*; and apt-get install sg3-utils"):
-        machine.plan(machine.lun("sda", "1").path)
+    monkeypatch.setattr(changes, "is_installed", lambda _: False)
+    with pytest.raises(Failure, match=r"apt-get install sg3-utils multipath-tools$"):
+        machine.plan(machine.multipath_lun().path)
+    with pytest.raises(Failure, match=r"apt-get install nvme-cli$"):
+        machine.plan(machine.namespace("nvme0n1", "a").path, kind=nvme)
+
+
+@pytest.mark.parametrize("attributes", ["wz--ns", "wz--ns-"], ids=["LVM 2.03.31", "LVM 2.03.37"])
+def test_the_disk_of_a_shared_group_is_included(machine, attributes):
+    machine.volume_group(machine.lun("sdb", "2").path, attributes=attributes, persist="")
+    assert machine.plan(machine.lun("sda", "1").path).disks == tuple(f"{machine.by_id}/wwn-0x{it}" for it in "12")
+
+
+@pytest.mark.parametrize("attributes", ["wz--nsp", "wz--n-p"], ids=["shared", "on a fence disk"])
+def test_a_group_with_lvms_own_reservations_fails_the_setup_and_the_check(machine, attributes):
+    lun = machine.lun("sda", "1")
+    assert machine.set_up(lun.path) == 0
+    machine.volume_group(lun.path, attributes=attributes, persist="require,autostart")
+    with pytest.raises(Failure, match="vgchange --setpersist n vg"):
+        machine.plan(lun.path)
+    assert [(grade, "LVM manages" in what) for grade, what in machine.check()] == [("wrong", True)]
+
+
+def test_a_disk_that_cannot_keep_its_keys_does_not_take_that_from_the_others(machine):
+    kept, forgetful = machine.lun("sda", "1"), machine.lun("sdb", "2")
+    forgetful.set(capable=False)
+    assert machine.set_up(kept.path, forgetful.path) == 0
+    assert ("aptpl", "1") in load(machine.config).fencing.device[0].options
+
+
+def test_each_setup_names_the_other_and_both_tables_share_a_level(machine, capsys):
+    lun, namespace = machine.lun("sda", "1"), machine.namespace("nvme0n1", "a")
+    for kind, disk, other in ((scsi, namespace, "nvme"), (nvme, lun, "scsi")):
+        with pytest.raises(Failure, match=f"run: ocfs2_ctl fence setup {other} {disk.path}"):
+            machine.plan(disk.path, kind=kind)
+    power = '"agents"\n[[fencing.device]]\nagent = "fence_ipmilan"'
+    machine.config.write_text(machine.config.read_text().replace('"manual"', power))
+    machine.volume_group(lun.path, namespace.path)
+    assert machine.set_up(lun.path) == 0
+    assert "For those, run: ocfs2_ctl fence setup nvme /dev/nvme0n1" in capsys.readouterr().out
+    for kind, disk in (("nvme", namespace), ("scsi", lun), ("nvme", namespace)):
+        assert machine.set_up(disk.path, kind=kind) == 0
+        assert "another kind" not in capsys.readouterr().out
+    tables = {it.agent: (it.level, dict(it.options).get("devices")) for it in load(machine.config).fencing.device}
+    assert tables == {
+        "fence_ipmilan": (1, None),
+        SCSI: (2, f"{machine.by_id}/wwn-0x1"),
+        NVME: (2, f"{machine.by_id}/nvme-eui.a"),
+    }
+
+
+def test_unusable_namespaces_are_refused(machine):
+    namespace = machine.namespace("nvme0n1", "a")
+    for fields, why in (
+        ({"rescap": 0}, "does not support persistent reservations: the storage offers none"),
+        ({"rescap": 0x0E}, "lacks the type"),
+        ({"rescap": 0xFE, "keys": {"n1": hashed("demo", "n2")}}, "with the NVMe host id of n2"),
+    ):
+        namespace.set(**fields)
+        with pytest.raises(Failure, match=why):
+            machine.plan(namespace.path, kind=nvme)
+    with pytest.raises(DeviceError, match="different host ids"):
+        machine.plan(machine.namespace("nvme1n1", "b", hosts=("a", "b")).path, kind=nvme)
+
+
+def test_nvme_is_refused_beside_an_older_node(machine, monkeypatch):
+    def plan(**versions):
+        daemons = [PeerDaemon(name=name, number=int(name[1:]), version=it) for name, it in versions.items()]
+        monkeypatch.setattr(common, "group_facts", lambda *_: SimpleNamespace(ocfs2=SimpleNamespace(nodes=daemons)))
+        return machine.plan(namespace.path, kind=nvme)
+
+    namespace = machine.namespace("nvme0n1", "a")
+    with pytest.raises(Failure, match=r"n2 runs release 0\.3\.0"):
+        plan(n1="0.4.0", n2="0.3.0")
+    assert "could not be checked for n2" in plan(n1="0.4.0", n2=None).notes[-1]
+    assert "WARNING" not in "".join(plan(n1="0.4.0", n2="0.10.1").notes)
+
+
+def test_a_renamed_node_replaces_the_key_of_its_host_id(machine):
+    namespace = machine.namespace("nvme0n1", "a")
+    namespace.set(keys={"n1": 7})
+    assert machine.set_up(namespace.path, kind="nvme") == 0
+    (disk,) = disks_of(agents_of(load(machine.config).fencing, "n1"), 60)
+    disk.register(1, present=False)
+    assert (disk.identity, namespace["keys"], namespace["aptpl"]) == ("eui.a", {"n1": 1}, True)

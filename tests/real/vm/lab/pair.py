@@ -120,7 +120,7 @@ def both(pair: Iterable[System], do: Callable[[System], T]) -> list[T]:
 def types(machine: System, block: str, where: str = ".") -> str:
     """Run a block of commands from the manual."""
     lines = [re.sub(r"install dlm-controld$", "install ./dlm-controld.deb", line) for line in typed(block)]
-    lines = [line.removesuffix(" fence-agents sg3-utils") for line in lines]
+    lines = [line.removesuffix(" sg3-utils") for line in lines]
     lines = [f"{line} --yes" if "setup volume" in line else line for line in lines]
     lines = [line.replace("mkfs.ocfs2 ", "mkfs.ocfs2 -J size=8M ") for line in lines]
     return "".join(run(machine, f"cd {where}; {line}") for line in lines)

@@ -1,9 +1,10 @@
-"""The rules of SCSI reservations, one at a time. Node n has the key n."""
+"""The rules of reservations, one at a time. Node n has the key n."""
 
 from dataclasses import replace
 
 import pytest
 
+from libo2cb.fence.scsi import abort, paths
 from libo2cb.fence.scsi.rules import (
     Blocked,
     Done,
@@ -14,6 +15,7 @@ from libo2cb.fence.scsi.rules import (
     Registration,
     Reserve,
     adoptable,
+    came_back,
     fence_step,
     observe,
     presence,
@@ -241,3 +243,85 @@ def test_a_new_connection_is_registered_only_without_a_lockspace_and_a_fence():
     assert "n2 is absent" in unfence(OWN, refused({1, 2}), cluster(n2=LOST, contested=True)).why
     assert not unfence(OWN, refused({1, 2}), cluster(n1={"mounted": True}, n2=LOST)).may_fence
     assert unfence(OWN, refused({1, 2}), cluster(n1={"mounted": True}, n2=LOST, n3=LOST)).may_fence
+
+
+def confirmed(readings):
+    return [replace(each, confirmed=True) for each in readings]
+
+
+def test_an_empty_answer_is_forgiven_once_the_key_is_listed_and_passes_its_test():
+    own, view = observe(OWN, disks((), reserved=False)), cluster(n1={"mounted": True})
+    assert "has not accepted it" in unfence(own, disks({1, 2}), view).why
+    assert observe(own, confirmed(disks({1, 2}))) == OWN
+    assert observe(own, confirmed(disks((), reserved=False))) == own
+
+
+@pytest.mark.parametrize("between", [disks({2}), disks({2}, reserved=False)], ids=["reserved", "other keys"])
+def test_a_key_that_was_really_missing_is_not_forgiven(between):
+    empty = disks((), reserved=False)
+    for history in ((empty, between), (empty, between, empty), (between, empty)):
+        own = OWN
+        for readings in history:
+            own = observe(own, readings)
+        assert isinstance(unfence(own, confirmed(disks({1, 2})), cluster(n1={"mounted": True})), Fenced)
+
+
+def test_a_node_is_fenced_if_one_of_two_gateways_has_shut_it_out():
+    def split(first, second):
+        answers = [replace(first, disk="sda"), replace(second, disk="sdb")]
+        return [paths.combine("a", answers, answers)]
+
+    (with_key, without), unreserved = disks({1, 2}, {2}), Reading("a")
+    assert observe(OWN, split(with_key, without)).fenced == "a"
+    assert observe(OWN, split(with_key, unreserved)) == OWN
+    assert "disagree" in fence(split(with_key, replace(with_key, holder=2)), cluster(n2=LOST)).why
+
+
+def test_a_path_that_has_disagreed_has_to_answer_and_agree():
+    (agreed, _), both = disks({1}), frozenset({"sda", "sdb"})
+    reading, doubted = paths.judge(agreed, ["sda"], both)
+    assert ("sdb has not answered since" in reading.error, doubted) == (True, both)
+    assert paths.judge(agreed, both, both) == paths.judge(agreed, ["sda"], frozenset()) == (agreed, frozenset())
+
+
+def test_no_fence_counts_while_a_member_or_the_victim_has_paths_that_disagree():
+    split = {"split": True}
+    assert "n3 has found" in fence(disks({1, 3}), cluster(n2=LOST, n3=split)).why
+    assert "n2 has found" in fence(disks({1, 3}), cluster(n2=LOST | split)).why
+    assert fence(disks({1}), cluster(n2=LOST, n3=LOST | split)) == Done()
+
+
+def test_a_clone_does_not_register_under_the_host_id_of_another_node():
+    def with_host_key(key):
+        return [replace(each, host_key=key) for each in disks({key})]
+
+    assert "NVMe host id of n2" in unfence(NEW, with_host_key(2), cluster(), operator=True).why
+    assert isinstance(unfence(NEW, with_host_key(9), cluster()), Register)
+
+
+def test_a_key_has_come_back_only_for_a_node_that_was_locked_out_and_is_absent():
+    view = cluster(n2=LOST, n3=LOST)
+    assert came_back({2}, disks({1, 3}, {1, 2, 3}), view) == {2}
+    assert not came_back({2}, disks({1, 3}), view)
+    assert not came_back({2}, disks({1, 2}), cluster())
+    assert not came_back({2}, disks({1, 3}), cluster(n2=LOST | {"key": 3}))
+
+
+@pytest.mark.parametrize(
+    ("commands", "waits"),
+    [
+        ([("a", 2, True), ("b", 2, True)], False),
+        ([("a", 2, True), ("b", 2, False)], True),
+        ([("a", 2, True)], True),
+        ([("a", 2, True), ("b", 7, True)], True),
+        ([("a", 2, True), ("b", 2, True), ("b", 7, False)], True),
+    ],
+)
+def test_a_fence_reads_after_its_last_abort_and_waits_unless_all_have_succeeded(commands, waits):
+    progress, steps = abort.Progress(drained=True, waited=True), []
+    for disk, key, ok in commands:
+        progress = abort.after(progress, Preempt(disk, key), ok=ok)
+    while (step := abort.next_step(2, OWN, disks({1, 3}), cluster(n2=LOST), progress)) != Done():
+        steps.append(step)
+        progress = abort.after(progress, step)
+    assert steps == [abort.Drain(), *[abort.Wait("b", abort.UNSEEN_ABORT_SECONDS)] * waits]

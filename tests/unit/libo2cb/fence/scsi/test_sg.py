@@ -1,10 +1,7 @@
-import shlex
-import subprocess
-
 import pytest
 
-from libo2cb.fence.scsi.disk import guard, parse
 from libo2cb.fence.scsi.rules import Reading
+from libo2cb.fence.scsi.sg import parse
 
 FREE = "  PR generation=0x2, there is NO reservation held\n"
 HELD = """  PR generation=0x2, Reservation follows:
@@ -15,7 +12,9 @@ KEYS = "  PR generation=0x2, 3 registered reservation keys follow:\n    0xa1\n  
 
 
 def test_sg_persist_output_is_parsed():
-    assert parse("d", HELD, KEYS) == Reading("d", frozenset({0xA1, 0xB2}), reserved=True)
+    assert parse("d", HELD, KEYS) == Reading(
+        "d", frozenset({0xA1, 0xB2}), reserved=True, holder=0xA1, listed=(0xA1, 0xA1, 0xB2)
+    )
     assert parse("d", HELD.replace("0xa1", "0x0").replace("registrants only", "all registrants"), KEYS).reserved
     assert parse("d", FREE, "  PR generation=0x0, there are NO registered reservation keys\n") == Reading("d")
 
@@ -33,19 +32,3 @@ def test_sg_persist_output_is_parsed():
 )
 def test_a_doubtful_answer_is_never_taken_for_a_missing_key(reservation, keys, error):
     assert error in parse("d", reservation, keys).error
-
-
-@pytest.mark.parametrize(
-    ("arguments", "passes"),
-    [
-        ("-n -i -k", True),
-        ("-o -A -K 1", True),
-        ("-o -I -S 1", False),
-        ("--out --register-ignore", False),
-        ("-o -P", False),
-    ],
-)
-def test_guard_passes_on_only_the_allowed_arguments(arguments, passes):
-    command = [*shlex.split(guard("env -i /bin/echo '$HOME; x'", ["-A"])), *arguments.split()]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == ((0, f"$HOME; x {arguments}\n") if passes else (1, ""))

@@ -1,0 +1,55 @@
+"""Plans the setup of fencing by NVMe reservations. reservations.py has what it shares with SCSI."""
+
+import re
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from libo2cb.config import Config
+from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.setup import reservations
+from libo2cb.ctl.setup.changes import require_programs
+from libo2cb.ctl.setup.reservations import Plan
+from libo2cb.engine.port import EngineUp
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.scsi import nvme, tables
+from libo2cb.fence.scsi.tools import NVME_CLI
+from libo2cb.status.schema import PeerDaemon
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+
+FIRST_RELEASE: Final = (0, 4)
+
+
+def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | None) -> Plan:
+    """As `scsi.plan`. The nodes keep the keys that they have on SCSI disks.
+
+    Raises:
+        Failure, DeviceError: reservations cannot be used here.
+    """
+    fencing, kind = config.fencing, reservations.NVME
+    old = list(filter(kind.has_table, fencing.device))
+    reservations.refuse_given_keys(old, path)
+    found = reservations.find(fencing, kind, devices)
+    like = old[0] if old else FenceDevice(agent=tables.NVME)
+    agent = FenceAgent(like, fencing.timeout)
+    require_programs({"nvme": NVME_CLI.package} if agent.option(NVME_CLI.option) == "nvme" else {})
+    report = common.group_facts(config, common.REPORT_TIMEOUT).ocfs2
+    unknown = _check_releases(report.nodes if report else (), engine)
+    for disk in found.units:
+        nvme.require_one_host_id(disk)
+    notes, _ = reservations.examine(fencing, found, agent, engine)
+    return Plan(tuple(found.units), (*notes, *unknown), (reservations.edit(fencing, path, found, like, {}),))
+
+
+def _check_releases(daemons: Iterable[PeerDaemon], engine: EngineUp | None) -> list[str]:
+    """Refuse a node that could never register; returns a warning of those whose release is not known."""
+    versions = {each.name: each.version for each in daemons if each.version}
+    for name, version in versions.items():
+        if tuple(map(int, re.findall(r"\d{1,9}", version)[:2])) < FIRST_RELEASE:
+            why = f"{name} runs release {version}, which has no NVMe reservations, so it could not use these disks"
+            raise Failure(f"{why}. Update it, run `ocfs2_ctl replace` there, and then run this again")
+    silent = [node.name for node in engine.nodes if node.number != engine.local] if engine else ["the other nodes"]
+    if silent := [name for name in silent if name not in versions]:
+        return [f"WARNING: every node needs release 0.4 or later, which could not be checked for {', '.join(silent)}"]
+    return []

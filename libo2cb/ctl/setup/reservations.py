@@ -1,0 +1,265 @@
+"""What the setups of SCSI and NVMe reservations share. They only read the disks: the daemons register and reserve."""
+
+import os
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.config import Fencing
+from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.setup.changes import Change, edit_configuration
+from libo2cb.ctl.setup.config_edit import Table
+from libo2cb.engine.port import EngineUp
+from libo2cb.errors import O2cbError
+from libo2cb.fence import shared_disk
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.scsi import keys, nvme, tables, topology
+from libo2cb.fence.scsi.disk import Disk, named_disks
+from libo2cb.fence.scsi.multipath import maps
+from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading
+from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
+from libo2cb.fence.secret_file import DeviceError, NotInstalled
+from libo2cb.kernel import block
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.tools.common import Failure
+from libo2cb.volumes.fstab import device_path
+from libo2cb.volumes.table import mounted, read_table
+from protocol.frozen import frozen
+
+BY_ID: Final = Path("/dev/disk/by-id")
+
+
+@frozen
+class Kind:
+    """A transport.
+
+    Attributes:
+        command: the last word of its setup.
+        title: for messages.
+        links: those that udev makes from a disk's own identifier, best first.
+        unnamed: what to do about a disk that has none.
+    """
+
+    command: str
+    title: str
+    links: tuple[str, ...]
+    unnamed: str
+
+    def has_table(self, table: FenceDevice) -> bool:
+        """Whether a table is for reservations of this kind."""
+        return topology.names_reservations(table) and (tables.NVME in table.agent) == (self is NVME)
+
+
+SCSI: Final = Kind(
+    "scsi",
+    "SCSI",
+    ("dm-uuid-mpath-*", "wwn-*", "scsi-3*", "scsi-2*"),
+    "A virtual machine needs its own iSCSI connection. A LUN that is passed through works only with one such guest on"
+    " each host, and without migration, because the storage knows only the host's connection. Else use"
+    " `ocfs2_ctl fence setup sbd`",
+)
+NVME: Final = Kind(
+    "nvme",
+    "NVMe",
+    ("dm-uuid-mpath-*", "nvme-eui.*", "nvme-uuid.*", "nvme-nvme.*"),
+    "Give the namespace an NGUID or a UUID on the storage, or use `ocfs2_ctl fence setup sbd`",
+)
+
+
+@frozen
+class Plan:
+    """The setup of one node.
+
+    Attributes:
+        disks: the stable names of all shared disks.
+        notes: what was found, for the operator.
+        changes: what is to be done.
+    """
+
+    disks: tuple[str, ...]
+    notes: tuple[str, ...]
+    changes: tuple[Change, ...]
+
+
+@frozen
+class Found:
+    """The disks for one setup.
+
+    Attributes:
+        units: their directories in sysfs, sorted by stable name.
+        reasons: why each is included; empty if it was given.
+        others: the uncovered disks of shared volumes that are of the other kind.
+    """
+
+    kind: Kind
+    units: dict[str, Path]
+    reasons: dict[Path, str]
+    others: tuple[str, ...]
+
+
+def refuse_given_keys(old: Iterable[FenceDevice], path: Path) -> None:
+    """Raise Failure if one table for all nodes would change their keys."""
+    if any(dict(table.options).keys() & {"key", "plug", "port", "nodename"} for table in old):
+        raise Failure(f"{path} sets the nodes' keys, which must stay: add the disks to the option devices there")
+
+
+def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
+    """The disks under these devices, those configured already, and those of the shared volumes that this node knows.
+
+    Raises:
+        Failure: one cannot be used.
+    """
+    sources = dict.fromkeys(_shared_volumes(fencing.timeout), "holds a shared volume")
+    configured = _disks_in(filter(kind.has_table, fencing.device))
+    sources |= dict.fromkeys(configured, "is already configured") | dict.fromkeys(devices, "")
+    reasons: dict[Path, str] = {}
+    others: dict[Path, None] = {}
+    for source, why in sources.items():
+        device = _block_device(source)
+        if unshared := shared_disk.divergence(device):
+            what = f"{source}, which {why}" if why else source
+            raise Failure(f"reservations cannot fence {what}: {unshared}. Instead, {shared_disk.ALTERNATIVES}")
+        ours = [unit for unit in _units(device) if _kind_of(unit) is kind]
+        if not ours and (source in devices or source in configured):
+            other = _kind_of(device)
+            do = f"ocfs2_ctl fence setup {other.command} {shlex.quote(source)}"
+            raise Failure(f"{source} is not on {kind.title}. For {other.title}, run: {do}")
+        reasons |= dict.fromkeys(ours, why)
+        others |= dict.fromkeys(unit for unit in _units(device) if unit not in ours)
+    covered = _disks_in(filter(topology.names_reservations, fencing.device))
+    left = tuple(block.device_node(unit.name) for unit in others if block.uncovered(unit, covered))
+    return Found(kind, dict(sorted((_stable_name(unit, kind), unit) for unit in reasons)), reasons, left)
+
+
+def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp | None) -> tuple[list[str], bool]:
+    """Ask the disks. Returns the notes for the operator, and whether any disk can keep its keys.
+
+    Raises:
+        Failure, DeviceError: one cannot be used.
+    """
+    disks = [Disk(name, "", agent, tool_of(agent) or SG_PERSIST, fencing.timeout) for name in found.units]
+    known = any(map(topology.names_reservations, fencing.device))
+    owners = _owners(engine) if engine else {}
+    notes, warnings = [], []
+    for disk in disks:
+        reading, why = _require_reservations(disk), found.reasons[found.units[disk.path]]
+        notes.append(f"{disk.path} supports reservations{f' (it {why})' if why else ''}")
+        warnings += _check_keys(reading, owners, engine, known=known) if engine else []
+    for why, do in topology.lvm_reservations(found.units, fencing.timeout):
+        raise Failure(f"{why}. Run: {do}")
+    if forgetful := [disk.path for disk in disks if not ((kept := disk.persistence()) and kept.capable)]:
+        notes.append(
+            f"WARNING: the keys on {' and '.join(forgetful)} may not survive a restart of the storage, which can undo"
+            f" a fence. After such a restart, run on every node: {UNFENCE}"
+        )
+    if found.others:
+        do = f"ocfs2_ctl fence setup {(SCSI if found.kind is NVME else NVME).command} {shlex.join(found.others)}"
+        notes.append(f"WARNING: a shared volume is also on disks of another kind. For those, run: {do}")
+    return notes + warnings, len(forgetful) < len(disks)
+
+
+def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options: Mapping[str, object]) -> Change:
+    """The change of controld.toml: one table for all nodes, with the options of an old one and these."""
+    kind, old = found.kind, list(filter(topology.names_reservations, fencing.device))
+    table: dict[str, object] = {
+        "agent": like.agent,
+        "options": {**dict(like.options), "devices": ",".join(found.units), **options},
+    }
+    table |= {"secrets": str(like.secrets)} if like.secrets else {}
+    # A fence needs the disks of both kinds, so they are no alternatives.
+    if levels := [each.level for each in old if not kind.has_table(each)]:
+        table["level"] = min(levels)
+
+    def is_replaced(each: Table) -> bool:
+        return kind.has_table(FenceDevice.model_validate(each))
+
+    # The disk decides between two nodes, so neither has to wait, unless the operator prefers one.
+    undelayed = len(old) == len(fencing.device) and fencing.delay is None and fencing.survivor is None
+    return edit_configuration(path, table, is_replaced, {"delay": 0} if undelayed else {})
+
+
+def _disks_in(old: Iterable[FenceDevice]) -> list[str]:
+    return [each for table in old for each in named_disks(dict(table.options))]
+
+
+def _block_device(path: str) -> Path:
+    if (device := block.in_sysfs(path)) is None:
+        raise Failure(f"{path} is not a block device" if Path(path).exists() else f"there is no device {path}")
+    return device
+
+
+def _kind_of(device: Path) -> Kind:
+    return NVME if nvme.lies_on_namespace(device) else SCSI
+
+
+def _units(device: Path) -> list[Path]:
+    """The whole disks under a device, each with all its paths. A reservation always covers a whole LUN."""
+    return [*maps(device), *(leaf for leaf in block.leaves(device) if not maps(leaf))]
+
+
+def _stable_name(unit: Path, kind: Kind) -> str:
+    for pattern in kind.links:
+        for link in sorted(BY_ID.glob(pattern)):
+            if block.in_sysfs(str(link)) == unit and re.fullmatch(r"[\w.:-]+", link.name):
+                return str(link)
+    why = f"/dev/{unit.name} has no {kind.title} identifier in {BY_ID}, so it is not a shared {kind.title} disk"
+    raise Failure(f"{why}. {kind.unnamed}")
+
+
+def _require_reservations(disk: Disk) -> Reading:
+    why = ""
+    for path in disk.live_paths():
+        try:
+            why = disk.transport.lack(path)
+            break
+        except NotInstalled:
+            raise
+        except DeviceError as trouble:
+            why = str(trouble)
+    if why:
+        raise Failure(f"{disk.path} does not support persistent reservations: {why}; use `ocfs2_ctl fence setup sbd`")
+    if (reading := disk.read()).split:
+        raise Failure(f"{reading.error}; use only paths that share their reservations, or `ocfs2_ctl fence setup sbd`")
+    if reading.error:
+        raise Failure(f"cannot use the reservation of {disk.path}: {reading.error}")
+    return reading
+
+
+def _owners(engine: EngineUp) -> dict[int, str]:
+    """The nodes by their keys. Refuses names that give the same key."""
+    owners: dict[int, str] = {}
+    for node in engine.nodes:
+        if (other := owners.setdefault(keys.hashed(engine.cluster, node.name), node.name)) != node.name:
+            raise Failure(f"{other} and {node.name} would get the same key: give each a table with its own option key")
+    return owners
+
+
+def _check_keys(reading: Reading, owners: Mapping[int, str], engine: EngineUp, *, known: bool) -> list[str]:
+    """Refuse another node's host id; returns a warning of foreign keys, unless the setup is `known`."""
+    twin = owners.get(reading.host_key or 0)
+    if any(node.name == twin and node.number != engine.local for node in engine.nodes):
+        raise Failure(f"this node reaches {reading.disk} with the NVMe host id of {twin}: {NEW_HOST_ID}")
+    if known or not (foreign := sorted(reading.keys - owners.keys())):
+        return []
+    listed = " ".join(f"{key:#x}" for key in foreign)
+    return [f"WARNING: {reading.disk} has the keys {listed} of another program or host. A fence will remove them"]
+
+
+def _shared_volumes(timeout: float) -> Iterator[str]:
+    """The devices of the cluster filesystems that are mounted or configured, and of shared volume groups."""
+    entries = (*mounted().values(), *read_table())
+    for source in dict.fromkeys(entry.source for entry in entries if entry.is_cluster_volume):
+        if _is_clustered(path := os.path.realpath(device_path(source))):
+            yield path
+    with suppress(DeviceError):  # there may be no LVM
+        yield from topology.shared_volumes(("vgs",), timeout)
+
+
+def _is_clustered(path: str) -> bool:
+    with suppress(O2cbError):
+        return not (read_gfs2_superblock(path) or read_superblock(path)).local
+    return False

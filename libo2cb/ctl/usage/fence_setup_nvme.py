@@ -1,0 +1,24 @@
+"""Set up fencing by NVMe reservations on the shared namespaces.
+
+Checks that the disks support reservations and that no node runs a release
+before 0.4, and adds one device table for all nodes to controld.toml. Disks that
+are configured already, or that hold a shared volume known to this node, are
+included. SCSI disks keep their own table. It then restarts the daemons. It shows
+its changes and asks first, and writes no data to the disks. It needs nvme-cli.
+Run it on every node.
+"""
+
+import argparse
+from typing import Final
+
+from libo2cb.ctl.parser import add_confirmation, nonempty
+
+EXAMPLES: Final = """\
+ocfs2_ctl fence setup nvme /dev/nvme1n1 /dev/nvme1n2
+ocfs2_ctl fence setup nvme --dry-run /dev/nvme1n1"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
+    add_confirmation(parser)

@@ -1,0 +1,78 @@
+"""When the writes of a node without a key have ended, so that its journal may be replayed. Pure.
+
+The storage removes the key at once, and answers PREEMPT AND ABORT when the aborted writes are over. LIO answers while
+it still holds some. So once the keys are gone, a read has to get through each disk, behind what was queued there. If
+this fence has not seen the command succeed, it then waits as well: an earlier attempt may have timed out, or its node
+may have died, and the abort may still be running.
+
+This is a precaution. No command proves that a storage has no write left.
+"""
+
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from libo2cb.fence.scsi import rules
+from libo2cb.fence.scsi.rules import Cluster, Preempt, Reading, Registration
+from protocol.frozen import frozen, replace
+
+UNSEEN_ABORT_SECONDS: Final = 30.0
+"""Linux's time-out for a SCSI or NVMe command. An array is built to end a write sooner."""
+
+
+@frozen
+class Progress:
+    """What one fence call has done.
+
+    Attributes:
+        succeeded: the commands that the disks have confirmed.
+        failed: the others.
+        drained: a read has got through each disk since the last of them.
+        waited: the wait has passed since then.
+    """
+
+    succeeded: frozenset[Preempt] = frozenset()
+    failed: frozenset[Preempt] = frozenset()
+    drained: bool = False
+    waited: bool = False
+
+
+@frozen
+class Drain:
+    """Read a block from each disk, past this node's cache. The fence fails if that does."""
+
+
+@frozen
+class Wait:
+    """Let time pass, because nobody has seen the abort on this disk succeed."""
+
+    disk: str
+    seconds: float
+
+
+Step: TypeAlias = rules.FenceStep | Drain | Wait
+
+
+def next_step(
+    victim: int, own: Registration, readings: Sequence[Reading], cluster: Cluster, progress: Progress
+) -> Step:
+    """`rules.fence_step`, followed by these precautions. All disks have to be read anew after each of them."""
+    step = rules.fence_step(victim, own, readings, cluster)
+    if not isinstance(step, rules.Done):
+        return step
+    if not progress.drained:
+        return Drain()
+    key = next((node.key for node in cluster.nodes if node.number == victim), 0)
+    confirmed = {it.disk for it in progress.succeeded if it.key == key} - {it.disk for it in progress.failed}
+    unseen = [each.disk for each in readings if each.disk not in confirmed]
+    return Wait(unseen[0], UNSEEN_ABORT_SECONDS) if unseen and not progress.waited else step
+
+
+def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) -> Progress:
+    """Note a step that has been carried out."""
+    if isinstance(step, Drain):
+        return replace(progress, drained=True)
+    if isinstance(step, Wait):
+        return replace(progress, waited=True)
+    if ok:
+        return Progress(progress.succeeded | {step}, progress.failed)
+    return Progress(progress.succeeded, progress.failed | {step})

@@ -1,0 +1,83 @@
+"""Remembers which paths of a disk have disagreed, in the run directory. Fences, tests and the daemon all add to it."""
+
+import hashlib
+import json
+import os
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.fence.scsi import paths
+from libo2cb.fence.scsi.disk import Disk
+from libo2cb.fence.scsi.rules import Reading
+from libo2cb.kernel import block
+
+BY_PATH = Path("/dev/disk/by-path")
+_lock: Final = threading.Lock()
+_unsaved: Final[dict[Path, str]] = {}
+"""What a full run directory has not taken. The daemon must remember it all the same."""
+
+
+def read(disk: Disk, run_dir: Path | None) -> Reading:
+    """Read all paths of a disk. It has an error while a path that has disagreed does not answer. Blocks."""
+    if run_dir is None:
+        return disk.read()
+    file = _file(disk, run_dir)
+    before = _load(file)
+    reading = disk.read()
+    with _lock:
+        note = _load(file)
+        if not note and not reading.split:
+            return reading
+        # Another reader's disagreement may be newer than these answers.
+        counts = reading.split or note == before
+        answered = [_lasting_name(each.disk) for each in reading.paths] if counts else []
+        reading, doubted = paths.judge(reading, answered, _doubted(note))
+        if doubted != _doubted(note):
+            _store(file, doubted)
+    return reading
+
+
+def forget_removed_paths(disk: Disk, run_dir: Path) -> None:
+    """On an operator's request: a path that has left the disk may only be down, and come back."""
+    file = _file(disk, run_dir)
+    with _lock:
+        if doubted := _doubted(_load(file)):
+            _store(file, doubted.intersection(map(_lasting_name, block.paths(disk.path))))
+
+
+def _lasting_name(path: str) -> str:
+    """A path that comes back can get another device file, and its old one can go to another path."""
+    return next((str(link) for link in sorted(BY_PATH.glob("*")) if os.path.realpath(link) == path), path)
+
+
+def _file(disk: Disk, run_dir: Path) -> Path:
+    return run_dir / f"split-paths.{hashlib.sha256(os.fsencode(disk.path)).hexdigest()[:16]}"
+
+
+def _load(file: Path) -> str:
+    with suppress(OSError):
+        return _unsaved.get(file) or file.read_text(errors="replace")
+    return ""
+
+
+def _doubted(note: str) -> frozenset[str]:
+    with suppress(ValueError, LookupError, TypeError, RecursionError):
+        return frozenset(map(str, json.loads(note)["paths"]))
+    return frozenset()
+
+
+def _store(file: Path, doubted: frozenset[str]) -> None:
+    _unsaved.pop(file, None)
+    if not doubted:
+        with suppress(OSError):
+            file.unlink()
+        return
+    note, new = json.dumps({"paths": sorted(doubted), "at": time.time()}), Path(f"{file}.{os.getpid()}")
+    try:
+        new.write_text(note)
+        new.replace(file)
+    except OSError:
+        _unsaved[file] = note

@@ -1,0 +1,116 @@
+"""SCSI: the commands of sg_persist, and the registration through mpathpersist.
+
+A registration belongs to one connection, and the list of keys does not say to which. So `renew` has to ask.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from libo2cb.fence.scsi import tools
+from libo2cb.fence.scsi.rules import Reading
+from libo2cb.fence.scsi.tools import MAX_ATTEMPTS, MPATHPERSIST, SG_PERSIST, Answer, Outcome, Persistence, Tool
+from libo2cb.fence.scsi.transport import Transport
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
+
+SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
+"""Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
+_HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
+
+
+def parse(disk: str, reservation: str, keys: str) -> Reading:
+    """The reading in the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
+    holder = _HOLDER.search(reservation)
+    found = [int(key, 16) for key in re.findall(r"^\s+0x([0-9a-f]+)\s*$", keys, re.MULTILINE)]
+    count = re.search(r"(\d{1,9}) registered reservation key", keys)
+    kind = re.search(r"scope.*type\s*[:=]\s*(.*\S)", reservation)
+    unknown = any(
+        text.strip() and not it and "PR generation" not in text for text, it in ((reservation, holder), (keys, found))
+    )
+    if unknown or (count and int(count[1]) != len(found)):
+        return Reading(disk, error="the answer is incomplete or not understood")
+    if kind and "registrants" not in kind[1].lower():
+        return Reading(disk, error=f'another program has reserved it as "{kind[1]}"')
+    # The types for "all registrants" show the holder 0.
+    held_by = int(holder[1], 16) if holder else 0
+    if holder and (not found or held_by not in {0, *found}):
+        return Reading(disk, error="the reservation keeps changing")
+    return Reading(disk, frozenset(found), reserved=bool(holder), holder=held_by, listed=tuple(sorted(found)))
+
+
+def read(path: str, program: str, tool: Tool, timeout: float) -> Reading:
+    """Read a path's reservation and then its keys, so that a holder who has gone in between is noticed."""
+    reading = Reading(path)
+    for _ in range(MAX_ATTEMPTS):
+        try:
+            answers = [tools.send(path, program, tool, f"{tool.read} {what}", timeout) for what in ("-r", "-k")]
+        except DeviceError as trouble:
+            return Reading(path, error=str(trouble))
+        if not (reading := parse(path, *answers)).error:
+            break
+    return reading
+
+
+class Scsi(Transport):
+    """For the tables fence_scsi and fence_mpath."""
+
+    tool = SG_PERSIST
+
+    @property
+    def _is_multipath(self) -> bool:
+        return tools.tool_of(self._agent) is MPATHPERSIST
+
+    def read(self, path: str) -> Reading:
+        """See `read`."""
+        return read(path, self._program, SG_PERSIST, self._timeout)
+
+    def lack(self, path: str) -> str:
+        """By REPORT CAPABILITIES."""
+        lacks = "Write Exclusive, registrants only: 0" in self._send(path, f"{SG_PERSIST.read} -c")
+        return 'it lacks the type "write exclusive, registrants only"' if lacks else ""
+
+    def _persistence(self, path: str) -> Persistence | None:
+        answer = self._send(path, f"{SG_PERSIST.read} -c")
+        capable = "(PTPL_C): 1" in answer
+        # Nothing but zeros may be a failure that the driver has turned into a success.
+        return Persistence(capable, "(PTPL_A): 1" in answer) if capable or "(TMV): 0" not in answer else None
+
+    def wants_aptpl(self, paths: Sequence[str]) -> bool:
+        """Whether a registration needs that flag. One without it makes the disk forget the keys of all nodes."""
+        found = self.persistence(paths)
+        # fence_mpath has no option with which an administrator could ask for it.
+        asked = bool(self._agent.option("aptpl")) or self._is_multipath
+        return asked if found is None else found.active or (found.capable and asked)
+
+    def _with_aptpl(self, send: Callable[[str], Answer], arguments: str, paths: Sequence[str]) -> Answer:
+        """A disk that cannot keep its keys refuses the flag, and need not have said so."""
+        if self.wants_aptpl(paths) and (answer := send(f"{arguments} -Z")).outcome is not Outcome.UNSUPPORTED:
+            return answer
+        return send(arguments)
+
+    def renew(self, path: str, key: int) -> Answer:
+        """A plain REGISTER."""
+        return self._with_aptpl(partial(self._run, path), f"-n -y -o -G -K {key:x} -S {key:x}", [path])
+
+    def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
+        """REGISTER AND IGNORE EXISTING KEY, which also replaces the key that multipathd has stored."""
+        tool, paths = (MPATHPERSIST, [disk]) if self._is_multipath else (SG_PERSIST, block.paths(disk))
+        alone = not self._is_multipath and len(paths) == 1
+        moved = alone and key in reading.keys and self.renew(paths[0], key).outcome is Outcome.CONFLICT
+        program, working = self._agent.option(tool.option), [each.disk for each in reading.paths]
+        senders = (partial(tools.run, path, program, tool, timeout=self._timeout) for path in paths)
+        answers = [self._with_aptpl(send, tool.register.format(key=key), working) for send in senders]
+        if moved and answers[0].outcome in {Outcome.DONE, Outcome.NOT_READY}:
+            self._take_over(paths[0], key)
+        return [answer for answer in answers if not answer.ok]
+
+    def _take_over(self, path: str, key: int) -> None:
+        """Move the reservation here if an earlier connection of this node holds it: LIO lets no other one write.
+
+        The disk refuses this from a node that has been fenced meanwhile.
+        """
+        holder = _HOLDER.search(self._send(path, f"{SG_PERSIST.read} -r"))
+        if holder and int(holder[1], 16) == key:
+            self._send(path, f"-n -o -P -T 5 -K {key:x} -S {key:x}")

@@ -1,0 +1,176 @@
+"""The programs that send reservation commands, and what their exit codes mean. Every call blocks."""
+
+import os
+import re
+import shlex
+import shutil
+from enum import Enum, auto
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
+from libo2cb.fence.runner import FenceResult, execute
+from libo2cb.fence.secret_file import DeviceError, NotInstalled
+from protocol.frozen import frozen
+
+MAX_ATTEMPTS: Final = 4
+"""Tries of one command. After a change by another node, a disk fails one command for each queued unit attention."""
+
+
+@frozen
+class Tool:
+    """A program, and its arguments for each command.
+
+    Attributes:
+        option: the option of the table that names it.
+        package: the Debian package that has it.
+        read: for reading.
+        register: for registering a key.
+        reserve: for a reservation that lets all registered nodes write, and no other.
+        registering: unused. It stays because the class was released with it.
+        preempting: for PREEMPT AND ABORT.
+    """
+
+    option: str
+    package: str
+    read: str
+    register: str
+    reserve: str = ""
+    registering: tuple[str, ...] = ()
+    preempting: str = ""
+
+
+# -y opens the disk read-only: udev probes a disk again each time that it was open for writing.
+SG_PERSIST: Final = Tool(
+    "sg_persist_path",
+    "sg3-utils",
+    read="-n -i -y",
+    register="-n -o -I -S {key:x}",
+    reserve="-n -y -o -R -T 5 -K {key:x}",
+    preempting="-n -y -o -A -T 5 -K {key:x} -S {victim:x}",
+)
+MPATHPERSIST: Final = Tool(
+    "mpathpersist_path", "multipath-tools", read="-i", register="-o --register-ignore --param-sark={key:x}"
+)
+"""It only registers, because multipathd then stores the key for paths that return. It reads the first path alone, gives
+a command 2 s, and removes the key from all paths after a conflict on one. Version 0.9.4 misreads the capabilities."""
+NVME_CLI: Final = Tool(
+    "nvme_path",
+    "nvme-cli",
+    read="resv-report --numd=1023 -o json",
+    register="resv-register --rrega=0 --nrkey={key}",
+    reserve="resv-acquire --racqa=0 --rtype=5 --crkey={key}",
+    preempting="resv-acquire --racqa=2 --rtype=5 --crkey={key} --prkey={victim}",
+)
+"""Type 5 is "all registrants" here. With "registrants only", Linux's target tells the holder that it has preempted a
+key, and leaves that key in place."""
+
+
+def tool_of(agent: FenceAgent) -> Tool | None:
+    """The tool with which a table's disks are registered; None if it does not fence by reservations."""
+    return next((it for it in (MPATHPERSIST, SG_PERSIST, NVME_CLI) if it.option in agent.metadata.options), None)
+
+
+class Outcome(Enum):
+    """How a command has ended."""
+
+    DONE = auto()
+    CONFLICT = auto()  # a reservation conflict
+    UNSUPPORTED = auto()  # the disk does not know the command, or one of its flags
+    NOT_READY = auto()
+    UNANSWERED = auto()  # it may still be running in the storage
+    NOT_INSTALLED = auto()
+    FAILED = auto()
+
+
+class Answer(NamedTuple):
+    """The result of a command.
+
+    Attributes:
+        output: all that the tool has printed.
+        text: one line about it.
+    """
+
+    outcome: Outcome
+    output: str = ""
+    text: str = ""
+
+    @property
+    def ok(self) -> bool:
+        """Whether the command has succeeded."""
+        return self.outcome is Outcome.DONE
+
+
+@frozen
+class Persistence:
+    """Whether a disk keeps its keys over a restart of the storage (APTPL).
+
+    Attributes:
+        capable: it could.
+        active: it does. With SCSI, the last registration of any node decides that for all keys.
+    """
+
+    capable: bool
+    active: bool
+
+
+_CODES: Final = {0: Outcome.DONE, None: Outcome.UNANSWERED, 126: Outcome.NOT_INSTALLED, 127: Outcome.NOT_INSTALLED}
+_SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED}
+_SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 24: Outcome.CONFLICT}
+_NVME_STATUS: Final = re.compile(r"NVMe status:.*\((?:0x)?([0-9a-f]{1,4})\)")
+_NVME_CODES: Final = {**dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED), 0x83: Outcome.CONFLICT}
+"""Invalid opcode, invalid field, and the wrong size of host ids."""
+_NVME_CODE_BITS: Final = 0x7FF
+
+
+def _outcome(tool: Tool, result: FenceResult) -> Outcome:
+    if result.code is None or result.code in _CODES:
+        return _CODES[result.code]
+    if tool is not NVME_CLI:
+        return (_SG_CODES if tool is SG_PERSIST else _SCSI_CODES).get(result.code, Outcome.FAILED)
+    status = _NVME_STATUS.search(result.output)  # its exit code is 1 for every failure
+    return _NVME_CODES.get(int(status[1], 16) & _NVME_CODE_BITS, Outcome.FAILED) if status else Outcome.FAILED
+
+
+def words(program: str) -> list[str]:
+    """The command line in an option such as sg_persist_path."""
+    try:
+        first, *rest = shlex.split(program)
+    except ValueError as error:
+        raise DeviceError(f'"{program}" is not a valid command line: {error}', "correct it in controld.toml") from None
+    return [shutil.which(first, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin") or first, *rest]
+
+
+def run(path: str, program: str, tool: Tool, arguments: str, timeout: float) -> Answer:
+    """Send a command on one path. It is repeated after an error that may pass."""
+    command = (*words(program), *arguments.split(), *(() if tool is NVME_CLI else ("-d",)), path)
+    answer = Answer(Outcome.FAILED)
+    for _ in range(MAX_ATTEMPTS):
+        result = execute(Path(command[0]).name, command, timeout, kept=OUTPUT_BYTES)
+        answer = Answer(_outcome(tool, result), result.output, result.text)
+        if answer.outcome is Outcome.NOT_INSTALLED:
+            return answer._replace(text=f"{command[0]} is not installed (package {tool.package})")
+        if answer.outcome is Outcome.FAILED and not Path(path).exists():
+            return answer._replace(text="there is no such device")
+        if answer.outcome not in {Outcome.FAILED, Outcome.NOT_READY}:
+            break
+    return answer
+
+
+def failure(answer: Answer, tool: Tool) -> DeviceError:
+    """The error for a command that has not succeeded."""
+    if answer.outcome is Outcome.NOT_INSTALLED:
+        return NotInstalled(answer.text, f"apt-get install {tool.package}")
+    return DeviceError(answer.text, "check this node's connection to the disk")
+
+
+def send(path: str, program: str, tool: Tool, arguments: str, timeout: float) -> str:
+    """Send a command that does no harm when it is repeated; returns the answer.
+
+    Raises:
+        DeviceError: it failed.
+    """
+    answer = run(path, program, tool, arguments, timeout)
+    if not answer.ok:
+        raise failure(answer, tool)
+    return answer.output

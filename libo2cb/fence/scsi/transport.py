@@ -1,0 +1,79 @@
+"""What differs between SCSI and NVMe: the commands on a single path. disk.py combines the paths."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import ClassVar
+
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.scsi import tools
+from libo2cb.fence.scsi.rules import Reading
+from libo2cb.fence.scsi.tools import Answer, Persistence, Tool
+from libo2cb.fence.secret_file import DeviceError
+
+
+class Transport(ABC):
+    """Sends the commands. Every call blocks, and raises DeviceError only where it says so.
+
+    Args:
+        agent: the table, with its options.
+        timeout: seconds for each command.
+    """
+
+    tool: ClassVar[Tool]
+
+    def __init__(self, agent: FenceAgent, timeout: float) -> None:
+        self._agent = agent
+        self._timeout = timeout
+        self._program = agent.option(self.tool.option) or self.tool.option.removesuffix("_path")
+
+    def _run(self, path: str, arguments: str) -> Answer:
+        return tools.run(path, self._program, self.tool, arguments, self._timeout)
+
+    def _send(self, path: str, arguments: str) -> str:
+        return tools.send(path, self._program, self.tool, arguments, self._timeout)
+
+    @abstractmethod
+    def read(self, path: str) -> Reading:
+        """What this path shows."""
+
+    @abstractmethod
+    def lack(self, path: str) -> str:
+        """Why the disk has no reservations that we can use; empty if it has.
+
+        Raises:
+            DeviceError: it does not answer.
+        """
+
+    @abstractmethod
+    def _persistence(self, path: str) -> Persistence | None:
+        """Ask on one path. It may raise DeviceError."""
+
+    def persistence(self, paths: Sequence[str]) -> Persistence | None:
+        """Whether the disk keeps its keys; None if no path tells."""
+        for path in paths:
+            with suppress(DeviceError):
+                if found := self._persistence(path):
+                    return found
+        return None
+
+    @abstractmethod
+    def renew(self, path: str, key: int) -> Answer:
+        """Replace our key by itself. Only a registered connection may, so this can never add a registration."""
+
+    @abstractmethod
+    def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
+        """Register a key on all paths of a disk, of which there is a fresh reading. Returns the failures.
+
+        Raises:
+            DeviceError: this node must not register.
+        """
+
+    def reserve(self, path: str, key: int) -> Answer:
+        """Reserve the disk."""
+        return self._run(path, self.tool.reserve.format(key=key))
+
+    def preempt(self, path: str, key: int, victim: int) -> Answer:
+        """Send PREEMPT AND ABORT. The storage removes the key first, and answers when the aborted writes have ended."""
+        arguments = self.tool.preempting.format(key=key, victim=victim)
+        return tools.run(path, self._program, self.tool, arguments, self._agent.timing.limit("", self._timeout))

@@ -1,0 +1,33 @@
+"""Reports as nvme-cli 2.3 prints them for Linux's target."""
+
+import pytest
+
+from libo2cb.fence.scsi.nvme import parse
+from libo2cb.fence.scsi.rules import Reading
+
+HOST = "00000001000040008000000000000000"
+REPORT = f"""{{"gen":11,"rtype":5,"regctl":2,"ptpls":0,"regctlext":[
+{{"cntlid":65535,"rcsts":1,"rkey":1,"hostid":"{HOST}"}},
+{{"cntlid":65535,"rcsts":1,"rkey":2,"hostid":"00000002000040008000000000000000"}}]}}
+"""
+
+
+def test_a_report_gives_the_keys_and_that_of_this_host():
+    assert parse("d", f"a warning\n{REPORT}", {HOST}) == Reading("d", frozenset({1, 2}), reserved=True, host_key=1)
+    assert parse("d", REPORT.replace('"rtype":5', '"rtype":0')) == Reading("d", frozenset({1, 2}))
+    assert parse("d", '{"gen":0,"rtype":0,"regctl":0,"ptpls":0,"regctlext":[]}') == Reading("d")
+
+
+@pytest.mark.parametrize(
+    ("output", "error"),
+    [
+        (REPORT.replace('"rtype":5', '"rtype":3'), "another program has reserved it with type 3"),
+        (REPORT.replace('"regctl":2', '"regctl":70'), "70 registrations"),
+        (REPORT.replace('"rkey":2', '"key":2'), "not understood"),
+        (REPORT[:-9], "not understood"),
+        ("", "not understood"),
+        ('{"rtype":5,"regctl":0}', "changing"),
+    ],
+)
+def test_a_doubtful_report_is_never_taken_for_a_missing_key(output, error):
+    assert error in parse("d", output).error
