@@ -9,6 +9,9 @@ STORAGE = "ocfs2_controld/fence/storage.py"
 TIMING = "ocfs2_controld/fence/timing.py"
 RECONCILE = "ocfs2_controld/group/reconcile.py"
 RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
+ABORT = "libo2cb/fence/scsi/abort.py"
+PATHS = "libo2cb/fence/scsi/paths.py"
+RETURNED_KEYS = "ocfs2_controld/fence/returned_keys.py"
 RULES = "libo2cb/fence/scsi/rules.py"
 VOTES = "ocfs2_controld/core/votes.py"
 
@@ -179,4 +182,28 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation("fence-now-without-quorum", "invariant 6", REQUESTS, "    if not state.has_quorum:", "    if False:"),
     Mutation("a-fenced-member-is-not-told", "invariant 9", COORDINATOR, "_expel_fenced(s, life, fence)", "pass"),
     Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ", Evict(life.node, why))", ")"),
+    Mutation("one-path-speaks-for-all", "invariant 23", PATHS, "if agree(working):", "if True:"),
+    Mutation("a-path-that-disagreed-may-die", "invariant 23", PATHS, "sorted(doubted.difference(answered))", "[]"),
+    Mutation("a-fence-counts-before-its-read", "invariant 23", ABORT, "if not progress.drained:", "if False:"),
+    Mutation("an-unseen-abort-counts-at-once", "invariant 23", ABORT, "if unseen and not progress.waited", "if False"),
+    Mutation(
+        "an-empty-answer-is-a-fence", "invariant 24", RULES, "if not each.keys and not each.reserved}", "if False}"
+    ),
+    Mutation(
+        "a-returned-key-stays", "invariant 23", RETURNED_KEYS, "if current and _may_begin(", "if False and _may_begin("
+    ),
+    Mutation(
+        "a-key-is-removed-again-without-a-round-trip",
+        "invariant 24",
+        RETURNED_KEYS,
+        " or ROUND_TRIP in state.in_flight:",
+        ":",
+    ),
+    Mutation(
+        "a-new-boot-stays-locked-out",
+        "invariant 24",
+        RETURNED_KEYS,
+        "if not fencing.locked_out.isdisjoint(state.engine.members):",
+        "if False:",
+    ),
 )

@@ -297,4 +297,12 @@ NOTICED: dict[str, str] = {
     "an-ignored-expulsion-is-not-repeated": "unit ocfs2_controld/fence/test_administration",
     "an-outdated-announcement-starts-a-fence": "unit ocfs2_controld/fence/test_administration",
     "a-replaced-daemon-loses-its-grace-time-at-a-heal": "unit ocfs2_controld/fence/test_administration",
+    "one-path-speaks-for-all": "unit libo2cb/fence/scsi/test_rules",
+    "a-fence-counts-before-its-read": "unit libo2cb/fence/scsi/test_rules",
+    "an-unseen-abort-counts-at-once": "unit libo2cb/fence/scsi/test_rules",
+    "an-empty-answer-is-a-fence": "unit libo2cb/fence/scsi/test_rules",
+    "a-path-that-disagreed-may-die": "unit libo2cb/fence/scsi/test_rules",
+    "a-returned-key-stays": "unit ocfs2_controld/fence/test_returned_keys",
+    "a-key-is-removed-again-without-a-round-trip": "unit ocfs2_controld/fence/test_returned_keys",
+    "a-new-boot-stays-locked-out": "unit ocfs2_controld/fence/test_returned_keys",
 }

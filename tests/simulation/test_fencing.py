@@ -4,7 +4,7 @@ import pytest
 
 from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
-from tests.simulation.fencing import OperatorRun, ReservationsRun
+from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
 from tests.simulation.many import everywhere
 from tests.simulation.shrink import failure_of
 
@@ -19,11 +19,23 @@ def test_no_seed_with_reservations_violates_an_invariant():
     assert any("resets this node: this node is fenced" in line for line in trace)
 
 
+def test_no_seed_on_an_unreliable_array_violates_an_invariant():
+    coverage = Coverage()
+    for run in map(ArrayRun, range(8)):
+        coverage.add(run.go())
+    assert {"second path dies", "empty answers", "slow aborts", "key comes back"} <= coverage.faults.keys()
+
+
 @pytest.mark.parametrize(
     ("kind", "edit", "invariant"),
     [
         (OperatorRun, "lowered-votes-start-a-fence", "invariant 23"),
         (ReservationsRun, "a-fenced-node-keeps-its-mount", "invariant 23"),
+        (ArrayRun, "one-path-speaks-for-all", "invariant 23"),
+        (ArrayRun, "a-path-that-disagreed-may-die", "invariant 23"),
+        (ArrayRun, "a-fence-counts-before-its-read", "invariant 23"),
+        (ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23"),
+        (ArrayRun, "an-empty-answer-is-a-fence", "invariant 24"),
     ],
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
@@ -32,6 +44,6 @@ def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun])
+@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ArrayRun])
 def test_a_thousand_seeds_violate_no_invariant(kind):
     assert list(everywhere(0, 1000, kind)) == []
