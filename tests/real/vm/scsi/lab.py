@@ -15,7 +15,7 @@ from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scsi import lio
 from tests.support.manual import typed
 
-PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES, *lio.PACKAGES)
+PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *lio.PACKAGES)
 MULTIPATH_PACKAGES: Final = (
     *("multipath-tools", "liburcu8", "libaio1", "libdevmapper1.02.1", "dmsetup"),
     *("udev", "libsystemd-shared", "sg3-utils-udev"),
@@ -42,12 +42,14 @@ class Storage:
     """How the guests reach and fence their LUNs.
 
     Attributes:
-        release: of Debian, whose fence agents they have: 12 or 13.
-        paths: to each LUN. With more than one they run multipathd and use fence_mpath.
+        release: of Debian, whose fence agents they have for daemons before 0.4: 12 or 13. None for no agents.
+        paths: to each LUN. With more than one they run multipathd.
+        gateways: each path leads to a gateway that keeps reservations of its own.
     """
 
-    release: int = 13
+    release: int | None = None
     paths: int = 1
+    gateways: bool = False
 
     def device(self, volume: int) -> str:
         """A volume's stable name in the guests."""
@@ -56,13 +58,15 @@ class Storage:
     @property
     def packages(self) -> tuple[str, ...]:
         """What the guests need."""
-        return (*PACKAGES, *(MULTIPATH_PACKAGES if self.paths > 1 else ()))
+        return (*PACKAGES, *(PYTHON_PACKAGES if self.release else ()), *(MULTIPATH_PACKAGES if self.paths > 1 else ()))
 
     def connect(self, target: lio.Lio, number: int, luns: int) -> str:
         """The script with which a guest gets its agents and the stable names of its LUNs."""
-        tree = shlex.quote(str(cache.compiled(storage_agents(self.release))))
-        agents = "usr/share/fence/fencing.py usr/share/fence/__pycache__ usr/sbin/fence_scsi usr/sbin/fence_mpath"
-        script = f"{target.login(number)}\ntar -C {tree} -c {agents} | tar -C / -xm --keep-directory-symlink\n"
+        script = f"{target.login(number)}\n"
+        if self.release:
+            tree = shlex.quote(str(cache.compiled(storage_agents(self.release))))
+            agents = "usr/share/fence/fencing.py usr/share/fence/__pycache__ usr/sbin/fence_scsi usr/sbin/fence_mpath"
+            script += f"tar -C {tree} -c {agents} | tar -C / -xm --keep-directory-symlink\n"
         if self.paths == 1:
             return script + _LINKS
         return (
@@ -88,7 +92,7 @@ class ScsiCluster(StockCluster):
         super().__init__(lab, rig)
         self.storage = storage
         self.disks = [replace(disk, device=storage.device(volume)) for volume, disk in enumerate(self.disks)]
-        self.target = lio.Lio(lab, [disk.image for disk in self.disks], storage.paths)
+        self.target = lio.Lio(lab, [disk.image for disk in self.disks], storage.paths, gateways=storage.gateways)
 
     def _hardware(self, number: int) -> Hardware:
         return self.target.attach(super()._hardware(number))
@@ -98,12 +102,11 @@ class ScsiCluster(StockCluster):
         self.run(number, self.storage.connect(self.target, number, len(self.disks))).check()
 
     def configure(self, number: int) -> None:
-        """Set a node up as its operator would. On a busy host a command can take the agent's 20 s, so it gets more."""
+        """Set a node up as its operator would."""
         super().configure(number)
         disks = " ".join(disk.device for disk in self.disks[: self.covered])
         _install, setup, _restart = typed("scsi")
         self.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").check()
-        self.run(number, "sed -i 's/^options = {/& power_timeout = 200,/' /etc/ocfs2/controld.toml").check()
 
     def close(self) -> None:
         """End the guests, and then the target."""

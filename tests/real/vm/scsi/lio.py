@@ -37,10 +37,14 @@ def _address(path: int, number: int) -> str:
 
 
 class Lio:
-    """Serves each image as a LUN to the hosts n1 to n16, until it is closed. Paths are numbered from 1."""
+    """Serves each image as a LUN to the hosts n1 to n16, until it is closed. Paths are numbered from 1.
 
-    def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1) -> None:
+    With `gateways`, each path has a device of its own over the image, so the paths do not share their reservations.
+    """
+
+    def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1, *, gateways: bool = False) -> None:
         self._lab = lab
+        self._option = "--gateways " if gateways else ""
         self._paths = range(1, paths + 1)
         tools = cache.layer("dmsetup", "libdevmapper1.02.1")
         self._hardware = replace(
@@ -52,7 +56,7 @@ class Lio:
     def _serve(self) -> None:
         self.guest.ready()
         portals = " ".join(_address(path, _NUMBER) for path in self._paths)
-        setup = f"{sys.executable} -IS {lio_setup.__file__} {portals}"
+        setup = f"{sys.executable} -IS {lio_setup.__file__} {self._option}{portals}"
         self.guest.run(f"{self._connect(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
 
     def _connect(self, number: int) -> str:

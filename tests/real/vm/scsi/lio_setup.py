@@ -1,4 +1,7 @@
-"""In the guest of lio.py: exports every disk through configfs, on the addresses that are its arguments."""
+"""In the guest of lio.py: exports every disk through configfs, on the addresses that are its arguments.
+
+After --gateways, each address gets a portal group and devices of its own, with the same serial numbers.
+"""
 
 import re
 import subprocess
@@ -21,12 +24,13 @@ def _make(directory: Path, **attributes: object) -> Path:
     return directory
 
 
-def _backstore(lun: int, disk: Path) -> Path:
+def _backstore(name: str, lun: int, disk: Path) -> Path:
     """Device-mapper lies between the target and the disk, so that commands can be held in flight."""
     with disk.open("rb") as file:
         table = f"0 {file.seek(0, 2) // 512} linear {disk} 0"
-    subprocess.run(("dmsetup", "create", f"lun{lun}", "--noudevsync", "--table", table), check=True)
-    store = _make(_TREE / f"core/iblock_0/lun{lun}", control=f"udev_path=/dev/dm-{lun}", enable=1)
+    subprocess.run(("dmsetup", "create", name, "--noudevsync", "--table", table), check=True)
+    mapped = f"/dev/dm-{len(list(Path('/sys/block').glob('dm-*'))) - 1}"
+    store = _make(_TREE / f"core/iblock_0/{name}", control=f"udev_path={mapped}", enable=1)
     serial = f"{lun:025x}"
     _make(store / "wwn", vpd_unit_serial=serial)
     saved = DATABASE / "pr" / f"aptpl_{serial}"
@@ -40,15 +44,21 @@ def main() -> None:
     _make(DATABASE / "pr")
     _make(_TREE, dbroot=DATABASE)  # possible only before a fabric is loaded
     subprocess.run(("modprobe", "iscsi_target_mod"), check=True)
-    group = _make(_TREE / "iscsi" / TARGET / "tpgt_1")
+    groups = [[address] for address in sys.argv[2:]] if sys.argv[1] == "--gateways" else [sys.argv[1:]]
+    for number, addresses in enumerate(groups, 1):
+        _export(number, addresses)
+
+
+def _export(number: int, addresses: list[str]) -> None:
+    group = _make(_TREE / "iscsi" / TARGET / f"tpgt_{number}")
     _make(group / "attrib", authentication=0)
     for lun, disk in enumerate(sorted(Path("/dev").glob("vd?"))):
         exported = _make(group / f"lun/lun_{lun}")
-        (exported / "disk").symlink_to(_backstore(lun, disk))
+        (exported / "disk").symlink_to(_backstore(f"lun{lun}" if number == 1 else f"lun{lun}-{number}", lun, disk))
         for host in _HOSTS:  # saved keys are restored only for hosts that are listed
             (_make(group / f"acls/{IQN}:{host}/lun_{lun}") / "lun").symlink_to(exported)
     _make(group, enable=1)
-    for address in sys.argv[1:]:
+    for address in addresses:
         _make(group / f"np/{address}:3260")
 
 

@@ -18,7 +18,7 @@ from tests.support.manual import corosync_key, snippets, typed
 from tests.support.systemd_guests import POINT, stays_mounted, write
 
 pytestmark = pytest.mark.apart
-PACKAGES = (*machines.PACKAGES["bookworm"], "fence-agents", "sg3-utils", "gfs2-utils")
+PACKAGES = (*machines.PACKAGES["bookworm"], "sg3-utils", "gfs2-utils")
 SECOND_DISK = "/dev/disk/by-id/wwn-0x5001"
 LINKS = "".join(
     f'KERNEL=="sd?", KERNELS=="*:0:{lun}:0", SYMLINK+="{name.removeprefix("/dev/")}"\n'

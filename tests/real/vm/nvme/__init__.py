@@ -1,0 +1,1 @@
+"""Fencing by NVMe reservations, on the kernel's own target."""

@@ -1,0 +1,46 @@
+"""NVMe reservations on Linux's own target, with native multipath. test_failures.py has a series of failures."""
+
+import pytest
+
+from tests.real.vm.lab.writers import Writers
+from tests.real.vm.nvme.lab import cluster_on_nvme
+
+
+@pytest.mark.long
+def test_a_node_that_is_cut_off_and_still_writes_is_fenced() -> None:
+    with cluster_on_nvme() as cluster:
+        cluster.mount_all()
+        writers = Writers(cluster)
+        writers.begin()
+        cluster.fence_while_it_writes(2)
+        writers.cut_off(2)
+        cluster.replayed(2)
+        writers.go_on(1)
+        writers.end()
+        assert writers.check(1)
+        cluster.umount_all()
+        cluster.fsck()
+
+
+@pytest.mark.apart
+def test_the_setup_refuses_a_disk_without_reservations_and_a_clone_does_not_register() -> None:
+    with cluster_on_nvme(blank=1) as cluster:
+        good, plain = (disk.device for disk in cluster.disks)
+        cluster.mount(1).check()
+        for words, why in (
+            (f"nvme {plain}", "does not support persistent reservations"),
+            (f"scsi {good}", f"ocfs2_ctl fence setup nvme {good}"),
+        ):
+            assert why in " ".join(cluster.run(1, f"ours ocfs2_ctl fence setup {words} --yes").out.split())
+        assert "only a real fence" not in cluster.run(1, "ours ocfs2_ctl fence test").check()
+        found = cluster.run(1, "ours ocfs2_ctl check").out
+        assert "it cannot keep them" in " ".join(found.split()), found
+
+        cluster.power_off(2)
+        cluster.boot(2)
+        cluster.run(2, f"nvme disconnect-all; {cluster.target.connect(1)}").check()
+        cluster.enter(2)
+        cluster.until("n2 names its twin", lambda: "with the NVMe host id of n1" in cluster.status(2))
+        assert "host id of n1" in " ".join(cluster.run(2, f"ours ocfs2_ctl fence setup nvme --yes {good}").out.split())
+        cluster.run(1, "dd if=/dev/zero of=/mnt/0/file bs=4k count=4 conv=fsync").check()
+        cluster.umount_all()
