@@ -31,11 +31,11 @@ def test_no_seed_on_an_unreliable_array_violates_an_invariant():
     [
         (OperatorRun, "lowered-votes-start-a-fence", "invariant 23"),
         (ReservationsRun, "a-fenced-node-keeps-its-mount", "invariant 23"),
-        (ArrayRun, "one-path-speaks-for-all", "invariant 23"),
+        pytest.param(ArrayRun, "one-path-speaks-for-all", "invariant 23", marks=pytest.mark.apart),
         (ArrayRun, "a-path-that-disagreed-may-die", "invariant 23"),
-        (ArrayRun, "a-fence-counts-before-its-read", "invariant 23"),
-        (ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23"),
-        (ArrayRun, "an-empty-answer-is-a-fence", "invariant 24"),
+        pytest.param(ArrayRun, "a-fence-counts-before-its-read", "invariant 23", marks=pytest.mark.apart),
+        pytest.param(ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23", marks=pytest.mark.apart),
+        pytest.param(ArrayRun, "an-empty-answer-is-a-fence", "invariant 24", marks=pytest.mark.apart),
     ],
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):

@@ -77,6 +77,7 @@ class Outcome(Enum):
     DONE = auto()
     CONFLICT = auto()  # a reservation conflict
     UNSUPPORTED = auto()  # the disk does not know the command, or one of its flags
+    ATTENTION = auto()  # the disk has reported a change instead of carrying it out
     NOT_READY = auto()
     UNANSWERED = auto()  # it may still be running in the storage
     NOT_INSTALLED = auto()
@@ -115,7 +116,7 @@ class Persistence:
 
 
 _CODES: Final = {0: Outcome.DONE, None: Outcome.UNANSWERED, 126: Outcome.NOT_INSTALLED, 127: Outcome.NOT_INSTALLED}
-_SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED}
+_SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED, 6: Outcome.ATTENTION}
 _SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 24: Outcome.CONFLICT}
 _NVME_STATUS: Final = re.compile(r"NVMe status:.*\((?:0x)?([0-9a-f]{1,4})\)")
 _NVME_CODES: Final = {**dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED), 0x83: Outcome.CONFLICT}
@@ -141,8 +142,13 @@ def words(program: str) -> list[str]:
     return [shutil.which(first, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin") or first, *rest]
 
 
-def run(path: str, program: str, tool: Tool, arguments: str, timeout: float) -> Answer:
-    """Send a command on one path. It is repeated after an error that may pass."""
+def run(path: str, program: str, tool: Tool, arguments: str, timeout: float, *, once: bool = False) -> Answer:
+    """Send a command on one path. It is repeated after an error that may pass.
+
+    Args:
+        once: only if it has certainly not been carried out.
+    """
+    passing = {Outcome.ATTENTION} if once else {Outcome.ATTENTION, Outcome.NOT_READY, Outcome.FAILED}
     command = (*words(program), *arguments.split(), *(() if tool is NVME_CLI else ("-d",)), path)
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
@@ -152,7 +158,7 @@ def run(path: str, program: str, tool: Tool, arguments: str, timeout: float) -> 
             return answer._replace(text=f"{command[0]} is not installed (package {tool.package})")
         if answer.outcome is Outcome.FAILED and not Path(path).exists():
             return answer._replace(text="there is no such device")
-        if answer.outcome not in {Outcome.FAILED, Outcome.NOT_READY}:
+        if answer.outcome not in passing:
             break
     return answer
 

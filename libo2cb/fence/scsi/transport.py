@@ -74,6 +74,10 @@ class Transport(ABC):
         return self._run(path, self.tool.reserve.format(key=key))
 
     def preempt(self, path: str, key: int, victim: int) -> Answer:
-        """Send PREEMPT AND ABORT. The storage removes the key first, and answers when the aborted writes have ended."""
+        """Send PREEMPT AND ABORT. The storage removes the key first, and answers when the aborted writes have ended.
+
+        So a failure may have begun the abort, of which the answer to a second command would say nothing.
+        """
         arguments = self.tool.preempting.format(key=key, victim=victim)
-        return tools.run(path, self._program, self.tool, arguments, self._agent.timing.limit("", self._timeout))
+        timeout = self._agent.timing.limit("", self._timeout)
+        return tools.run(path, self._program, self.tool, arguments, timeout, once=True)

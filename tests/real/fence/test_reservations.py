@@ -135,6 +135,15 @@ def test_a_fence_waits_unless_it_has_seen_the_abort_succeed(tmp_path, first):
     assert (result.proved, "waiting 0.2 s" in result.output) == (Proof.STORAGE_LOST, first != "confirmed")
 
 
+def test_a_preemption_that_has_failed_is_not_repeated_into_a_success(tmp_path):
+    """The first has removed the key, and its abort may still run. A disk need not refuse the second."""
+    storage = Storage(tmp_path)
+    pair(storage)
+    once = f'[ -e {tmp_path}/sent ] && exit; touch {tmp_path}/sent; {storage.tool("n1")} "$@"; exit 33'
+    tool = script(tmp_path / "tool", f'case $* in *" -A "*) {once};; esac; {storage.tool("n1")} "$@"')
+    assert "waiting" in Machine(storage, 1, sg_persist_path=tool).fence().output
+
+
 def test_that_wait_ends_without_a_proof_when_the_node_is_back(tmp_path, monkeypatch):
     monkeypatch.setattr(abort, "UNSEEN_ABORT_SECONDS", 3600)
     storage = Storage(tmp_path)
