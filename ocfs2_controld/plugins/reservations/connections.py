@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.fence.scsi import doubts
+from libo2cb.fence.scsi import doubts, nvme
 from libo2cb.fence.scsi.disk import Connection, Disk
 from libo2cb.fence.scsi.rules import UNFENCE, Reading, Registration
 from libo2cb.fence.scsi.sg import SAVE_KEYS
@@ -38,6 +38,7 @@ class Connections:
         self._run_dir = run_dir
         self._tests: dict[str, _Test] = {}
         self._complaints: dict[str, str] = {}  # the errors with which disks have answered a registration
+        self._host_keys: dict[str, tuple[set[str], int]] = {}
         self._join = 0.0
 
     @property
@@ -61,7 +62,7 @@ class Connections:
 
     def _read(self, disk: Disk, own: Registration) -> tuple[Reading, _Test | None]:
         if own.fenced or disk.path not in own.disks - (own.lost - own.blank):
-            return doubts.read(disk, self._run_dir), None
+            return self._with_earlier_host_key(doubts.read(disk, self._run_dir)), None
         old, connection = self._tests.get(disk.path), block.connection(disk.path)
         # A refusal can pass by itself: multipathd registers a new path a moment after the kernel has found it.
         unsettled = old is None or old.answer.refused or old.failure or disk.path in own.blank
@@ -74,6 +75,14 @@ class Connections:
         test = _Test(answer, connection, expires, failure, (old.failures if old else 0) + 1 if failure else 0)
         reading = replace(reading, refused=answer.refused, confirmed=answer.confirms(reading))
         return reading, None if reading.error else test
+
+    def _with_earlier_host_key(self, reading: Reading) -> Reading:
+        """A clone must not take a host id over when its original is fenced, because that would undo the fence."""
+        if reading.host_key is not None:
+            self._host_keys[reading.disk] = nvme.host_ids(reading.disk), reading.host_key
+        elif (earlier := self._host_keys.get(reading.disk)) and earlier[0] == nvme.host_ids(reading.disk):
+            return replace(reading, host_key=earlier[1])
+        return reading
 
     async def register(self, disk: Disk, key: int, reading: Reading) -> None:
         """See `Disk.register`. The next reading tests the result."""
