@@ -26,12 +26,15 @@ def main() -> int:
     parser.add_argument("do", choices=("run", "scenario", "story", "demo", "fetch"))
     parser.add_argument("words", nargs="*")
     parser.add_argument("--uml", metavar="SUITE", help="for run: the User-Mode Linux of this release of Debian")
+    parser.add_argument(
+        "--kernel", metavar="SUITE[/VERSION]", default="", help="for run: in QEMU, such as trixie-backports/6.17.13"
+    )
     options = parser.parse_args()
     try:
         if options.do == "demo":
             demo.show(Printer(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
             return 0
-        with VmLab.up("uml" if options.uml else "qemu", options.uml or "") as lab:
+        with VmLab.up("uml" if options.uml else "qemu", options.uml or options.kernel) as lab:
             return _do(lab, options.do, options.words)
     except Unavailable as why:
         print(f"This machine cannot run the guests: {why}", file=sys.stderr)

@@ -68,16 +68,20 @@ class Kernel:
 
 @functools.cache
 def fetch(suite: str = "") -> Kernel:
-    """The present kernel of this machine's Debian, or of another release, from the cache or from the mirror.
+    """The present kernel of this machine's Debian or of another release, from the cache or from the mirror.
+
+    Args:
+        suite: such as "trixie". With a version, as in "trixie-backports/6.17.13", that kernel of the suite.
 
     Raises:
         Unavailable: it cannot be fetched.
     """
+    suite, _, version = suite.partition("/")
     meta = cache.candidate(META, suite)
     names = [name for name in meta.depends if re.fullmatch(r"linux-image-[0-9].*", name)]
     if not names:
         raise Unavailable(f"{META} depends on no kernel: {', '.join(meta.depends)}")
-    package = cache.candidate(names[0], suite)
+    package = cache.candidate(re.sub(r"\d[\d.]*(-\d+)?", version, names[0], count=1) if version else names[0], suite)
     release = package.name.removeprefix("linux-image-")
 
     def make(new: Path) -> None:
