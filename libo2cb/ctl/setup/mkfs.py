@@ -22,6 +22,10 @@ MKFS_SECONDS: Final = 86400.0
 """mkfs discards the whole disk, which takes some arrays hours."""
 _VMSTORE_BYTES_PER_SLOT: Final = 512 * MIB
 """Four times a journal of `-T vmstore`. mkfs.ocfs2 refuses that type below 2 GiB."""
+_IMAGE_CLUSTER_BYTES: Final = 64 << 10
+"""That of qcow2. The first write into a cluster zeroes all of it, so larger ones cost more (docs/images.md)."""
+_IMAGE_DISK_BYTES: Final = 512 * MIB
+"""A smaller disk holds no images, and keeps small clusters."""
 _GFS2_JOURNALS: Final = (8, 128)
 """The smallest and the default size of a journal, in MiB."""
 
@@ -72,10 +76,16 @@ class NewVolume:
             # Without block64 the journals cannot address more than 16 TiB.
             options = [f"--label={label}", "-N", str(slots), "-b", str(BLOCK_BYTES), "-J", "block64"]
             options.append("--fs-features=noappend-dio")  # with that feature a growing file loses direct writes
-            if not self.small_files and disk.size >= slots * _VMSTORE_BYTES_PER_SLOT:
-                options += ["-T", "vmstore"]
+            if not self.small_files and disk.size >= _IMAGE_DISK_BYTES:
+                options += ["-C", str(_cluster_bytes(disk.size))]
+                options += ["-T", "vmstore"] * (disk.size >= slots * _VMSTORE_BYTES_PER_SLOT)
             options += [f"--cluster-stack={self.stack}", f"--cluster-name={self.cluster}"]
         return (f"mkfs.{self.fstype}", *options, "-U", str(self.identity), disk.path)
+
+
+def _cluster_bytes(disk_bytes: int) -> int:
+    """OCFS2 counts clusters in 32 bits. A huge disk gets larger ones, so that it can still double its size."""
+    return min(max(_IMAGE_CLUSTER_BYTES, 1 << (disk_bytes >> 31).bit_length()), MIB)
 
 
 def format_disk(disk: Disk, volume: NewVolume) -> Command:

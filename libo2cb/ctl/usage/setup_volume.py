@@ -9,15 +9,15 @@ An existing line in fstab is made to wait for the cluster, and loses noauto. An
 existing mount unit is enabled, but never rewritten. One that would not work, or
 would break another mount, is refused before the format.
 
-OCFS2 gets barrier=1, unless its line has barrier=0. A mounted volume has it from
-its next mount. GFS2 on multipath gets an option that turns barriers off, if the
-disk has no volatile write cache.
+OCFS2 gets barrier=1, unless its line has barrier=0. A mounted volume has it
+from its next mount. GFS2 on multipath gets an option that turns barriers off,
+if the disk has no volatile write cache.
 
 --format takes only a blank disk: one that is not in use, has no signature, and
 has zeros in its first and last 16 MiB. There is no option to overwrite one. The
 volume gets a label of its own, and the cluster stack of the other volumes, or
-else cman. With 512 MiB or more for each slot, it is laid out for disk images.
-It never has the feature append-dio, with which OCFS2 loses direct writes.
+else cman. From 512 MiB on, OCFS2 gets clusters of 64 KiB, which suit disk
+images. It never has the feature append-dio, with which it loses direct writes.
 
 The disk is read again under a cluster lock, so two nodes cannot both format it.
 Only SIGKILL interrupts the format; then run `dlm_tool leave ocfs2_setup`.
