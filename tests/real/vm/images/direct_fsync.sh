@@ -12,7 +12,10 @@ trap 'umount "$work/mnt" || true; rm -rf --one-file-system "$work"; exit $result
 cd "$work"
 mkdir mnt
 truncate -s 64M disk
-mkfs.ocfs2 -q -F -M local -b 4096 -J size=4M disk >/dev/null
+# mkfs needs direct I/O, which the temporary directory may not have.
+loop=$(losetup --find --show disk)
+mkfs.ocfs2 -q -F -M local -b 4096 -J size=4M "$loop" >/dev/null
+losetup --detach "$loop"
 head -c 64K /dev/urandom >data
 
 # The periodic commit, every 5 s by default, would close the window on a slow machine.

@@ -16,6 +16,7 @@ import hashlib
 import os
 import py_compile
 import re
+import shlex
 import shutil
 import subprocess
 import tempfile
@@ -176,6 +177,29 @@ def unpacked(*names: str) -> Path:
             unpack(package, new)
 
     return entry(f"{names[0]}-{digest(package.entry for package in packages)}", make)
+
+
+@functools.cache
+def with_dependencies(suite: str, *names: str) -> Path:
+    """These packages of another release of Debian in one tree, with all that they need, down to the C library."""
+    versions = [candidate(name, suite).entry for name in names]
+
+    def make(new: Path) -> None:
+        (new / "debs" / "partial").mkdir(parents=True)
+        options = ("--download-only", "--yes", "--no-install-recommends", "-o", f"Dir::Cache::archives={new}/debs")
+        _apt("apt-get", *APT, *_index(suite), "-o", "Debug::NoLocking=1", *options, "install", *names)
+        for package in (new / "debs").glob("*.deb"):
+            run("dpkg", "-x", str(package), str(new))
+        shutil.rmtree(new / "debs")
+
+    return entry(f"{suite}-{names[0]}-{digest(versions)}", make)
+
+
+def command_in(tree: Path, name: str) -> str:
+    """The command that runs a program of such a tree with its own libraries."""
+    libraries = tree / "usr/lib/x86_64-linux-gnu"
+    loader = (str(libraries / "ld-linux-x86-64.so.2"), "--library-path", f"{libraries}:{libraries}/ceph")
+    return shlex.join((*loader, str(tree / "usr/bin" / name)))
 
 
 @functools.cache

@@ -103,7 +103,7 @@ class Site(ScsiCluster):
 
 
 @contextmanager
-def site(nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST) -> Iterator[Site]:
+def site(nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST, megabytes: int = 100) -> Iterator[Site]:
     """A cluster as after step 3 of docs/install.md, with blank LUNs and the default time-outs.
 
     Raises:
@@ -111,7 +111,7 @@ def site(nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST) -> Iterator[Si
     """
     storage = Storage()
     packages = tuple(dict.fromkeys((*storage.packages, *PACKAGES, "dmsetup", *cache.lacking("systemd", "udev"))))
-    rig = Rig(nodes, 0, luns, 100, kind="uml", suite=suite, control="nobody", packages=packages, transport="knet")
+    rig = Rig(nodes, 0, luns, megabytes, kind="uml", suite=suite, control="nobody", packages=packages, transport="knet")
     with stock(rig, partial(Site, storage)) as cluster:
         assert isinstance(cluster, Site)
         try:
