@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 
+from libo2cb.fence.proof import ASKABLE
 from ocfs2_controld.core.fencing import NO_HANDOVER
 from ocfs2_controld.core.state import State
 from ocfs2_controld.runtime import handover_file
@@ -44,7 +45,8 @@ def released(release=PREVIOUS):
             del sys.modules[name]
         sys.path.insert(0, tree)
         try:
-            return SimpleNamespace(**{x.rpartition(".")[2]: importlib.import_module(f"{_PACKAGE}.{x}") for x in _USED})
+            used = _USED if release == WITHOUT_SELF_CHECK else (*_USED, "fence.calls")
+            return SimpleNamespace(**{x.rpartition(".")[2]: importlib.import_module(f"{_PACKAGE}.{x}") for x in used})
         finally:
             sys.path.remove(tree)
             for name in loaded():
@@ -78,7 +80,12 @@ class MixedReleases(HealthyNodes):
             return super()._begin(node, settings)
         old = released(self.release)
         inherited = old.fencing.NO_HANDOVER if node.handover is NO_HANDOVER else node.handover
-        return old.controller.begin(replace(self._settings(node, settings), driver=old.driver.DLM), inherited)
+        settings = replace(self._settings(node, settings), driver=old.driver.DLM)
+        if self.uses_reservations(node.number):
+            settings = replace(settings, fence_effect=ASKABLE)
+        if self.release != WITHOUT_SELF_CHECK and (calls := self._running_calls(node)):
+            inherited = replace(inherited, calls=calls)
+        return old.controller.begin(settings, inherited)
 
     def _ocfs2_step(self, state, taken):
         if not _is_old(state):
@@ -91,6 +98,11 @@ class MixedReleases(HealthyNodes):
 
     def _handover_of(self, node):
         return released(self.release).handover.leave(node.ocfs2) if _is_old(node.ocfs2) else super()._handover_of(node)
+
+    def _record_of(self, node):
+        """An earlier release keeps none."""
+        is_old = _is_old(node.ocfs2) or type(node.handover) is not type(NO_HANDOVER)
+        return NO_HANDOVER if is_old else super()._record_of(node)
 
     def _cluster_view(self, state, *keys, now):
         return (released(self.release).view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
@@ -123,7 +135,12 @@ class MixedReleases(HealthyNodes):
             super()._report_ended_calls(number)
 
     def _is_wanted(self, call):
-        return self._lacks_self_check(call.caller.node) or super()._is_wanted(call)
+        state = self.nodes[call.caller.node].ocfs2
+        if not _is_old(state):
+            return super()._is_wanted(call)
+        return self.release == WITHOUT_SELF_CHECK or released(self.release).calls.is_wanted(
+            state, call.action.life, self.now
+        )
 
     def _is_cut_off(self, number):
         """It takes any closed port for its own fence."""
