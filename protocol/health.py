@@ -34,10 +34,13 @@ class Kind(StrEnum):
     REPLAY_STUCK = "replay_stuck"
     SLOT_LOST = "slot_lost"
     JOURNAL_SKIPPED = "journal_skipped"
+    MOUNT_STUCK = "mount_stuck"
 
 
 PATH_FAULTS: Final = frozenset({Kind.DISK_FAILED, Kind.DISK_STALLED, Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
 """Those for which timeouts.stuck can have a node fenced."""
+SYMPTOMS: Final = frozenset({Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK})
+"""Those that a healthy node has too while it waits for a faulty one."""
 
 
 @frozen

@@ -188,6 +188,8 @@ def _kernel_files(root):
         files |= {f"sys/kernel/dlm/{name}/recover_status": "ff", f"sys/kernel/dlm/{name}/recover_nodeid": "0"}
         files |= {f"{gfs2}/id": f"8:{number}", f"{gfs2}/lock_module/block": "0", f"{gfs2}/withdraw": "0"}
         files |= {f"{disk}/stat": "0 " * 17, f"{disk}/inflight": "0 0", f"disk{number}": " " * 4096}
+    mounts = (f"{40 + n} 1 8:{n} / /srv/{name} rw - gfs2 /dev/disk{n} rw\n" for n, name in enumerate(names))
+    files["proc/self/mountinfo"] = "".join(mounts)
     for path, text in files.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_text(text)

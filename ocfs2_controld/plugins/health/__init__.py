@@ -12,6 +12,7 @@ before a join.
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)
     kernel.py    reads the files
+    mounts.py    finds the filesystems, also those that the mount table does not list
     disks.py     probes the disks, through the process probe_helper.py
     ports.py     probes the DLM's port
     joins.py     tests that port before a join
@@ -26,6 +27,7 @@ It shares these problems on a CPG group of its own. problems.py says how long ea
     connection_dead   the DLM's connection retransmits, while the port answers
     node_silent       the port does not answer, and corosync delivers nothing either
     recovery_stuck    the kernel's lock recovery does not finish
+    mount_stuck       a filesystem has its lockspace, and its mount or unmount does not finish
     replay_failed     OCFS2 keeps logging that its replay of a journal has failed
     replay_stuck      a journal replay does not finish
     slot_lost         the daemon keeps a GFS2 volume stopped

@@ -6,6 +6,7 @@ read. Its answers are collected with each sample, so they wake nobody.
 """
 
 import asyncio
+import errno
 import os
 import socket
 import subprocess
@@ -13,7 +14,6 @@ import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from errno import EMFILE, ENFILE, ENOENT, ENOMEM
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -27,8 +27,14 @@ MAX_NEW_READS: Final = 32
 HELPER_SECONDS: Final = 30.0
 """A helper that does not even begin a read for this long is replaced."""
 _COMMAND: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("probe_helper.py")))
-_INCONCLUSIVE: Final = frozenset({ENOENT, EMFILE, ENFILE, ENOMEM})
-"""These errors say nothing about the disk."""
+DISK_ERRORS: Final = frozenset(
+    {
+        *(errno.EIO, errno.ETIMEDOUT, errno.ENOLINK, errno.EREMOTEIO, errno.EBADE, errno.ENODATA, errno.EILSEQ),
+        *(errno.ENXIO, errno.ENODEV, errno.ENOMEDIUM),
+    }
+)
+"""What the block layer makes of a failed read, and of a device that is gone. Any other error, such as EACCES from a
+security module, says nothing about the disk."""
 
 
 @dataclass(slots=True)
@@ -90,12 +96,14 @@ class DiskProber:
         if what == b"began":
             self._reading[int(serial)].thread = int(number)
             return
-        disk, errno = self._reading.pop(int(serial)), int(number)
+        disk, error = self._reading.pop(int(serial)), int(number)
         disk.serial = disk.thread = 0
-        if errno not in _INCONCLUSIVE:
-            disk.error = os.strerror(errno) if errno else ""
-            disk.succeeded += errno == 0
-            disk.failed += errno != 0
+        if error == 0:
+            disk.error = ""
+            disk.succeeded += 1
+        elif error in DISK_ERRORS:
+            disk.error = os.strerror(error)
+            disk.failed += 1
 
     def _start_helper(self) -> socket.socket:
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -15,7 +15,7 @@ from protocol.health import Kind, Problem
 
 FIRST_RELEASE: Final = (0, 3)
 """The first that holds lockspaces. An older one that is reset last starts alone, and skips the journals."""
-_CONSEQUENCES: Final = frozenset({Kind.RECOVERY_STUCK, Kind.REPLAY_STUCK})
+_CONSEQUENCES: Final = frozenset({Kind.RECOVERY_STUCK, Kind.REPLAY_STUCK, Kind.MOUNT_STUCK})
 
 
 def held_lockspaces(problems: Iterable[Problem]) -> set[str]:

@@ -37,7 +37,8 @@ def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tu
             return what, f"{place} cannot be read on {here}: {problem.detail}", repair
         case Kind.DISK_STALLED:
             what = f"disk I/O has stalled on {here}, and any locks that it holds block the other nodes"
-            return what, f"a {problem.detail} on {place} does not complete", repair
+            full = "check that the array or its thin pool is not full; otherwise " if problem.detail == "write" else ""
+            return what, f"a {problem.detail} on {place} does not complete", full + repair
         case Kind.JOURNAL_ABORTED:
             why = f"a write to the journal on {place} has failed; OCFS2 panics {here} at its next change there"
             return f"the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
@@ -65,6 +66,11 @@ def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tu
             why = f'the kernel of {here} has logged "recover_slot jid -2", and further writes can damage the volume'
             do = f"unmount it on all nodes now, then on {here}: fsck.gfs2 {place}"
             return "GFS2 may have skipped a failed node's journal", why, do
+        case Kind.MOUNT_STUCK:
+            what = f"a mount or an unmount does not finish on {here}, and may hold up those of the other nodes"
+            do = f"repair any other fault that status shows for this volume; otherwise see dmesg on {here}, and check"
+            do += f" that its disk accepts writes; if it goes on hanging, {fence}"
+            return what, "the filesystem is in its lockspace, and has been out of service for over a minute", do
         case Kind.RECOVERY_STUCK:
             return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "")
         case Kind.PORT_BLOCKED | Kind.CONNECTION_DEAD | Kind.NODE_SILENT:

@@ -6,7 +6,7 @@ A problem is something that keeps the holder from ever giving it back, or the re
 
 import os
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from enum import Enum
 from typing import Final
@@ -28,6 +28,8 @@ RETRY_SECONDS: Final = 60.0
 """OCFS2 repeats a failed replay at once, and may not log its success. This long without an error counts as that."""
 REPLAY_SECONDS: Final = 300.0
 """No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked."""
+MOUNT_SECONDS: Final = 60.0
+"""For how long a mount or an unmount may hold its lockspace without completing a write."""
 
 
 class Reach(Enum):
@@ -138,12 +140,13 @@ class ProblemFinder:
         before, self._lasted = self._lasted, {}
         found: dict[Hashable, Problem] = {}
         suspicions = (*_of_filesystems(sample, disks), *_of_network(lockspaces, sample, ports))
-        for each in (*suspicions, *_of_recovery(lockspaces, sample), *self._of_replays(now, lockspaces, sample)):
+        suspicions += (*_of_recovery(lockspaces, sample), *self._of_replays(now, lockspaces, sample))
+        for each in (*suspicions, *_of_mounts(lockspaces, sample)):
             # Recovery may ask one node after another, and is stuck all the same.
             subject = each.problem.lockspaces if each.problem.kind is Kind.RECOVERY_STUCK else each.problem.subject
             key = (each.problem.kind, subject, each.progress)
             lasted = self._lasted[key] = before[key] + step if key in before else 0.0
-            if lasted >= each.after:
+            if lasted >= each.after and not _is_explained(each.problem, found.values()):
                 found.setdefault(each.problem.subject, replace(each.problem, seconds=lasted))
         return tuple(found.values())
 
@@ -221,3 +224,17 @@ def _of_recovery(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterato
         elif space and space.start is not None and not recovery.done:
             peer = recovery.asked if recovery.asked in space.peers else 0
             yield _Suspicion(Problem(Kind.RECOVERY_STUCK, (name,), peer), STALL_SECONDS, space.start)
+
+
+def _of_mounts(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
+    """A stopped lockspace holds up its mounts too, but the controller gives the reason for that."""
+    for name in sorted(sample.changing):
+        if name in lockspaces and lockspaces[name].start is not None:
+            filesystem = sample.filesystems.get(name)
+            disk = sample.disks.get(filesystem.device) if filesystem else None
+            yield _Suspicion(Problem(Kind.MOUNT_STUCK, (name,)), MOUNT_SECONDS, disk and disk.writes_done)
+
+
+def _is_explained(problem: Problem, others: Iterable[Problem]) -> bool:
+    """Any other problem of its volume says better why a mount does not finish."""
+    return problem.kind is Kind.MOUNT_STUCK and any(problem.lockspaces[0] in other.lockspaces for other in others)

@@ -42,7 +42,7 @@ class ReplayFailure:
 
 @frozen
 class Filesystem:
-    """A mounted OCFS2 or GFS2.
+    """An OCFS2 or GFS2 that has a lockspace, whether or not the mount table lists it.
 
     Attributes:
         device: "MAJOR:MINOR".
@@ -114,6 +114,7 @@ class Sample:
         aborted: the devices, as "MAJOR:MINOR", whose journal has been aborted since they were mounted.
         replayed: lockspace and journal of each replay that this node has finished since the previous sample.
         waiting: the thread ids of the test reads that wait for I/O, and not just for a processor.
+        changing: the lockspaces of the filesystems whose mount or unmount is under way.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -124,6 +125,7 @@ class Sample:
     aborted: frozenset[str] = frozenset()
     replayed: tuple[tuple[str, int], ...] = ()
     waiting: frozenset[int] = frozenset()
+    changing: frozenset[str] = frozenset()
 
 
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:

@@ -1,7 +1,12 @@
-"""Test reads through the real helper process. Opening a named pipe hangs like a dead disk."""
+"""Test reads through the real helper process. Opening a named pipe hangs like a dead disk.
+
+Opening a socket fails with ENXIO, like a disk that is gone.
+"""
 
 import asyncio
+import errno
 import os
+import stat
 from contextlib import closing, suppress
 
 import psutil
@@ -12,7 +17,13 @@ from ocfs2_controld.plugins.health.disks import DiskProber
 from ocfs2_controld.plugins.health.problems import DiskProbe
 from tests.support.waiting import eventually
 
-FAILED = {DiskProbe(error="Is a directory"), DiskProbe(error="Invalid argument")}
+FAILED = DiskProbe(error="No such device or address")
+
+
+@pytest.fixture
+def gone(tmp_path):
+    os.mknod(tmp_path / "gone", stat.S_IFSOCK | 0o600)
+    return str(tmp_path / "gone")
 
 
 def helpers():
@@ -34,11 +45,11 @@ def play(scenario):
     asyncio.run(run())
 
 
-def test_disks_that_hang_delay_no_other_and_one_helper_serves_all(tmp_path):
+def test_disks_that_hang_delay_no_other_and_one_helper_serves_all(tmp_path, gone):
     paths = {f"hung{n}": str(tmp_path / f"hung{n}") for n in range(3)}
     for path in paths.values():
         os.mkfifo(path)
-    paths |= {"failing": str(tmp_path), "no file": str(tmp_path / "missing")}
+    paths |= {"failing": gone, "no file": str(tmp_path / "missing"), "invalid": str(tmp_path)}
 
     async def scenario(prober):
         for now in (0, 1, 2):
@@ -50,8 +61,8 @@ def test_disks_that_hang_delay_no_other_and_one_helper_serves_all(tmp_path):
                 )
             )
             found = prober.collect()
-            assert found["failing"] in FAILED
-            assert found["no file"] == DiskProbe()
+            assert found["failing"] == FAILED
+            assert found["no file"] == found["invalid"] == DiskProbe()
             (helper,) = helpers()
             assert {found[f"hung{n}"].pending for n in range(3)} < {thread.id for thread in helper.threads()}
             assert helper.num_fds() == 3, "a device is still open"
@@ -60,7 +71,7 @@ def test_disks_that_hang_delay_no_other_and_one_helper_serves_all(tmp_path):
     play(scenario)
 
 
-def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk(tmp_path):
+def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk(tmp_path, gone):
     good = tmp_path / "good"
     good.write_bytes(bytes(4096))
     try:
@@ -69,8 +80,8 @@ def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk
         pytest.skip("this file system has no O_DIRECT")
 
     async def scenario(prober):
-        prober.probe({"disk": str(tmp_path)}, 0, 600)
-        await eventually(lambda: prober.collect()["disk"] in FAILED)
+        prober.probe({"disk": gone}, 0, 600)
+        await eventually(lambda: prober.collect()["disk"] == FAILED)
         prober.probe({"disk": str(good)}, 1, 600)
         await eventually(lambda: prober.collect()["disk"] == DiskProbe())
         assert not helpers()[0].open_files()
@@ -83,10 +94,10 @@ def test_an_error_ends_with_the_next_good_read_and_the_helper_with_the_last_disk
 
 
 @pytest.mark.parametrize("fault", ["kill", "suspend"])
-def test_a_helper_that_dies_or_hangs_is_replaced(tmp_path, fault):
+def test_a_helper_that_dies_or_hangs_is_replaced(gone, fault):
     async def scenario(prober):
-        prober.probe({"first": str(tmp_path)}, 0, 1)
-        await eventually(lambda: prober.collect()["first"] in FAILED)
+        prober.probe({"first": gone}, 0, 1)
+        await eventually(lambda: prober.collect()["first"] == FAILED)
         (helper,) = helpers()
         getattr(helper, fault)()
         clock = iter(range(1, 10**9, int(disks.HELPER_SECONDS) + 1))
@@ -94,10 +105,21 @@ def test_a_helper_that_dies_or_hangs_is_replaced(tmp_path, fault):
             await eventually(lambda: fault == "kill" or helper.status() == psutil.STATUS_STOPPED)
             for _ in range(2):
                 prober.collect()
-                prober.probe({"second": str(tmp_path)}, next(clock), 1)
-            await eventually(lambda: prober.collect()["second"] in FAILED)
+                prober.probe({"second": gone}, next(clock), 1)
+            await eventually(lambda: prober.collect()["second"] == FAILED)
         finally:
             with suppress(psutil.NoSuchProcess):
                 helper.kill()
 
     play(scenario)
+
+
+@pytest.mark.parametrize("name", ["EACCES", "EPERM", "EINVAL", "EBUSY", "ENOMEM", "EIO", "ENOLINK"])
+def test_only_an_error_of_the_disk_counts_against_it(name):
+    prober, disk = DiskProber(), disks._Disk(serial=1)
+    prober._disks["disk"] = prober._reading[1] = disk
+    prober._record(b"1 ended %d" % getattr(errno, name))
+    found = prober.collect()["disk"]
+    assert (bool(found.error), found.failed, found.succeeded) == (
+        (True, 1, 0) if name in ("EIO", "ENOLINK") else (False, 0, 0)
+    )
