@@ -24,7 +24,7 @@ class Cause(StrEnum):
     """A fault for which a node can be fenced."""
 
     DISK = "disk"  # not even reads complete
-    WRITES = "writes"  # reads do
+    WRITES = "writes"  # reads do; only release 0.3.0 reports this, and fences for it
     NETWORK = "network"  # the DLM's port cannot be reached
     CONNECTION = "connection"  # it can, but the DLM's packets are lost
 
@@ -41,7 +41,8 @@ class Path(NamedTuple):
 
     Attributes:
         works: test reads have completed, or probes were answered.
-        writes: writes have completed.
+        writes: writes have completed. Later releases than 0.3.0 leave it empty, so that release cannot fence
+            a node for stalled writes beside them.
         cause: its fault, if it has one.
         fails: the time of that fault.
     """

@@ -24,9 +24,9 @@ from tests.cluster.previous_release import MixedReleases
 from tests.cluster.simulated import OCFS2, uuid
 
 LIMIT = 30.0
-LOST = ("stalls", "fails", "no writes")
-HARMLESS = ("slow", "discards")
-"""What a node's disk can do. A slow one starves the test read, and completes other I/O."""
+LOST = ("stalls", "fails")
+HARMLESS = ("slow", "discards", "no writes")
+"""What a node's disk can do. Only LOST is a reason to fence. A slow disk starves the test read, but not other I/O."""
 UNNOTICED = 7
 """For how many samples a fault or a repair may go unnoticed."""
 

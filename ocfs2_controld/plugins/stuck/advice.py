@@ -1,7 +1,7 @@
 """Where no stuck node is fenced, status says in the remedy what would change that."""
 
 from libo2cb.fence.stuck import fences_members
-from libo2cb.status.schema import Ocfs2Report
+from libo2cb.status.schema import KernelProblem, Ocfs2Report
 from ocfs2_controld.core.plugin import Plugin
 from protocol.health import PATH_FAULTS
 
@@ -14,9 +14,13 @@ class StuckAdvice(Plugin):
         if not report.kernel_problems:
             return report
         also = "" if fences_members(self.context.config.fencing) else " and a fence device"
-        advice = f"with timeouts.stuck{also}, a node that is alone with this fault is fenced automatically"
-        problems = tuple(
-            problem.model_copy(update={"do": f"{problem.do}; {advice}"}) if problem.kind in PATH_FAULTS else problem
-            for problem in report.kernel_problems
-        )
+
+        def advised(problem: KernelProblem) -> KernelProblem:
+            if problem.kind not in PATH_FAULTS:
+                return problem
+            which = "is alone with this fault" if problem.peer else "alone cannot read the disk"
+            advice = f"with timeouts.stuck{also}, a node that {which} is fenced automatically"
+            return problem.model_copy(update={"do": f"{problem.do}; {advice}"})
+
+        problems = tuple(map(advised, report.kernel_problems))
         return report.model_copy(update={"kernel_problems": problems})

@@ -22,9 +22,9 @@ from ocfs2_controld.plugins.stuck import rule
 from ocfs2_controld.plugins.stuck.paths import NETWORK, Details, Paths
 from protocol import stuck
 from protocol.frozen import frozen, replace
-from protocol.health import PATH_FAULTS, Kind
+from protocol.health import PATH_FAULTS, SYMPTOMS
 from protocol.identity import Life
-from protocol.stuck import Barred, Cause, Evidence, Fencing, Message, Proposal
+from protocol.stuck import Barred, Cause, Evidence, Fencing, Message, Proposal, Span
 
 FRESH_SECONDS: Final = 8.0
 """For how long evidence counts, and a proposal waits for its answers. Samples are two seconds apart."""
@@ -73,6 +73,7 @@ class Machine:
         self._daemons: frozenset[int] = frozenset()
         self._evidence: dict[int, Evidence] = {}
         self._received: dict[int, float] = {}
+        self._jams: dict[int, dict[int, Span]] = {}
         self._fault_until = float("-inf")
         self._device_votes: frozenset[int] = frozenset()
         self._last_proposal = ("", 0.0)
@@ -113,7 +114,7 @@ class Machine:
             self._daemons = (
                 frozenset(x.node for x in event.members) if isinstance(event, ChannelMembers) else frozenset()
             )
-            self._evidence, self._received, self._proposed = {}, {}, None
+            self._evidence, self._received, self._jams, self._proposed = {}, {}, {}, None
             return self.members_changed(state)
         if isinstance(event, Delivered):
             return list(self._handle(state, now, event.sender.node, stuck.decode(event.payload)))
@@ -131,7 +132,7 @@ class Machine:
 
     def verdicts(self, state: State, now: float) -> list[rule.Verdict]:
         """What becomes of each node that is singled out."""
-        known = rule.Knowledge(state, now, self.evidence(state, now), self._received, self._device_votes)
+        known = rule.Knowledge(state, now, self.evidence(state, now), self._received, self._device_votes, self._jams)
         return list(rule.verdicts(known))
 
     def evidence(self, state: State, now: float) -> dict[int, Evidence]:
@@ -147,6 +148,7 @@ class Machine:
     def _handle(self, state: State, now: float, sender: int, message: Message | None) -> Iterator[Action]:
         match message:
             case Evidence():
+                self._follow_jams(now, sender, message)
                 self._evidence[sender], self._received[sender] = message, now
                 if message.has_fault:
                     self._fault_until = now + FRESH_SECONDS
@@ -165,6 +167,14 @@ class Machine:
                 yield FencingReadiness("stuck", why, do, may_fence=True)
             case None:  # it may have said that its last evidence no longer holds
                 self._evidence.pop(sender, None)
+                self._jams.pop(sender, None)
+
+    def _follow_jams(self, now: float, sender: int, evidence: Evidence) -> None:
+        """Evidence only says which connections are jammed now, so their time is counted from message to message."""
+        since = {
+            peer: jam.since for peer, jam in self._jams.get(sender, {}).items() if now <= jam.until + FRESH_SECONDS
+        }
+        self._jams[sender] = {peer: Span(since.get(peer, now), now) for peer in evidence.jammed}
 
     def _due_here(self, state: State, now: float, within: float = 0.0) -> rule.Verdict | None:
         due = (x for x in self.verdicts(state, now) if not x.obstacle and x.remaining <= within)
@@ -218,7 +228,7 @@ class Machine:
 
     def _own_evidence(self, state: State, now: float, seen: Observation, details: Details) -> Evidence:
         sample, (proposal, delivered) = seen.sample, self._last_proposal
-        others = (x for x in seen.problems if x.kind not in NETWORK and x.kind is not Kind.RECOVERY_STUCK)
+        others = (x for x in seen.problems if x.kind not in NETWORK and x.kind not in SYMPTOMS)
         stopped = {name for name, local in state.locals.items() if local.region and not local.running}
         return replace(
             self._bare_evidence(state, now),

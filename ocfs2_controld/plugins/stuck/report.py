@@ -6,16 +6,18 @@ from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, Stuc
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.stuck.machine import Machine
 from ocfs2_controld.plugins.stuck.rule import FAULTS
-from protocol.health import PATH_FAULTS
+from protocol.health import PATH_FAULTS, Kind
 
 
 def with_countdown(report: Ocfs2Report, machine: Machine, state: State, now: float) -> Ocfs2Report:
     """Add the nodes that are singled out. A problem that a fence is going to end needs no operator."""
     nodes = tuple(_nodes(machine, state, now))
     doomed = {node.name for node in nodes if node.obstacle is None}
+    freed = {name for node in nodes if node.obstacle is None for name in node.lockspaces}
 
     def shown(problem: KernelProblem) -> KernelProblem:
         ends = problem.kind in PATH_FAULTS and doomed & {problem.node, problem.peer}
+        ends = ends or (problem.kind == Kind.MOUNT_STUCK and freed.intersection(problem.lockspaces))
         return problem.model_copy(update={"needs_operator": False}) if ends else problem
 
     stuck = StuckFencing(nodes=nodes, attempts=machine.attempts)

@@ -52,6 +52,7 @@ class Knowledge:
         evidence: by nodeid, as far as it is fresh.
         received: when each was.
         device_votes: the nodes for which a quorum device votes.
+        jams: by reporting node and peer, for how long their DLM connection has been jammed.
     """
 
     state: State
@@ -59,6 +60,7 @@ class Knowledge:
     evidence: Mapping[int, Evidence]
     received: Mapping[int, float]
     device_votes: frozenset[int]
+    jams: Mapping[int, Mapping[int, Span]]
 
 
 class _Forbidden(Exception):
@@ -87,9 +89,9 @@ class _Case:
 
     def faults(self) -> Iterator[tuple[Cause, tuple[str, ...]]]:
         """Its faults, each with the shared lockspaces that have it."""
-        for cause in (Cause.DISK, Cause.WRITES):
-            if names := tuple(name for name in self._shared if self._disk(self._node, name).cause is cause):
-                yield cause, names
+        # Stalled writes, which a node of release 0.3.0 reports, are no reason: they may come from a full array.
+        if names := tuple(name for name in self._shared if self._disk(self._node, name).cause is Cause.DISK):
+            yield Cause.DISK, names
         # A single broken link may be the fault of either end.
         cuts = [self._cut(survivor) for survivor in self._survivors]
         if len(cuts) > 1 and all(cuts):
@@ -103,7 +105,7 @@ class _Case:
             self._require_rest()
             self._require_quorum()
             healthy = [*self._working_volumes(of_network=of_network), *self._working_links(of_network=of_network)]
-            faults = [self._network_fault()] if of_network else self._disk_faults(cause, lockspaces)
+            faults = self._network_faults() if of_network else self._disk_faults(lockspaces)
             fencer = self._fencer()
         except _Forbidden as obstacle:
             return Verdict(self._node, cause, lockspaces, str(obstacle))
@@ -161,15 +163,15 @@ class _Case:
         if of_network and (alone := set(self._survivors) - {node for node, _ in pairs}):
             raise _Forbidden(f"nothing shows that the network of {self._name(min(alone))} works")
 
-    def _disk_faults(self, cause: Cause, lockspaces: tuple[str, ...]) -> list[Span]:
-        """One volume with full evidence is enough. A full array may serve reads, so stalled writes need writes."""
+    def _disk_faults(self, lockspaces: tuple[str, ...]) -> list[Span]:
+        """One volume with full evidence is enough."""
         found, lacking = [], ""
         for name in lockspaces:
             spans = {self._node: self._disk(self._node, name).fails}
             for node in sorted(self._shared[name]):
-                spans[node] = self._disk(node, name).writes if cause is Cause.WRITES else self._disk(node, name).works
+                spans[node] = self._disk(node, name).works
             try:
-                what = f"has completed no {'writes' if cause is Cause.WRITES else 'I/O'} on that volume lately"
+                what = "has completed no I/O on that volume lately"
                 found.append(_overlap([self._proved(node, span, what) for node, span in spans.items()]))
             except _Forbidden as obstacle:
                 lacking = str(obstacle)
@@ -177,13 +179,15 @@ class _Case:
             raise _Forbidden(lacking)
         return found
 
-    def _network_fault(self) -> Span:
-        """A firewall that drops only new connections fails the probes, while the DLM works."""
-        own = self._evidence[self._node]
-        if not any(node in own.jammed or self._node in self._evidence[node].jammed for node in self._survivors):
+    def _network_faults(self) -> list[Span]:
+        """A firewall that drops only new connections fails the probes, while the DLM works. So one must be jammed."""
+        ends = (pair for survivor in self._survivors for pair in permutations((self._node, survivor)))
+        jams = [jam for node, peer in ends if (jam := self._known.jams.get(node, {}).get(peer))]
+        if not jams:
             raise _Forbidden("no DLM traffic is waiting on its connections")
         cuts = (self._cut(survivor).items() for survivor in self._survivors)
-        return _overlap([min(self._proved(node, path.fails, "has no fault") for node, path in cut) for cut in cuts])
+        spans = [min(self._proved(node, path.fails, "has no fault") for node, path in cut) for cut in cuts]
+        return [_overlap([*spans, jam]) for jam in jams]
 
     def _fencer(self) -> int:
         for node in self._survivors:

@@ -9,6 +9,7 @@ from ocfs2_controld.core.events import FenceStuck, FencingReadiness
 from ocfs2_controld.plugins.health.sample import LockRecovery
 from ocfs2_controld.plugins.stuck import rule
 from protocol.health import Kind, Problem
+from protocol.stuck import Cause, Path, Span
 from tests.cluster.hosts import Method
 from tests.cluster.simulated import OCFS2, uuid
 from tests.cluster.stuck import HARMLESS, LIMIT, LOST
@@ -86,14 +87,37 @@ def test_nobody_is_fenced_if_the_array_stops_for_the_others_just_before_the_time
     assert it.fenced_after(60) == []
 
 
-@pytest.mark.parametrize("later", ["no writes", "stalls"])
-def test_stalled_writes_need_the_writes_of_all_others_even_if_they_block_the_reads_later(later):
+@pytest.mark.parametrize("later", ["no writes", "stalls", "fails"])
+def test_stalled_writes_fence_nobody_even_if_they_block_the_reads_later(later):
+    """As with a full thin pool, on which the others go on overwriting blocks that they have."""
     it = Scene()
-    it.cluster.idle = {2}
     it.on_disk_fault(3, "F", "no writes", EVER)
     it.on_seconds(10.0)
     it.on_disk_fault(3, "F", later, EVER)
-    assert "n2 has completed no writes" in it.obstacle()
+    assert it.fenced_after(150) == []
+
+
+def test_a_lost_disk_counts_again_once_the_writes_have_recovered():
+    it = Scene()
+    it.on_disk_fault(3, "F", "no writes", 20.0)
+    it.on_seconds(30.0)
+    assert it.on_one_node_is_stuck(3, "stalls")
+
+
+def test_the_stalled_writes_that_an_older_node_reports_are_no_reason(monkeypatch):
+    it = Scene()
+    stalled = {uuid("F"): Path(cause=Cause.WRITES, fails=Span(-500.0, 0.0))}
+    monkeypatch.setattr(it.cluster.watchers[3].machine._paths, "disks", lambda *_: stalled)
+    it.on_disk_fault(3, "F", "no writes", EVER)
+    assert it.fenced_after(100) == []
+    assert it.cluster.watchers[1].machine.verdicts(it.cluster.nodes[1].ocfs2, it.cluster.now) == []
+
+
+def test_a_survivor_whose_unmount_waits_for_the_stuck_node_does_not_prevent_the_fence():
+    it = Scene()
+    waits = Problem(Kind.MOUNT_STUCK, (uuid("F"),))
+    it.cluster.tamper = lambda n, seen, details: (replace(seen, problems=seen.problems or (waits,) * (n < 3)), details)
+    assert it.on_one_node_is_stuck(3, "stalls")
 
 
 def test_against_a_lost_disk_reads_are_enough():
@@ -216,6 +240,23 @@ def test_a_firewall_that_lets_the_existing_connections_pass_is_no_reason():
     assert "no DLM traffic is waiting" in it.obstacle()
 
 
+@pytest.mark.parametrize(("outages", "fenced"), [([6.0], []), ([24.0, 24.0, 24.0], []), ([40.0], [3])])
+def test_behind_such_a_firewall_a_connection_must_be_jammed_for_the_whole_time(outages, fenced):
+    it, jammed = Scene(), set()
+    it.cluster.tamper = lambda n, seen, details: (
+        seen,
+        replace(details, flowing=set("123") - (jammed if n == 3 else set())),
+    )
+    it.on_link_fault(3, (1, 2), EVER)
+    assert it.fenced_after(100) == []
+    for seconds in outages:
+        jammed.add("1")
+        it.on_seconds(seconds)
+        jammed.clear()
+        it.on_seconds(4.0)
+    assert it.fenced_after(60) == fenced
+
+
 @pytest.mark.parametrize("n", [1, 2])
 def test_either_of_two_nodes_is_fenced_for_its_disk(n):
     assert Scene(2).on_one_node_is_stuck(n, "stalls")
@@ -301,9 +342,17 @@ def test_a_repair_during_the_first_level_spares_the_node_the_second(seconds, sur
     assert it.cluster.nodes[3].power == survives
 
 
+def wrong_mtu(_, seen, details):
+    """The probes pass on the links that are cut, and the DLM's larger packets are sent again and again."""
+    dead = tuple(replace(problem, kind=Kind.CONNECTION_DEAD) for problem in seen.problems)
+    sample = replace(seen.sample, retransmits={str(problem.peer): int(seen.at) for problem in dead})
+    return replace(seen, sample=sample, problems=dead, reached=frozenset(sample.endpoints.addresses)), details
+
+
 def test_a_fault_that_a_mount_does_not_notice_costs_two_fences_and_no_more():
     it = Scene()
-    it.on_disk_fault(3, "F", "no writes", EVER)
+    it.cluster.tamper = wrong_mtu
+    it.on_link_fault(3, (1, 2), EVER)
     for _ in range(4):
         it.on_seconds(60.0)
         it.on_boot(3)
@@ -312,7 +361,7 @@ def test_a_fault_that_a_mount_does_not_notice_costs_two_fences_and_no_more():
     assert it.fenced_after(400) == [3, 3]
     assert it.cluster.volumes_of(3) == []
     assert "fenced twice" in it.cluster.nodes[3].ocfs2.fencing.join_obstacle.why
-    it.cluster.disk_faults.clear()
+    it.cluster.cuts.clear()
     it.cluster.watch()
     it.on_replace(3, (OCFS2,), 1.0)
     it.on_seconds(10.0)
