@@ -19,7 +19,8 @@ from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import lost_lives
 from ocfs2_controld.fence import handover
-from protocol.frozen import FrozenMap, replace
+from ocfs2_controld.runtime.fenced_boots_file import FencedBootsFile
+from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group.from_json import inheritance_from_json, lives_from_json, machines_from_json
 from protocol.group.to_json import inheritance_to_json, lives_to_json, machines_to_json
 from protocol.identity import Ring
@@ -51,6 +52,8 @@ def encode(notes: Handover, boot: str, epoch: float) -> str:
         "orphans": [[*call, epoch + until] for call, until in notes.orphans.items()],
         "unsure": notes.unsure,
         "unfenced": lives_to_json(sorted(notes.unfenced)),
+        "start_rings": [[fs, ring.sequence, ring.representative] for fs, ring in notes.start_rings.items()],
+        "rebooted": notes.rebooted,
     }
     return json.dumps(content | {name: value for name, value in optional.items() if value})
 
@@ -75,20 +78,29 @@ def decode(content: bytes, boot: str, epoch: float) -> Handover:
             orphans=FrozenMap({(int(by), int(node)): until - epoch for by, node, until in data.get("orphans", [])}),
             unsure=data.get("unsure", False) is not False,
             unfenced=frozenset(lives_from_json(data.get("unfenced", []))),
+            start_rings=FrozenMap({str(fs): Ring(*map(int, it)) for fs, *it in data.get("start_rings", [])}),
+            rebooted=data.get("rebooted") is True,
         )
     except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return NO_HANDOVER
 
 
 class HandoverFile:
-    """Reads the predecessor's file, and keeps it up to date in a thread of its own."""
+    """Reads the predecessor's file, and keeps it up to date in a thread of its own.
 
-    def __init__(self, run_dir: Path, logger: Logger) -> None:
+    Args:
+        state_dir: for the part that outlasts a reboot; the run directory by default, as in a sandbox.
+    """
+
+    def __init__(self, run_dir: Path, logger: Logger, state_dir: Path | None = None) -> None:
         self._path = run_dir / FILE
+        self._fenced_boots = FencedBootsFile(state_dir or run_dir, logger)
         self._logger = logger
         self._worker = Worker("handover")
         self._epoch = 0.0
         self._sources: tuple[object, ...] = ()
+        self._locals: object = None
+        self._start_rings: FrozenMap[str, Ring] = EMPTY
         self._saved = NO_HANDOVER
         self._writing: asyncio.Future[None] | None = None
         self._failed = False
@@ -98,6 +110,9 @@ class HandoverFile:
         self._epoch = epoch
         with suppress(OSError):
             self._saved = decode(await self._worker.do(self._read), self._logger.origin.boot, epoch)
+        recorded = await self._fenced_boots.read()
+        if self._saved == NO_HANDOVER:
+            self._saved = recorded
         with suppress(OSError):
             calls = await self._worker.do(partial(call_lock.targets, self._path.parent))
             self._saved = replace(self._saved, calls=calls)
@@ -110,11 +125,14 @@ class HandoverFile:
     def update(self, state: State) -> None:
         """Write the file if its content has changed. Most steps concern only mounts, and cost next to nothing here."""
         table = state.table
+        if state.locals is not self._locals:
+            self._locals, self._start_rings = state.locals, handover.start_rings(state)
         fences = table and (lost_lives(table), table.fenced, table.unseen)
-        sources = (state.engine, state.channel, state.fencing, state.away, state.clean, fences)
+        sources = (state.engine, state.channel, state.fencing, state.away, state.clean, fences, self._start_rings)
         if sources == self._sources:
             return
         self._sources, notes = sources, handover.leave(state)
+        self._fenced_boots.update(notes)
         if notes != self._saved:
             self._saved = notes
             content = encode(notes, self._logger.origin.boot, self._epoch)
@@ -140,3 +158,4 @@ class HandoverFile:
         if self._writing is not None:
             await asyncio.wait([self._writing], timeout=CLOSE_SECONDS)
         self._worker.close()
+        await self._fenced_boots.close()

@@ -14,6 +14,7 @@ from o2cb_controld import actions as o2do
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call
 from protocol.group import NO_START, StartName
+from protocol.group.features import features_of
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 from tests.cluster.simulated import SimNode, SimulatedCluster, uuid
 from tests.invariants import predicates
@@ -88,7 +89,8 @@ class InvariantCluster(SimulatedCluster):
         if node.writes(fs):
             self._check_stops(node, fs, start)
         for life in members:
-            by = predicates.recovered_by([y for x, f, y in self.recovered if (x, f) == (life, fs)], self.nodes.values())
+            recoverers = [y for x, f, y in self.recovered if (x, f) == (life, fs)]
+            by = predicates.recovered_by(recoverers, self.nodes.values()) or self._remembering(node, recoverers)
             if by is not None and life == me and me in self.falsely_fenced and start < self.made[by, fs]:
                 continue  # a daemon that was paused makes an old START before it reads that its node was fenced
             # With two_node, a node that was falsely declared off can fence its peer as well. Both are excused then.
@@ -97,6 +99,12 @@ class InvariantCluster(SimulatedCluster):
                     f"invariant 9: n{node.number} starts {fs} with {life}, which {by} has recovered"
                 )
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
+
+    def _remembering(self, node: SimNode, recoverers: list[Life]) -> Life | None:
+        """One of these boots whose node has rebooted, and is in this node's view with the record on its disk."""
+        state = node.ocfs2
+        remembers = self.keeps_record and features_of(state.minor).inheritance
+        return next((x for x in recoverers if remembers and x.node in state.present), None)
 
     def may_run_without_quorum(self, node: SimNode) -> bool:
         """The exception to invariant 6: the node would have a majority together with those that left cleanly."""

@@ -177,7 +177,7 @@ class Machines:
         self.pids = 100
         self.connections = 0
         self.manual_fences = False
-        self.hands_over = True
+        self.hands_over = self.keeps_record = True
         self.grace = 30.0
         self.join_delay = 0.0
         self.restart = 0.0
@@ -217,7 +217,9 @@ class Machines:
         node.power = False
         self.fact(number, Engine.DIED, cause="its power is off")
         self.engine.power_off(number, unreceived=tuple(unreceived))
-        self.nodes[number] = SimNode(number, node.name, boots=node.boots, kernel=self.booted)
+        self.nodes[number] = SimNode(
+            number, node.name, boots=node.boots, kernel=self.booted, handover=self._record_of(node)
+        )
 
     def lower_votes(self, number: int) -> bool:
         """An operator lowers the expected votes so that this node's ring has quorum. Return whether it had none."""
@@ -304,6 +306,12 @@ class Machines:
     def _handover_of(self, node: SimNode) -> Handover:
         return handover.leave(node.ocfs2)
 
+    def _record_of(self, node: SimNode) -> Handover:
+        """What the node has on its local disk."""
+        if not self.keeps_record:
+            return NO_HANDOVER
+        return handover.for_next_boot(node.handover if node.ocfs2 is None else self._handover_of(node))
+
     def _found(self, node: SimNode) -> list[ocev.Event]:
         """The kernel state that a starting daemon reads."""
         regions: dict[str, tuple[int, ...]] = {}
@@ -339,7 +347,7 @@ class Machines:
         node = self.nodes[number]
         if node.ocfs2 is not None:
             node.restarted = True
-            node.handover = self._handover_of(node) if self.hands_over else NO_HANDOVER
+            node.handover = self._handover_of(node) if self.hands_over else self._record_of(node)
         node.ocfs2 = None
         self.fact(number, Process.KILLED, daemon=OCFS2)
         node.paused.discard(OCFS2)

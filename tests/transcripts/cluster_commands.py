@@ -74,6 +74,8 @@ class Interpreter:
                 self.settings["careful"] = words == ["careful"]
             case ["no", "handover"]:
                 self.settings["hands_over"] = False
+            case ["no", "record"]:
+                self.settings["keeps_record"] = False
             case ["locks"]:
                 self.settings["shows_locks"] = True
             case ["grace", seconds]:

@@ -7,6 +7,7 @@ beginning with "#" are comments. The invariants are checked at each step, and on
     set grace | join delay | mount seconds | restart | fence delay | call seconds | stagger SECONDS
     set two nodes | set locks          two_node quorum; also show the locks
     set no handover                    a daemon leaves nothing to its successor, as when /run is full
+    set no record                      a node forgets the fenced boots at its reboot, as when /var/lib is full
     set careful | set hasty            perform actions one by one; or a whole step at once (the default)
     set port n3 7778                   n3 uses another port from its next start on
     set version n3 1.1                 ... or claims another version of both protocols

@@ -670,7 +670,7 @@ def test_a_daemon_that_hung_while_the_only_mounted_node_replaced_its_own_can_mou
 
 
 @pytest.mark.parametrize("replaced", [False, True])
-def test_only_a_new_daemon_resets_for_a_peer_that_was_paused_since_before_its_mount(replaced):
+def test_no_daemon_resets_for_a_peer_that_was_paused_since_before_its_mount(replaced):
     it = Cluster(3, Method.SCSI, mounted=[1])
     it.on_suspend(3)
     it.on_mount(2, "F", hold=False)
@@ -681,7 +681,7 @@ def test_only_a_new_daemon_resets_for_a_peer_that_was_paused_since_before_its_mo
     it.on_seconds(50)
     it.on_resume(3, singleton=False)
     it.on_seconds(60)
-    assert it.is_on(2) != replaced
+    assert it.is_on(2)
 
 
 @pytest.mark.parametrize("method", [Method.PORT, Method.SCRIPT, Method.SCSI])

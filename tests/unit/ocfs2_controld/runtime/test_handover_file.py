@@ -10,6 +10,7 @@ import pytest
 from libo2cb.fence import call_lock
 from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
 from ocfs2_controld.fence import handover
+from ocfs2_controld.runtime import fenced_boots_file
 from ocfs2_controld.runtime.handover_file import FILE, HandoverFile, decode, encode
 from protocol.frozen import FrozenMap
 from protocol.group import Inheritance, Machine
@@ -97,3 +98,56 @@ def test_a_file_that_cannot_be_updated_is_removed_and_reported_once(tmp_path):
     assert asyncio.run(write(*changed)) == handover.leave(state)
     assert not (tmp_path / FILE).exists()
     assert len(lines) == 1
+
+
+def test_the_rings_of_the_last_starts_are_handed_over():
+    state = mounted().nodes[1].ocfs2
+    notes = handover.leave(state)
+    assert dict(notes.start_rings) == {fs: local.started.ring for fs, local in state.locals.items()} != {}
+    assert decode(encode(notes, "b", 0.0).encode(), "b", 0.0) == notes
+
+
+RECORD_1 = b"""{"version": 1, "cluster": "demo",
+"fenced": [[[3, "c"], "n3", "10.0.0.3", "9f", ["disk"], false, ["fence_sbd"]]]}"""
+RECORD = Handover("demo", NOTES.machines, fenced_boots=frozenset({Life(3, "c")}), rebooted=True)
+
+
+def run_daemon(run_dir, state_dir, boot, *states):
+    """Return what a daemon inherits, and what it logs."""
+    lines = []
+
+    async def run():
+        file = HandoverFile(run_dir, SimpleNamespace(origin=SimpleNamespace(boot=boot), write=lines.append), state_dir)
+        inherited = await file.read(0.0)
+        for state in states:
+            file.update(state)
+        await file.close()
+        return inherited
+
+    return asyncio.run(run()), lines
+
+
+def knowing(fenced_boots):
+    state = mounted().nodes[1].ocfs2
+    return replace(state, fencing=replace(state.fencing, machines=NOTES.machines, fenced_boots=fenced_boots))
+
+
+def test_fenced_boots_outlast_a_reboot_until_they_are_known_to_have_ended(tmp_path):
+    state_dir = tmp_path / "lib"
+    run_daemon(tmp_path, state_dir, "first", knowing(RECORD.fenced_boots))
+    assert json.loads((state_dir / fenced_boots_file.FILE).read_text()) == json.loads(RECORD_1)
+    assert not run_daemon(tmp_path, state_dir, "first")[0].rebooted, "the handover knows more"
+    assert run_daemon(tmp_path, state_dir, "second", knowing(frozenset()))[0] == RECORD
+    assert run_daemon(tmp_path, state_dir, "third")[0] == NO_HANDOVER
+
+
+@pytest.mark.parametrize("content", [b"", b"[]", b"\xff", RECORD_1[:-9], RECORD_1.replace(b": 1,", b": 2,")])
+def test_a_damaged_record_is_like_none(content):
+    assert fenced_boots_file.decode(content) == NO_HANDOVER
+
+
+def test_a_record_that_cannot_be_written_is_reported_and_costs_no_handover(tmp_path):
+    (tmp_path / "lib").touch()
+    _, lines = run_daemon(tmp_path, tmp_path / "lib", "first", knowing(RECORD.fenced_boots))
+    assert len(lines) == 1
+    assert run_daemon(tmp_path, tmp_path / "lib", "first")[0].fenced_boots == RECORD.fenced_boots
