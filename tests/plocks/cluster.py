@@ -16,7 +16,7 @@ from ocfs2_controld.plugins.plocks.manager import GRANTED, LockManager
 from ocfs2_controld.plugins.plocks.records import CLOSE, LOCK
 from ocfs2_controld.plugins.plocks.table import EntryKind, LockTable
 from protocol.plocks import HEAD, LockRecord, Verb, decode, encode
-from tests.plocks.kernel import FSID, PlockKernel, drain
+from tests.plocks.kernel import FIRST_OFD, FSID, PlockKernel, drain
 
 KILL_POINTS = (0, 1, 2, 3)
 """Where a daemon is killed in a step: before the journal, after it, after its first reply, or before it sends.
@@ -57,14 +57,18 @@ class LockCluster:
         outside: nodes that mount later.
         older: nodes with an OlderManager.
         before: the first calls, without faults or timers: a text like "1:W0 2.3:W1". After a dot is the process.
+        skew: by node, how many seconds its time of day is ahead.
+        ofd: the locks belong to open files, and not to processes.
         faults: how often each of FAULTS may happen.
     """
 
-    def __init__(self, *programs, outside=(), older=(), before="", **faults):
-        self.older = older
+    def __init__(self, *programs, outside=(), older=(), before="", skew=None, ofd=False, **faults):
+        self.older, self.skew = older, skew or {}
         self.nodes = {n: LockNode() for n in range(1, len(programs) + 1)}
         self.todo = {
-            (n, owner): text.split() for n in self.nodes for owner, text in enumerate(programs[n - 1], start=1)
+            (n, owner): text.split()
+            for n in self.nodes
+            for owner, text in enumerate(programs[n - 1], start=FIRST_OFD if ofd else 1)
         }
         self.members = set(self.nodes) - set(outside)
         self.queues = {pair: [] for pair in permutations(self.nodes, 2)}
@@ -108,6 +112,8 @@ class LockCluster:
         for (n, owner), todo in self.todo.items():
             if todo and n in self.members and self.nodes[n].on and not self.nodes[n].kernel.busy(owner):
                 yield "call", n, owner
+        for n, node in self.nodes.items():
+            yield from (("run", n, owner) for owner in sorted({key[0] for key in node.kernel.lagging}))
         if self.isolated:
             yield "heal", self.isolated
 
@@ -125,7 +131,8 @@ class LockCluster:
             ways["leave"] = node.manager and n in self.members and idle
             more += [(name, n) for name, possible in ways.items() if possible]
             waiters = [owner for owner, call in kernel.calls.items() if call.kind in "RW" and not call.cancelled]
-            more += [("signal", n, owner, fatal) for owner in waiters for fatal in (False, True)]
+            kinds = (False, True) if kernel.cancels is None else (not kernel.cancels,)
+            more += [("signal", n, owner, fatal) for owner in waiters for fatal in kinds]
         return due + [move for move in more if self.faults[move[0]]]
 
     def do(self, move):
@@ -156,6 +163,9 @@ class LockCluster:
         if call := node.kernel.call(text[0], owner, int(start), int(end or start), int(number or 0)):
             call.certain_conflicts = _conflicts(n, owner, call, self._held()) if call.kind == "g" else set()
 
+    def _run(self, _n, node, owner):
+        node.kernel.run(owner)
+
     def _signal(self, _n, node, owner, fatal):
         (node.kernel.kill_waiter if fatal else node.kernel.interrupt)(owner)
 
@@ -166,7 +176,7 @@ class LockCluster:
         served = node.manager.try_fast_path(raw, node.now)
         node.journal.append((EntryKind.DONE if served == GRANTED and point != 0 else EntryKind.READ, 0, raw))
         if not served:
-            drain(node.manager.handle_request(raw, node.now))
+            drain(node.manager.handle_request(raw, node.now), node.kernel)
         elif served == GRANTED and not raw[15] & CLOSE:
             node.manager.table.writes.append([raw])
         if served and point in (2, 3):
@@ -183,23 +193,24 @@ class LockCluster:
             drain(
                 node.manager.handle_members(
                     ChannelMembers(_daemons(node), change * came, change * (not came)), node.now
-                )
+                ),
+                node.kernel,
             )
         elif rest := node.manager.try_fast_message(sender, *encode([LockRecord(*word) for word in what])):
             words = decode(rest)
             while node.kernel.unread and any(word.verb == Verb.ASK and not word.wait for word in words):
                 self._act(n, node)
                 self._read(n, node)
-            drain(node.manager.handle_message(sender, words, node.now))
+            drain(node.manager.handle_message(sender, words, node.now), node.kernel)
         self._act(n, node, point)
 
     def _tick(self, n, node):
         node.now += TURN
-        drain(node.manager.tick(node.now))
+        drain(node.manager.tick(node.now), node.kernel)
         self._act(n, node)
 
     def _sweep(self, n, node):
-        drain(node.manager.check_lanes(node.now))
+        drain(node.manager.check_lanes(node.now), node.kernel)
         self._act(n, node)
 
     def _look(self, n, node):
@@ -208,11 +219,13 @@ class LockCluster:
         drain(
             node.manager.set_groups(
                 {FSID: tuple(sorted(self.members - {n}))} if n in self.members else outside, node.now
-            )
+            ),
+            node.kernel,
         )
         self._act(n, node)
 
     def _start(self, n, node, point=None):
+        node.kernel.lagging = set()  # a restart takes far longer than a process needs to return from its call
         table = LockTable()
         drain(table.replay(node.journal))
         while table.writes:
@@ -222,8 +235,11 @@ class LockCluster:
         drain(table.renumber())
         node.starts += 1
         kind = OlderManager if n in self.older else LockManager
-        node.manager, node.informed = kind(table, n, SERIALS | n << 32 | node.starts << 24), False
-        drain(node.manager.resume(node.now))
+        node.manager, node.informed = (
+            kind(table, n, SERIALS | n << 32 | node.starts << 24, epoch=self.skew.get(n, 0.0)),
+            False,
+        )
+        drain(node.manager.resume(node.now), node.kernel)
         self._act(n, node, point)
 
     def _act(self, n, node, point=None):
@@ -261,7 +277,8 @@ class LockCluster:
         drain(
             node.manager.handle_members(
                 ChannelMembers(_daemons(node), ((ChannelMember(n, 1), Reason.JOIN),), ()), node.now
-            )
+            ),
+            node.kernel,
         )
         self._act(n, node)
 
@@ -286,7 +303,7 @@ class LockCluster:
 
     def _ring(self, n, node):
         """The daemon learns of a new ring, which changes nothing else."""
-        drain(node.manager.resync(node.now))
+        drain(node.manager.resync(node.now), node.kernel)
         self._act(n, node)
 
     def _boot(self, _n, node):
@@ -334,6 +351,7 @@ class LockCluster:
         maybe = held + [
             (n, *key, mode) for n, node in self.nodes.items() for key, mode in node.kernel.releasing.items()
         ]
+        maybe += [(n, *key, True) for n, node in self.nodes.items() for key in node.kernel.lagging]
         maybe += [(n, o, c.number, cell, c.exclusive) for n, o, c in calls if c.kind in "rwRW" for cell in c.cells]
         for n, owner, call in calls:
             if call.kind in "rwg":
@@ -382,6 +400,7 @@ class LockCluster:
             assert all(raw[14] for raw in node.kernel.read), "a call that must not wait is never answered"
             for owner, call in node.kernel.calls.items():
                 assert _conflicts(n, owner, call, held), "a lost waiter"
+                assert not node.kernel.is_deadlocked(owner), "a deadlock within a node is not reported"
             assert node.manager.table.count_undecided() == len(node.kernel.calls), "a waiter belongs to no process"
             for number, locks in node.manager.table.locks.get(FSID, {}).items():
                 recorded |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}

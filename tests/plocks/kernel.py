@@ -1,26 +1,50 @@
 """A model of the kernel's side of /dev/dlm_plock. It tracks, byte by byte, what each process believes it holds."""
 
 import errno
+import sys
 from dataclasses import dataclass, field
 
-from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, GET, LOCK, RECORD, REQUEST, UNLOCK, VERSION
+from ocfs2_controld.plugins.plocks.questions import IsSignalled, KernelLock
+from ocfs2_controld.plugins.plocks.records import (
+    CANCEL,
+    CLOSE,
+    ERESTARTSYS,
+    GET,
+    LOCK,
+    RECORD,
+    REQUEST,
+    UNLOCK,
+    VERSION,
+)
 from protocol.plocks import LAST_BYTE
 
 FSID = 7
-_OPERATIONS = {"r": LOCK, "w": LOCK, "R": LOCK, "W": LOCK, "u": UNLOCK, "c": UNLOCK, "g": GET}
+_OPERATIONS = {"r": LOCK, "w": LOCK, "R": LOCK, "W": LOCK, "u": UNLOCK, "c": UNLOCK, "g": GET, "C": LOCK}
+CHILD = 100
+"""Added to an owner, the pid of a child that shares its open file."""
+FIRST_OFD = 10
+"""Owners from this one on are open files. The others are processes."""
 
 
-def drain(steps):
-    """Run sliced work to completion, and return the number of slices."""
-    return sum(1 for _ in steps)
+def drain(steps, kernel=None):
+    """Run sliced work to completion, and return the number of slices. Without a kernel no question is answered."""
+    count = 0
+    for question in steps:
+        count += 1
+        if question is not None and kernel is not None:
+            question.answer = kernel.answer(question)
+    return count
 
 
 def record(kind, owner, start=0, end=0, number=0, *, fsid=FSID):
-    """A request. r, w: F_SETLK; R, W: F_SETLKW; u: unlock; c: close; g: F_GETLK for writing. The pid is the owner."""
+    """A request. r, w: F_SETLK; R, W: F_SETLKW; u: unlock; c: close; g: F_GETLK for writing. The pid is the owner.
+
+    C is an F_SETLKW for writing, by a child of the owner.
+    """
     if kind == "c":
         start, end = 0, LAST_BYTE
-    how = (_OPERATIONS[kind], kind in "wWg", kind in "RW", CLOSE * (kind == "c"))
-    return RECORD.pack(*VERSION, *how, owner, 0, 0, fsid, number, start, end, owner)
+    how = (_OPERATIONS[kind], kind in "wWgC", kind in "RWC", CLOSE * (kind == "c"))
+    return RECORD.pack(*VERSION, *how, owner + CHILD * (kind == "C"), 0, 0, fsid, number, start, end, owner)
 
 
 @dataclass
@@ -46,14 +70,49 @@ class PlockKernel:
     Attributes:
         holds: (owner, file, byte) to whether it is for writing: from the return of a lock to the call that ends it.
         releasing: the same, for what a call in progress is giving up.
+        lagging: the write locks that the kernel still lists, because their process has not run since its downgrade.
+        cancels: whether it is a kernel that cancels a wait; None until a signal has decided that.
+        errors: each owner and error with which a wait has ended.
     """
 
     def __init__(self):
         self.unread, self.read = [], []
         self.calls, self.holds, self.releasing = {}, {}, {}
+        self.lagging, self.cancels, self.errors = set(), None, []
 
     def busy(self, owner):
+        if any(key[0] == owner for key in self.lagging):
+            return True
         return owner in self.calls or any(r[12] == CANCEL and _owner(r) == owner for r in self.unread + self.read)
+
+    def run(self, owner):
+        """Let a process return from its downgrade."""
+        self.lagging = {key for key in self.lagging if key[0] != owner}
+
+    def listed(self):
+        """The kernel's own list, like `holds`. An unlock leaves it at once, and a downgrade only when it returns."""
+        downgrades = {key: mode for key, mode in self.releasing.items() if self.calls[key[0]].kind != "u"}
+        return self.holds | downgrades | dict.fromkeys(self.lagging, True)
+
+    def answer(self, question):
+        if isinstance(question, IsSignalled):
+            return True
+        found = {file: [] for file in question.files}
+        for (owner, number, cell), mode in self.listed().items():
+            is_ofd = owner >= FIRST_OFD
+            found.get((FSID, number), []).append(KernelLock(cell, cell, mode, -1 if is_ofd else owner, is_ofd))
+        return found
+
+    def is_deadlocked(self, owner):
+        """Whether a process waits for itself, through other processes of this node."""
+        listed, reached, todo = self.listed(), set(), [owner]
+        while todo:
+            if (call := self.calls.get(waiter := todo.pop())) and call.kind in "RW" and waiter < FIRST_OFD:
+                keys = (key for key, mode in listed.items() if key[0] != waiter and (mode or call.exclusive))
+                holders = {key[0] for key in keys if key[1] == call.number and key[2] in call.cells}
+                todo += holders - reached
+                reached |= holders
+        return owner in reached
 
     def call(self, kind, owner, start=0, end=0, number=0):
         raw = record(kind, owner, start, end, number)
@@ -61,7 +120,7 @@ class PlockKernel:
         if kind == "c":
             self.holds = {key: mode for key, mode in self.holds.items() if key[:2] != (owner, number)}
             return None
-        call = self.calls[owner] = Fcntl(kind, number, tuple(range(start, end + 1)), raw)
+        call = self.calls[owner] = Fcntl(kind.replace("C", "W"), number, tuple(range(start, end + 1)), raw)
         for key in [(owner, number, cell) for cell in call.cells]:
             if key in self.holds and kind in "urR":
                 self.releasing[key] = self.holds.pop(key)
@@ -70,16 +129,20 @@ class PlockKernel:
         return call
 
     def kill_waiter(self, owner):
-        """End a wait as Linux 6.1 does."""
-        call = self.calls[owner]
+        """End a wait as Linux 6.1 does. The locks of a file that a parent has open too stay."""
+        call, self.cancels = self.calls[owner], False
         (self.unread if call.raw in self.unread else self.read).remove(call.raw)
         self._returned(owner, done=False)
-        self.call("c", owner, number=call.number)
+        if (pid := REQUEST.unpack(call.raw)[4]) == owner:
+            self.call("c", owner, number=call.number)
+        else:
+            close = record("c", owner, number=call.number)
+            self.unread.append(close[:16] + pid.to_bytes(4, sys.byteorder) + close[20:])
 
     def interrupt(self, owner):
         """End a wait as Linux 6.12 does."""
         call = self.calls[owner]
-        call.cancelled = True
+        call.cancelled = self.cancels = True
         self.unread.append(call.raw[:12] + bytes((CANCEL, call.exclusive, 0)) + call.raw[15:])
 
     def take(self):
@@ -100,16 +163,23 @@ class PlockKernel:
         if raw[12] == CANCEL:
             assert (result == 0) == (owner in self.calls), "a waiter is both granted and cancelled, or neither"
             if result == 0:
+                self.errors.append((owner, errno.EINTR))
                 self.read.remove(self.calls[owner].raw)
                 self._returned(owner, done=False)
             return
         call = self.calls[owner]
-        if result:
+        if result in (-ERESTARTSYS, -errno.EDEADLK):
+            assert call.cancelled if result == -ERESTARTSYS else self.is_deadlocked(owner), f"answered {result}"
+            self.errors.append((owner, -result))
+        elif result:
             assert result == {"g": 1, "r": -errno.EAGAIN, "w": -errno.EAGAIN}.get(call.kind), f"answered {result}"
             assert call.may_conflict, "refused without a conflicting lock"
         elif call.kind == "g":
             assert not call.certain_conflicts, "F_GETLK has missed a lock"
         elif call.kind != "u":
+            still_written = {key[1:] for key in self.lagging} & {(number, cell) for cell in call.cells}
+            assert wait or not still_written, "the kernel cannot list this lock, and will never unlock it"
+            self.lagging |= {key for key, mode in self.releasing.items() if key[0] == owner and mode}
             self.holds.update({(owner, number, cell): call.exclusive for cell in call.cells})
         self._returned(owner, done=not result)
 

@@ -22,6 +22,10 @@ SHORT = {
     "readers upgrade": partial(LockCluster, ["r0 W0"], ["r0 g0 c"]),
     "a signal": partial(LockCluster, ["w0 u0"], ["W0"], signal=1),
     "a kill, one node": partial(LockCluster, ["w0 u0", "W0", "w0"], kill=1),
+    "a reader polls beside a downgrade": partial(LockCluster, ["w0 r0 u0", "r0 r0 c"]),
+    "a killed child shares its parent's file": partial(LockCluster, ["w5 C0", "w0 u0 w5"], ofd=True, signal=1),
+    "a deadlock within a node": partial(LockCluster, ["r0 W0 c", "r0 W0 c"], signal=1),
+    "open files never deadlock": partial(LockCluster, ["r0 W0", "r0 W0"], ofd=True),
     "a reserved range": partial(LockCluster, ["W0"], [], before=f"{CHASING} 2:W1 2:u0"),
 }
 _APART = "1:W0 2:W1"
@@ -55,6 +59,9 @@ SCENARIOS = (
     SHORT
     | LANES
     | {
+        "a reader waits for a downgrade": partial(LockCluster, ["w0 r0", "R0"]),
+        "a downgrade and a kill": partial(LockCluster, ["w0 r0", "r0"], kill=1),
+        "a deadlock through two files": partial(LockCluster, ["w0 W0@1 c c@1", "w0@1 W0 c c@1", "W0 c"]),
         "turns": partial(LockCluster, ["W0 u0 W0 u0"], ["W0 u0 W0 c"]),
         "hand over hand": partial(LockCluster, ["W0 W1 u0 W2 c"], ["W1 W2 u1 c"]),
         "two kills and a signal, one node": partial(LockCluster, ["w0 u0", "W0 c"], kill=2, signal=1),
@@ -112,7 +119,10 @@ def simulate(seed):
         programs, before = _chasers(rng)
         outside = (len(programs),) if outside and len(programs) > len(before.split()) else ()
         rare = dict.fromkeys(FAULTS, 0.001) | {"sweep": rng.choice((0.001, 0.1))}
-    cluster = LockCluster(*programs, outside=outside, older=rng.choice(((), (), (), (2,))), before=before, **faults)
+    skew = {n: rng.choice((0.0, 0.0, 0.02, 86400.0)) for n in range(1, len(programs) + 1)}
+    cluster = LockCluster(
+        *programs, outside=outside, older=rng.choice(((), (), (), (2,))), before=before, skew=skew, **faults
+    )
     weights, history = {}, []
     with (
         patch.object(manager, "IDLE_FILES", rng.choice((0, 9))),

@@ -8,6 +8,7 @@ from graphlib import CycleError
 import pytest
 
 from ocfs2_controld.plugins.plocks.file import LockedFile
+from ocfs2_controld.plugins.plocks.interruptions import Interruptions
 from ocfs2_controld.plugins.plocks.lane import Lane
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.peers import Peers
@@ -27,7 +28,18 @@ BREAKS = {
     "rights outlive a leave": (LockManager, "set_groups", "file.rights.pop(node, None)", "pass"),
     "a cut is a daemon's end": (LockManager, "handle_members", "Reason.LEAVE", "Reason.NODEDOWN"),
     "nobody asks a new daemon": (LockManager, "_void_asks", "file.withdraw(ours, asked)", "pass"),
-    "a close leaves the waiter": (LockManager, "_release", "if r.flags & CLOSE else ()", "if False else ()"),
+    "a close leaves the waiter": (Interruptions, "close", "if waiter.pid == r.pid", "if False"),
+    "a killed child ends its parent's locks": (Interruptions, "close", "if question.answer and", "if False and"),
+    "a killed child's unread request is not suspected": (LockManager, "try_fast_path", "if flags and", "if False and"),
+    "a child keeps what it got as it died": (
+        LockedFile,
+        "unlock_all_but",
+        "self.locks.unlock(owner, start, end)",
+        "pass",
+    ),
+    "a reader overtakes a downgrade": (LockedFile, "_serve_local", "if self.downgraders and", "if False and"),
+    "a restart forgets a downgrade": (LockManager, "resume", "self.table.replayed):", "()):"),
+    "no deadlock is found": (LockManager, "_serve", "len(self.table.waiters) > 1", "False"),
     "an absent daemon has no locks": (Peers, "is_exempt", " and number not in uses.numbers", ""),
     "old answers are written again": (LockTable, "replay", "self.writes.clear()", "pass"),
     "a lane takes over a reader": (Lane, "fits", "r.exclusive and ", ""),
@@ -61,7 +73,15 @@ BREAKS = {
         "extend([[other.reply] for",
     ),
 }
+CHILD = "a killed child shares its parent's file"
 RARE = {
+    "a killed child ends its parent's locks": CHILD,
+    "a killed child's unread request is not suspected": CHILD,
+    "a child keeps what it got as it died": CHILD,
+    "a reader overtakes a downgrade": "a reader polls beside a downgrade",
+    "a downgrade wakes nobody": "a reader waits for a downgrade",
+    "a restart forgets a downgrade": "a downgrade and a kill",
+    "no deadlock is found": "a deadlock within a node",
     "rights outlive a leave": "a leave",
     "answers are written one by one": "a kill, two answers",
     "a lane takes over a reader": "a remote reader beside a lane",

@@ -1,7 +1,7 @@
 """One file: decides its waiting requests, local and remote, and keeps this node's rights on it. No I/O."""
 
 import errno
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 from math import inf
 from typing import Final
 
@@ -9,6 +9,7 @@ from ocfs2_controld.plugins.plocks import spans
 from ocfs2_controld.plugins.plocks.held import REMOTE, HeldLock
 from ocfs2_controld.plugins.plocks.outbox import Outbox
 from ocfs2_controld.plugins.plocks.peers import Peers
+from ocfs2_controld.plugins.plocks.questions import KernelLock, ListLocks
 from ocfs2_controld.plugins.plocks.records import GET, LOCK, LocalRequest, RemoteRequest, Steps
 from ocfs2_controld.plugins.plocks.spans import Spans
 from ocfs2_controld.plugins.plocks.table import LockTable
@@ -42,11 +43,12 @@ class LockedFile:
         relocking: the last request followed an unlock within GAP.
         asked: another node had to give a range since the last request.
         turn_end: when our turn ends; 0 while none has begun.
+        downgraders: the owners whose last request has turned a write lock into a read lock.
     """
 
     __slots__ = (
-        "_out", "_peers", "_table", "asked", "last_range", "locks", "number", "queue", "released_at", "relocking",
-        "rights", "turn_end",
+        "_out", "_peers", "_table", "asked", "downgraders", "last_range", "locks", "number", "queue", "released_at",
+        "relocking", "rights", "turn_end",
     )  # fmt: skip
 
     def __init__(self, number: int, peers: Peers, table: LockTable, out: Outbox) -> None:
@@ -59,6 +61,7 @@ class LockedFile:
         self.released_at = -inf
         self.relocking = self.asked = False
         self.turn_end = 0.0
+        self.downgraders: tuple[int, ...] = ()
 
     @property
     def has_waiters(self) -> bool:
@@ -68,6 +71,15 @@ class LockedFile:
     def record_request(self, start: int, end: int, now: float, asked: bool = False) -> None:
         """Remember what a local process asks for, and how soon after the last unlock."""
         self.last_range, self.relocking, self.asked = (start, end), now - self.released_at < GAP, asked
+
+    def record_read_lock(self, owner: int, start: int, end: int) -> None:
+        """Notice a downgrade. Call this before the lock is set."""
+        if (held := self.locks.owners.get(owner)) and held[1] and spans.first(held[1], start, end):
+            self.downgraders += (owner,)
+
+    def owner_has_run(self, owner: int) -> None:
+        """The kernel lists what this owner was last granted."""
+        self.downgraders = tuple(other for other in self.downgraders if other != owner)
 
     def missing_rights(self, start: int, end: int, exclusive: bool) -> list[int] | None:
         """Return the nodes that have yet to allow this lock, or None while the members are not known."""
@@ -137,6 +149,30 @@ class LockedFile:
         if held:
             yield from self.queue.released(held, request.start, request.end, self.locks)
 
+    def listed_ranges(self, owner: int, listed: list[KernelLock]) -> Spans:
+        """Return those of an owner's ranges that the kernel lists.
+
+        Its list names no owners. A lock there is this owner's if the others are too few to account for all of them.
+        """
+        found: Spans = []
+        for lock in listed:
+            for first, last in spans.each(self.locks.held_by(owner, lock.start, lock.end)):
+                start, end = max(first, lock.start), min(last, lock.end)
+                others = sum(bool(self.locks.held_by(x, start, start)) for x in self.locks.owners if x != owner)
+                if not others or sum(each.overlaps(start, start) for each in listed) > others:
+                    spans.add(found, start, end)
+        return found
+
+    def unlock_all_but(self, owner: int, kept: Spans) -> Steps:
+        """Release the rest of an owner's locks, without a journal entry."""
+        gaps = [0, LAST_BYTE + 1]
+        for start, end in spans.each(kept):
+            spans.remove(gaps, start, end)
+        for start, end in spans.each(gaps):
+            if held := self.locks.held_by(owner, start, end):
+                self.locks.unlock(owner, start, end)
+                yield from self.queue.released(held, start, end, self.locks)
+
     def withdraw(self, request: LocalRequest, node: int) -> None:
         """Cancel a request's ASK to a node. The node is asked again if that is still needed."""
         if node in request.asked:
@@ -178,8 +214,8 @@ class LockedFile:
                 if key is not None:
                     queue.wake(key, self.locks)
                 yield
-        # An F_SETLK that is served within a turn does not restart the turn.
-        if not queue.remote or (gave and now >= self.turn_end):
+        # An F_SETLK that is served within a turn does not restart it, nor does a waiter that a signal makes ask again.
+        if (not queue.remote and now >= self.turn_end + TURN) or (gave and now >= self.turn_end):
             self.turn_end = 0.0
         if not self.has_waiters:
             self.queue = _NO_WAITERS
@@ -196,6 +232,11 @@ class LockedFile:
             else:
                 self._refuse(r, local_node, holder)
         elif (missing := self.missing_rights(r.start, r.end, r.exclusive)) == []:
+            if r.operation == LOCK and not r.exclusive:
+                if self.downgraders and not r.wait and (yield from self._is_still_written(r)):
+                    self._refuse(r, local_node, r.lock)
+                    return
+                self.record_read_lock(r.owner, r.start, r.end)
             may_downgrade = self.queue.parked and r.operation == LOCK and not r.exclusive
             held = self.locks.held_by(r.owner, r.start, r.end) if may_downgrade else None
             yield from self.finish(r, r.raw)
@@ -205,6 +246,24 @@ class LockedFile:
             for node in missing:
                 if node not in r.asked:
                     self._ask(r, node, now)
+
+    def _is_still_written(self, r: LocalRequest) -> Generator[ListLocks, None, bool]:
+        """Whether the kernel still lists a write lock there, because the process that has downgraded it has not run.
+
+        If this F_SETLK were granted now, the kernel would fail to list it, and let the call succeed all the same. It
+        sends no unlock for what it does not list, so the lock would outlive its process. An F_SETLKW waits there.
+        """
+        owners = [x for x in self.downgraders if x != r.owner and self.locks.held_by(x, r.start, r.end)]
+        if not owners:
+            return False
+        pids = frozenset(self.locks.owners[owner][2] for owner in owners)
+        yield (question := ListLocks(frozenset({(r.fsid, self.number)}), pids))
+        written = [lock for lock in question.answer[r.fsid, self.number] if lock.exclusive] if question.answer else []
+        for owner in owners:
+            if not any(spans.first(self.locks.owners[owner][0], lock.start, lock.end) for lock in written):
+                self.owner_has_run(owner)
+        inside = [(max(r.start, lock.start), min(r.end, lock.end)) for lock in written if lock.overlaps(r.start, r.end)]
+        return any(self.locks.held_by(owner, start, end) for owner in owners for start, end in inside)
 
     def _serve_remote(self, r: RemoteRequest, now: float) -> bool:
         """Return whether the range was given."""

@@ -18,6 +18,8 @@ MAX_UNINDEXED: Final = 16
 """Owners of a file from which on the interval tree pays off."""
 MAX_INDEXED: Final = 128
 """Ranges of one owner in the interval tree."""
+MAX_COMPARED: Final = 16
+"""Owners of a file that the search for a deadlock visits one by one."""
 REMOTE: Final = -1
 """Stands for any owner on another node."""
 
@@ -70,6 +72,16 @@ class FileLocks:
                 if found := (min(read, written) if read and written else read or written):
                     return HeldLock(*found, found is written, pid, other)
         return None
+
+    def conflicts(self, owner: int, start: int, end: int, exclusive: bool) -> Iterator[HeldLock]:
+        """Return a conflicting lock of each other owner. Of very many owners, return only one."""
+        if len(self.owners) > MAX_COMPARED:
+            yield from filter(None, (self.conflict(owner, start, end, exclusive),))
+            return
+        for other, (reads, writes, pid, _) in self.owners.items():
+            written = spans.first(writes, start, end)
+            if other != owner and (found := written or (exclusive and spans.first(reads, start, end))):
+                yield HeldLock(*found, found is written, pid, other)
 
     def is_locked(self, start: int, end: int) -> bool:
         """Return whether any lock overlaps a range."""

@@ -2,10 +2,11 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from time import monotonic
 from typing import Final
 
+from ocfs2_controld.plugins.plocks.questions import Question
 from ocfs2_controld.plugins.plocks.records import Steps
 
 SLICE: Final = 0.001
@@ -23,10 +24,18 @@ class JobQueue:
     Args:
         in_recovery: returns whether the daemon has more urgent work.
         on_error: takes the exception of a job. No job runs after it.
+        consult: answers a job's question. No job runs meanwhile.
     """
 
-    def __init__(self, in_recovery: Callable[[], bool], on_error: Callable[[Exception], None]) -> None:
+    def __init__(
+        self,
+        in_recovery: Callable[[], bool],
+        on_error: Callable[[Exception], None],
+        consult: Callable[[Question], Coroutine[None, None, None]] | None = None,
+    ) -> None:
         self._in_recovery, self._on_error = in_recovery, on_error
+        self._consult = consult
+        self._consulting: asyncio.Task[None] | None = None
         self._jobs: deque[Steps] = deque()
         self._worked = 0.0  # seconds since the last pause
         self._timer: asyncio.TimerHandle | None = None
@@ -60,12 +69,18 @@ class JobQueue:
         self._jobs.clear()
         if self._timer:
             self._timer.cancel()
+        if self._consulting:
+            self._consulting.cancel()
 
     def _run(self) -> None:
         jobs, steps, last = self._jobs, 0, 0.0
         try:
             while jobs:
-                for _ in jobs[0]:
+                for question in jobs[0]:
+                    if question is not None and self._consult:
+                        self._consulting = asyncio.create_task(self._consult(question), name="POSIX locks")
+                        self._consulting.add_done_callback(self._consulted)
+                        return
                     steps += 1
                     if steps >= _UNTIMED_STEPS:
                         now = monotonic()
@@ -76,6 +91,12 @@ class JobQueue:
                 jobs.popleft()
         except Exception as error:  # noqa: BLE001 (handed on)
             self.fail(error)
+
+    def _consulted(self, task: "asyncio.Task[None]") -> None:
+        self._consulting = None
+        if not task.cancelled() and isinstance(error := task.exception(), Exception):
+            self.fail(error)
+        self._run()
 
     def _pause(self) -> None:
         self._worked = 0.0

@@ -20,11 +20,22 @@ from operator import attrgetter
 from typing import Final
 
 from libo2cb.engine.port import ChannelMembers, Reason
+from ocfs2_controld.plugins.plocks.deadlocks import closes_cycle
 from ocfs2_controld.plugins.plocks.file import LockedFile
+from ocfs2_controld.plugins.plocks.interruptions import Interruptions
 from ocfs2_controld.plugins.plocks.lane import Lane
 from ocfs2_controld.plugins.plocks.outbox import Outbox
 from ocfs2_controld.plugins.plocks.peers import Peers
-from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, GET, LOCK, REQUEST, UNLOCK, LocalRequest, Steps
+from ocfs2_controld.plugins.plocks.records import (
+    CANCEL,
+    CLOSE,
+    GET,
+    LOCK,
+    REQUEST,
+    UNLOCK,
+    LocalRequest,
+    Steps,
+)
 from ocfs2_controld.plugins.plocks.table import LockTable
 from protocol.plocks import ALL_NODES, HEAD, LAST_BYTE, RECORD_SIZE, LockRecord, Verb, unpack_record
 
@@ -33,6 +44,8 @@ IDLE_FILES: Final = 4096
 DECLINED, GRANTED, WAITING = 0, 1, 2
 """The results of `try_fast_path`. Plain numbers, because looking up a member of an enum is slow."""
 _MAX_FAST_MESSAGE: Final = len(HEAD) + 32 * RECORD_SIZE  # the fast path cannot yield
+_TICKS: Final = 1_000_000
+"""Of Outbox.clock in a second."""
 _ASK, _GIVE = Verb.ASK.value, Verb.GIVE.value
 _FILE_VERBS: Final = frozenset({Verb.ASK, Verb.GIVE, Verb.BUSY, Verb.DROP})
 
@@ -58,22 +71,28 @@ class LockManager:
         table: what the previous daemon has left. Call `resume` first.
         serial: see Outbox.
         refusing: fail every lock request with ENOLCK. Unlocks and other nodes are served as usual.
+        epoch: the time of day at which `now` was 0. It only orders the waiters of different nodes.
 
     Attributes:
         volumes: by fsid.
         turns: the files in a turn. While there are any, `tick` is due after each GAP.
         lanes: by fsid and file. While there are any, `check_lanes` is due after each `lane.CHECK_INTERVAL`.
+        interruptions: handles signals, and knows how the kernel reports them.
         needs_snapshot: the table has changed without journal entries. Nothing may be read before a snapshot is stored.
     """
 
-    def __init__(self, table: LockTable, local_node: int, serial: int, *, refusing: bool = False) -> None:
+    def __init__(
+        self, table: LockTable, local_node: int, serial: int, *, refusing: bool = False, epoch: float = 0.0
+    ) -> None:
         self.table = table
         self.local_node = local_node
         self.out = Outbox(serial)
         self.volumes: dict[int, Volume] = {}
         self.turns: dict[LockedFile, Volume] = {}
         self.lanes: dict[tuple[int, int], Lane] = {}
+        self.interruptions = Interruptions(table)
         self.needs_snapshot = False
+        self._clock_offset = int(epoch * _TICKS)
         self._refusing = refusing
         self._groups_known = False
 
@@ -84,27 +103,36 @@ class LockManager:
             for number in files:
                 volume.files[number] = LockedFile(number, volume.peers, self.table, self.out)
                 yield
+        for r in map(LocalRequest, self.table.replayed):  # these processes may only now have got their reply
+            if r.operation == LOCK and not r.exclusive and r.number in self.table.locks.get(r.fsid, ()):
+                self.volumes[r.fsid].files[r.number].downgraders += (r.owner,)
+        self.table.replayed = []
         for request in tuple(self.table.undecided.values()):
             yield from self._serve(request, now)
             yield
 
     # Requests from the kernel.
 
-    def try_fast_path(self, raw: bytes, now: float) -> int:
+    def try_fast_path(self, raw: bytes, now: float) -> int:  # noqa: C901 (a call would cost too much here)
         """Serve a lock or unlock that decides no other request of this node, and does not need the wait queue.
 
         Returns:
             GRANTED if it has succeeded; its reply is the request itself. WAITING if it waits in a lane. After both,
             `out` may be due. DECLINED if nothing has changed; the caller then passes it to `handle_request`.
         """
-        operation, exclusive, wait, _, pid, fsid, number, start, end, owner = REQUEST.unpack(raw)
+        operation, exclusive, wait, flags, pid, fsid, number, start, end, owner = REQUEST.unpack(raw)
         volume = self.volumes.get(fsid)
         if volume is None or (file := volume.files.get(number)) is None or fsid in self.table.batches:
             return DECLINED
         queue, locks, quota = file.queue, file.locks, self.table.quota
         lane = self.lanes.get((fsid, number)) if self.lanes else None
         needs_queue = queue.local or (queue.remote and (queue.parked or now >= file.turn_end))
+        if file.downgraders:
+            file.owner_has_run(owner)
+            needs_queue = needs_queue or (bool(file.downgraders) and operation == LOCK and not exclusive)
         if operation == UNLOCK:
+            if flags and owner in locks.owners and locks.owners[owner][2] != pid:
+                return DECLINED  # it may be no close, but a killed waiter
             if needs_queue or not quota.may_split(pid) or (lane and not lane.unlock(owner, start, end)):
                 return DECLINED
             locks.unlock(owner, start, end)
@@ -118,6 +146,8 @@ class LockManager:
         missing = file.missing_rights(start, end, exclusive)
         was_reserved = lane is not None and bool(lane.reserved)
         if missing == [] and not needs_queue and (lane is None or lane.lock(start, end)):
+            if not exclusive and owner in locks.owners:
+                file.record_read_lock(owner, start, end)
             locks.lock(owner, start, end, exclusive, pid)
             result = GRANTED
         elif missing and wait and exclusive and (lane := lane or self._open_lane(volume, file, owner)):
@@ -145,12 +175,15 @@ class LockManager:
             self.table.decide(r, r.result(-errno.EINVAL))
         elif self._refusing or (self._groups_known and r.fsid not in self.volumes):
             self.table.decide(r, r.result(-errno.ENOLCK))
+        elif r.wait and len(self.table.waiters) > 1 and (yield from closes_cycle(self.table, r)):
+            self.table.decide(r, r.result(-errno.EDEADLK))
         else:
             volume = self._volume(r.fsid)
             if (file := volume.files.get(r.number)) is None:
                 yield from self._drop_idle_files(volume)
                 file = volume.files[r.number] = LockedFile(r.number, volume.peers, self.table, self.out)
-            self.out.clock += 1
+            # A waiter behind a local one sends nothing, so only a clock can tell other nodes how old it is.
+            self.out.clock = max(self.out.clock + 1, int(now * _TICKS) + self._clock_offset)
             r.place, r.since = (self.out.clock, self.local_node), now
             file.record_request(r.start, r.end, now)
             file.enqueue(r)
@@ -163,19 +196,13 @@ class LockManager:
         if volume is None or (file := volume.files.get(r.number)) is None:
             self.table.decide(r, reply)
             return
-        waiters = file.queue.waiting_for(r.owner)
         if r.operation == CANCEL:
-            if waiter := waiters.get(r.lock):
-                file.cancel(waiter)
-                reply = r.raw
-            self.table.decide(r, reply)
+            yield from self.interruptions.cancel(file, r)
         elif reply and not self.table.quota.may_split(r.pid) and file.locks.splits(r.owner, r.start, r.end):
             self.table.decide(r, r.result(-errno.ENOENT))  # the kernel turns this into success; see quota.py
+        elif r.flags & CLOSE and not self.interruptions.kernel_cancels:
+            self.needs_snapshot |= yield from self.interruptions.close(file, r)
         else:
-            for waiter in tuple(waiters.values()) if r.flags & CLOSE else ():
-                # Usually it was killed, and the kernel drops this reply. But it may be a thread beside one that closes.
-                yield from file.finish(waiter, waiter.result(-errno.EINTR))
-                yield
             yield from file.unlock(r, reply)
         file.released_at = now
         yield from self._run_queue(volume, file, now)
@@ -294,7 +321,9 @@ class LockManager:
         touched: dict[LockedFile, Volume] = {}
         for record in records:
             if record.verb == Verb.ASK:
+                # All nodes follow the fastest clock. So a wrong one neither starves a node nor upsets the order.
                 self.out.clock = max(self.out.clock, record.value)
+                self._clock_offset = max(self._clock_offset, record.value - int(now * _TICKS))
             if record.to not in (self.local_node, ALL_NODES):
                 continue
             if record.verb in _FILE_VERBS:

@@ -10,7 +10,7 @@ Unlike other plugins it cannot simply stop, because processes would hang in the 
 
 import asyncio
 import traceback
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from io import FileIO
 from itertools import chain
 from math import inf
@@ -24,10 +24,14 @@ from libo2cb.wording import os_error_text
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.plocks import listing
+from ocfs2_controld.plugins.plocks.deadlock_watch import LONG_SECONDS, DeadlockWatch, describe
 from ocfs2_controld.plugins.plocks.device import SPARE_SLOTS, open_device
 from ocfs2_controld.plugins.plocks.fallback import Fallback
 from ocfs2_controld.plugins.plocks.journal import Journal, JournalDamaged, JournalMissing
 from ocfs2_controld.plugins.plocks.listing import ListedLock
+from ocfs2_controld.plugins.plocks.procfs import Volumes
+from ocfs2_controld.plugins.plocks.records import LocalRequest
+from ocfs2_controld.plugins.plocks.remote_deadlocks import Blocked, between_nodes
 from ocfs2_controld.plugins.plocks.service import Groups, LockService
 from ocfs2_controld.plugins.plocks.table import LockTable
 from ocfs2_controld.status.reasons import title
@@ -40,6 +44,8 @@ POLL_SECONDS: Final = 1.0
 """Between two checks of what waits for a daemon, for room, or for an unmount."""
 QUIET_SECONDS: Final = 60.0
 """Between two log lines about limits."""
+MAX_SEARCHED: Final = 16
+"""Volumes whose locks one search for a deadlock lists. Those on which this node has locks come first."""
 
 _REFUSED: Final = "new POSIX locks fail with ENOLCK on this node"
 _ALL_REFUSED: Final = f"{_REFUSED}, and other nodes get no new ones on its filesystems"
@@ -89,6 +95,8 @@ class PlockPlugin(Plugin):
         self._logged_waits: set[tuple[str, str]] = set()
         self._logged_garbled: set[int] = set()
         self._limit_logged_at = -inf
+        self._deadlocks = DeadlockWatch(self._waiters, self._search_deadlock)
+        self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Open the device. Loading the journal may take seconds, so it does not delay the daemon's start."""
@@ -128,6 +136,9 @@ class PlockPlugin(Plugin):
             if self._service and self._service.manager:
                 self._service.set_groups(peers)
 
+    def _volumes(self) -> Volumes:
+        return {fsid: (name, self._state.local(name).mount_points) for name, (_, fsid, _) in self._groups.items()}
+
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """Add the counts of this node's locks, what they have long waited for, and a failure."""
         if self._failure:
@@ -137,6 +148,7 @@ class PlockPlugin(Plugin):
             return report
         counts = [listing.counts(manager, fsid, name) for name, (_, fsid, _) in self._groups.items()]
         waits = (*report.waits, *(w for w in self._waits() if w.seconds >= self._state.settings.report_after))
+        waits += tuple(self._deadlock())
         return report.model_copy(update={"posix_locks": tuple(filter(None, counts)), "waits": waits})
 
     async def on_failure(self) -> None:
@@ -191,7 +203,9 @@ class PlockPlugin(Plugin):
     async def _serve(self, *, fresh: bool, refusing: bool) -> tuple[Exception, LockTable]:
         """Run a service until it fails. Return why, and its table as it was then."""
         channel = self.context.channel(CHANNEL)
-        service = LockService(self._file, self._journal, channel, lambda: in_recovery(self._state), self._poll_soon)
+        service = LockService(
+            self._file, self._journal, channel, lambda: in_recovery(self._state), self._poll_soon, volumes=self._volumes
+        )
         self._service = service
         try:
             await service.run(service.device.create() if fresh else service.device.take_over())
@@ -246,6 +260,38 @@ class PlockPlugin(Plugin):
         self._log(log(Event.PLUGIN_FAILED, "error", plugin=NAME, cause=f"{why}; {impact}: {do}"))
         self._failure, self._failed_at = FailedPlugin(name=NAME, seconds=0, why=why, impact=impact, do=do), monotonic()
 
+    # Deadlocks between nodes.
+
+    def _waiters(self) -> Collection[LocalRequest]:
+        return self._service.device.table.waiters.values() if self._service else ()
+
+    async def _search_deadlock(self) -> tuple[Blocked, ...] | None:
+        if not (service := self._service) or in_recovery(self._state):
+            return None
+        usage = service.device.table.usage
+        shared = {
+            name: fsid for name, (_, fsid, nodes) in self._groups.items() if nodes and not name.startswith("lvm_")
+        }
+        locks: list[tuple[str, ListedLock]] = []
+        for name in sorted(shared, key=lambda name: shared[name] not in usage)[:MAX_SEARCHED]:
+            locks += ((name, lock) for lock in (await self.list_locks(name))[0])
+            if len(locks) > listing.MAX_LISTED:
+                break
+        return between_nodes(locks, self._state.engine.local)
+
+    def _deadlock(self) -> Iterator[Wait]:
+        """A deadlock that has ended here is not shown until the next search."""
+        cycle, local = self._deadlocks.found, self._state.engine.local
+        if cycle and {it.pid for it in cycle if it.node == local} <= {waiter.pid for waiter in self._waiters()}:
+            reason, seconds = describe(self._state, cycle), monotonic() - self._deadlocks.since + LONG_SECONDS
+            what = "a deadlock of POSIX locks between nodes"
+            yield Wait(what=what, seconds=seconds, why=reason.why, do=reason.do, code=reason.code, needs_operator=True)
+
+    def _log_deadlock(self) -> None:
+        for wait in self._deadlock():
+            cause = f"{wait.why}: {wait.do}"
+            self._log(log(Event.WAITING, "warning", what=wait.what, seconds=round(wait.seconds, 1), cause=cause))
+
     # What requests wait for.
 
     def _waits(self) -> Iterator[Wait]:
@@ -290,6 +336,8 @@ class PlockPlugin(Plugin):
         if service := self._service:
             service.poll()
             self._log_refusals(service)
+            if service.device.table.waiters and (self._watching is None or self._watching.done()):
+                self._watching = self.context.spawn(self._deadlocks.run(self._log_deadlock))
         threshold = self._state.settings.report_after - POLL_SECONDS
         long = {(wait.what, wait.why): wait for wait in waits if wait.seconds >= threshold}
         for key in sorted(long.keys() - self._logged_waits):

@@ -2,7 +2,7 @@
 
 import struct
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from ocfs2_controld.plugins.plocks.held import REMOTE, HeldLock
 from protocol.plocks import LockRecord
@@ -11,6 +11,8 @@ LOCK, UNLOCK, GET, CANCEL = 1, 2, 3, 4
 CLOSE: Final = 1
 """A flag of UNLOCK: the file was closed, or a waiter was killed. It gets no reply."""
 VERSION: Final = (1, 2, 0)
+ERESTARTSYS: Final = 512
+"""The kernel repeats a call that ends with this error, unless a signal handler without SA_RESTART has run."""
 
 RECORD: Final = struct.Struct("=3IB??BIiiIQQQQ")
 """version, operation, exclusive, wait, flags, pid, node, result, fsid, number, start, end, owner"""
@@ -19,9 +21,10 @@ REQUEST: Final = struct.Struct("=12xB??BI8xIQQQQ")
 RESULT: Final = struct.Struct("=24xi36x")
 OPERATION_AT, FLAGS_AT = 12, 15
 
-Steps: TypeAlias = Iterator[None]
+Steps: TypeAlias = Iterator[Any]
 """Work that may be long, as a generator. It yields wherever the event loop may run, and does nothing until iterated.
 
+It yields None, or a Question (questions.py) that should be answered before it goes on.
 No other work on POSIX locks may start before it is exhausted.
 """
 
@@ -30,7 +33,7 @@ class Waiter:
     """A request of this node or of another one, as the wait queue sees it.
 
     Attributes:
-        place: its place in line among the requests of all nodes: a Lamport time and a node. Lower is older.
+        place: its place in line among the requests of all nodes: a time of Outbox.clock and a node. Lower is older.
         scheduled: it will be examined in the next pass over the queue.
         parked_on: the queue's key of a byte on which it conflicts with a lock of this node.
     """

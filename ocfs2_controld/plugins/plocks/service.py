@@ -8,17 +8,19 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from io import FileIO
-from time import monotonic
+from time import monotonic, time
 from typing import Final
 
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered, Pollable
-from ocfs2_controld.plugins.plocks import lane, listing
+from libo2cb.threads import in_thread
+from ocfs2_controld.plugins.plocks import lane, listing, procfs
 from ocfs2_controld.plugins.plocks.device import LockDevice
 from ocfs2_controld.plugins.plocks.file import GAP
 from ocfs2_controld.plugins.plocks.jobs import JobQueue
 from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.listing import ListedLock
 from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.questions import ListLocks, Question
 from ocfs2_controld.plugins.plocks.records import Steps
 from protocol.plocks import HEAD, BadLockMessage, LockRecord, Verb, decode
 
@@ -58,6 +60,7 @@ class LockService:
         channel: the channel, not started.
         in_recovery: see `JobQueue`.
         on_wait: called when something may need a line in the log if it lasts.
+        volumes: gives what is needed to find a lockspace's locks in /proc/locks.
 
     Attributes:
         manager: None until `serve` has set it up.
@@ -72,6 +75,8 @@ class LockService:
         channel: ChannelPort,
         in_recovery: Callable[[], bool],
         on_wait: Callable[[], None],
+        *,
+        volumes: Callable[[], procfs.Volumes] = dict,
     ) -> None:
         self.device = LockDevice(file, journal)
         self.manager: LockManager | None = None
@@ -80,7 +85,8 @@ class LockService:
         self._fd, self._journal, self._channel, self._on_wait = file.fileno(), journal, channel, on_wait
         self._loop = asyncio.get_running_loop()
         self._failure: asyncio.Future[Exception] = self._loop.create_future()
-        self._jobs = JobQueue(in_recovery, self._failure.set_result)
+        self._jobs = JobQueue(in_recovery, self._failure.set_result, self._consult)
+        self._volumes = volumes
         self._watching = self._read_queued = False
         self._turn_timer: asyncio.TimerHandle | None = None
         self._lane_timer: asyncio.TimerHandle | None = None
@@ -102,7 +108,9 @@ class LockService:
 
     async def serve(self, local_node: int, groups: Groups | None, *, refusing: bool) -> Exception:
         """Serve until a job raises, and return its exception. The device must have its journal by now."""
-        self.manager = LockManager(self.device.table, local_node, int.from_bytes(os.urandom(7)), refusing=refusing)
+        serial, epoch = int.from_bytes(os.urandom(7)), time() - monotonic()
+        self.manager = LockManager(self.device.table, local_node, serial, refusing=refusing, epoch=epoch)
+        self.manager.interruptions.kernel_cancels = procfs.surely_cancels(os.uname().release)
         self._submit(LockManager.resume)
         if groups is not None:
             self.set_groups(groups)
@@ -171,6 +179,15 @@ class LockService:
             self._lane_timer = self._loop.call_later(lane.CHECK_INTERVAL, self._submit, self._check_lanes)
         if table.undecided or manager.out.due or device.no_room or table.quota.exceeded:
             self._on_wait()
+
+    async def _consult(self, question: Question) -> None:
+        with suppress(OSError):  # TimeoutError is one
+            async with asyncio.timeout(2 * procfs.READ_SECONDS):
+                if isinstance(question, ListLocks):
+                    look = partial(procfs.list_locks, question, self._volumes())
+                    question.answer = await in_thread(look, "plocks")
+                else:
+                    question.answer = await in_thread(partial(procfs.is_signalled, question.pid), "plocks")
 
     def _send(self, records: list[bytes]) -> Steps:
         for at in range(0, len(records) if self.present else 0, RECORDS_PER_MESSAGE):  # else `resync` will repeat them

@@ -44,11 +44,13 @@ class LockTable:
         usage: counts by lockspace.
         locks: by lockspace and file.
         undecided: requests by serial; those for one file oldest first.
+        waiters: by owner, its latest undecided F_SETLKW.
         lane_waiters: further undecided requests, by lockspace and file (lane.py): serial, uid and record.
         batches: by lockspace, the requests whose replies are written together.
         full: lockspaces whose batch is full. Nothing may be read while there is one.
         entries: for the journal. All or none must be stored, before anything is written or sent.
         writes: replies for the kernel, each list in one system call.
+        replayed: those that were left in `writes` by `replay`.
     """
 
     def __init__(self, quota: Quota | None = None) -> None:
@@ -56,11 +58,13 @@ class LockTable:
         self.usage: dict[int, Usage] = {}
         self.locks: dict[int, dict[int, FileLocks]] = {}
         self.undecided: dict[int, LocalRequest] = {}
+        self.waiters: dict[int, LocalRequest] = {}
         self.lane_waiters: dict[tuple[int, int], tuple[int, int, bytes]] = {}
         self.batches: dict[int, list[LocalRequest]] = {}
         self.full: set[int] = set()
         self.entries: list[Entry] = []
         self.writes: list[list[bytes]] = []
+        self.replayed: list[bytes] = []
         self._serial = 0
 
     def file(self, fsid: int, number: int) -> FileLocks:
@@ -91,6 +95,8 @@ class LockTable:
         if request.operation == LOCK:
             request.user = self.quota.user_of(request.pid)
             self._count(request, 1)
+            if request.wait:
+                self.waiters[request.owner] = request
         if request.in_order:
             self._batch(request)
         return request
@@ -102,10 +108,12 @@ class LockTable:
         self.entries.append((EntryKind.DECIDED if reply else EntryKind.SILENT, request.serial, reply))
         if request.operation == LOCK:
             self._count(request, -1)
+            if self.waiters.get(request.owner) is request:
+                del self.waiters[request.owner]
         if RESULT.unpack(reply) == (0,) if reply else request.operation == UNLOCK:
             self._apply(request)
         if not request.in_order:
-            self.writes += [[reply]] if reply else []
+            self.writes += [[reply]] if reply and request.wait else []  # nobody waits for the reply to a close
         elif all(other.reply for other in reversed(self.batches[request.fsid])):
             self.writes.append([other.reply or b"" for other in self.batches.pop(request.fsid)])
             self.full.discard(request.fsid)
@@ -132,7 +140,7 @@ class LockTable:
         """Turn a lane's waiter into an ordinary undecided request."""
         serial, user, raw = self.lane_waiters.pop(key)
         request = self.undecided[serial] = LocalRequest(raw, serial)
-        request.user = user
+        request.user, self.waiters[request.owner] = user, request
         return request
 
     def replay(self, entries: Iterable[Entry]) -> Steps:
@@ -160,6 +168,7 @@ class LockTable:
                     request.reply = raw
             self.entries.clear()
             yield
+        self.replayed = [reply for replies in self.writes for reply in replies]
 
     def snapshot(self) -> Iterator[Entry]:
         """Return the shortest journal for this table, valid once `writes` are written. `renumber` must follow."""
