@@ -52,10 +52,12 @@ class Cluster(ConfigTable):
     Attributes:
         name: 1 to 16 bytes. When given, an engine that serves another cluster is refused.
         port: TCP port of the kernels' cluster traffic, one per cluster.
+        detour: while the DLM's link to a node is down, route its traffic over another of corosync's links.
     """
 
     name: ClusterName | None = None
     port: Port = 7777
+    detour: bool = False
 
 
 class Engine(ConfigTable):

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
+from libo2cb.check.detour import check_detour
 from libo2cb.check.entries import check_mounted
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
@@ -103,6 +104,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from check_fence_disks(config.fencing, local, config.sockets.run)
         yield from check_keys(config.fencing, local, config.sockets.run)
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
+    yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
     yield from _check_volumes(config, engine)
 

@@ -23,7 +23,7 @@ _FIXED: Final = {
     "bind_all": ("0", "the DLM uses one address of each node"),
     "mark": ("0", "the DLM's packets get no mark"),
     "log_debug": ("0", "the kernel's debug messages stay off"),
-    "protocol": ("tcp", "the DLM always uses TCP; for redundant networks use a bond"),
+    "protocol": ("tcp", "the DLM always uses TCP; for redundant networks use a bond or cluster.detour"),
 }
 """Options for which these daemons have one behaviour: the value that means the same, and the behaviour."""
 _OWNERSHIP: Final = "who keeps the POSIX locks of a file is decided automatically"
@@ -71,7 +71,7 @@ def _setting(setting: Setting, tables: dict[str, dict[str, object]]) -> str:
     """Enter a setting's equivalent into the tables, and say what became of it."""
     name, value = setting.name, setting.value.lower()
     if (name, value) == ("protocol", "detect"):
-        return "the DLM always uses TCP. Where corosync has several links, SCTP used them all: use a bond instead"
+        return "the DLM always uses TCP. Where corosync has several links, SCTP used them all: see cluster.detour"
     if name in _KEYS:
         table, key = _KEYS[name]
         tables.setdefault(table, {})[key] = int(value) if re.fullmatch(r"[0-9]{1,9}", value) else value

@@ -14,6 +14,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, guard, sbd
+from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.fence import pacemaker
@@ -53,6 +54,7 @@ def run(options: argparse.Namespace) -> int:
             f"Then on every node:    {then}\n"
             f"To prove it:           {COMMAND} fence now NODE, and power NODE on again"
         )
+        advise_detour(config)
     return 0
 
 

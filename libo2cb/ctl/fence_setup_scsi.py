@@ -11,6 +11,7 @@ from libo2cb.check.cluster import ask_engine
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, scsi
+from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
@@ -48,4 +49,5 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
             f"Then on every node:    {then}\n"
             f"To prove it:           {COMMAND} fence now NODE, and reboot NODE"
         )
+        advise_detour(config)
     return 0

@@ -167,6 +167,40 @@ class CutsPort(Protocol):
         """Pass all links that are down to `sink` after each poll, on the running loop. Call it before `start`."""
 
 
+@frozen
+class Link:
+    """One of corosync's links to a node, with that node's address on it."""
+
+    number: int
+    address: str
+    up: bool
+
+
+@frozen
+class PeerLinks:
+    """The links to another node, and the address that the kernel has for it."""
+
+    number: int
+    address: str
+    links: tuple[Link, ...]
+
+
+@frozen
+class Network:
+    """This node's address for the kernel, and its links to all other configured nodes."""
+
+    address: str
+    peers: tuple[PeerLinks, ...]
+
+
+@runtime_checkable
+class LinksPort(Protocol):
+    """Reports the state of every link, for a membership layer that has real networks."""
+
+    def watch_links(self, sink: Callable[[Network], None]) -> None:
+        """Pass the links to `sink` after each poll, on the running loop. Call it before `start`."""
+
+
 class Reason(StrEnum):
     """Why the CPG group's membership changed."""
 

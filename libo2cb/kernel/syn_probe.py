@@ -17,6 +17,7 @@ from array import array
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from libo2cb.kernel.detour import Route
 from libo2cb.kernel.tcp import ACK, HEADER, RST, SYN, segment
 
 TRIES: Final = 10
@@ -34,6 +35,13 @@ _SYN_OR_RST: Final = (
     (0x06, 0, 0, 0),
 )
 """After _TCP_OFFSET, a socket filter. Without it, a busy DLM would crowd out the packets that we wait for."""
+
+
+def keep_only_handshakes(raw: socket.socket) -> None:
+    """Let a raw TCP socket receive only SYNs and resets."""
+    instructions = (_TCP_OFFSET[raw.family], *_SYN_OR_RST)
+    program = array("B", b"".join(struct.pack("HBBI", *each) for each in instructions))
+    raw.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(instructions), program.buffer_info()[0]))
 
 
 class SynProbe:
@@ -60,10 +68,9 @@ class SynProbe:
             reserved.bind((here, 0))
             self._source: int = reserved.getsockname()[1]
             self._raw = stack.enter_context(socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_TCP))
-            instructions = (_TCP_OFFSET[family], *_SYN_OR_RST)
-            program = array("B", b"".join(struct.pack("HBBI", *each) for each in instructions))
-            where = struct.pack("HP", len(instructions), program.buffer_info()[0])
-            self._raw.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, where)
+            keep_only_handshakes(self._raw)
+            with suppress(PermissionError):  # without that right, nobody can have set up a detour either
+                self._raw.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, Route.ACTIVE.mark)  # go the DLM's way
             self._raw.setblocking(False)
             self._raw.bind((here, 0))
             self._raw.connect((there, 0))  # on a raw socket this only selects the peer

@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean
-from libo2cb.status.redundancy import NodeState, degraded, node_states
+from libo2cb.status.redundancy import NodeState, degraded, member_detours, node_states
 from libo2cb.status.schema import Group, Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings
 
@@ -84,10 +84,15 @@ def _cluster(facts: Facts) -> Iterator[Metric]:
     yield _metric("corosync_up", "Whether the daemons are connected to corosync.", all(it.up for it in engines))
     yield _metric("quorate", "Whether this node has quorum.", any(it.up and it.quorate for it in engines))
     yield _metric(
-        "degraded", "Whether a node or a vote is missing, or one failure loses quorum.", bool(degraded(facts))
+        "degraded", "Whether a node, a vote or a link is missing, or one failure loses quorum.", bool(degraded(facts))
     )
     states = {(name, str(state)): state is now for name, now in node_states(facts).items() for state in NodeState}
     yield _metric("node_state", "1 for each configured node's state, 0 for the others.", states, "node state")
+    detours = {(it.name,): it for it in member_detours(facts)}
+    in_use = {key: it.in_use for key, it in detours.items()}
+    yield _metric("detour_in_use", "Whether the DLM reaches the node over a second link.", in_use, "node")
+    broken = {key: it.obstacle is not None for key, it in detours.items()}
+    yield _metric("detour_broken", "Whether that detour does not work, or would not.", broken, "node")
 
 
 def _fencing(report: Ocfs2Report) -> Iterator[Metric]:

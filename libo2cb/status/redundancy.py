@@ -4,14 +4,15 @@ A degraded cluster works, so its verdict may be OK and its exit code 0. But some
 would stop it.
 """
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import Final
 
 from libo2cb.engine.advice import device_without_vote
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import listed
-from libo2cb.status.schema import EngineState, ListedNode
+from libo2cb.status.schema import Detour, EngineState, ListedNode
 from libo2cb.status.verdict import exit_code, findings
 
 EXIT_DEGRADED: Final = 1
@@ -77,9 +78,34 @@ def _reasons(facts: Facts) -> Iterator[str]:
         yield f"{listed(missing)} {'is' if len(missing) == 1 else 'are'} missing"
     if idle := [name for name, state in states.items() if state is NodeState.NO_DAEMON]:
         yield f"ocfs2_controld does not respond on {listed(idle)}"
+    yield from _detour_reasons(member_detours(facts))
     if facts.classic:  # its filesystems do not depend on quorum
         return
     if facts.ocfs2 and (device := facts.ocfs2.quorum_device) and device.no_vote_for:
         yield device_without_vote([node.name for node in nodes if node.number in device.no_vote_for])
     if critical := [node.name for node in nodes if node.critical]:
         yield f"quorum is lost if {listed(critical, 'or')} fails"
+
+
+def member_detours(facts: Facts) -> list[Detour]:
+    """The detours to the nodes that are members. Nothing can be said of the way to one that is off."""
+    if facts.o2cb is None or facts.o2cb.detours is None:
+        return []
+    return [it for it in facts.o2cb.detours.peers if it.number in facts.o2cb.engine.members]
+
+
+def detour_in_use(detours: Sequence[Detour]) -> str:
+    """One sentence on detours that all avoid the same link, and take the same other one."""
+    first, names = detours[0], listed([it.name for it in detours])
+    link = "the network of dlm_addr" if first.link is None else f"link {first.link}"
+    state = "is down" if first.direct_down else "has just been down"
+    return f"{link} to {names} {state}, and the DLM takes a detour over link {first.via_link}"
+
+
+def _detour_reasons(detours: Sequence[Detour]) -> Iterator[str]:
+    alike: defaultdict[object, list[Detour]] = defaultdict(list)
+    for it in (it for it in detours if it.in_use):
+        alike[it.link, it.via_link, it.direct_down].append(it)
+    yield from map(detour_in_use, alike.values())
+    if broken := [it.name for it in detours if it.obstacle]:
+        yield f"the DLM's detour to {listed(broken)} does not work (see ocfs2_ctl check)"

@@ -21,7 +21,16 @@ from typing import Final, Literal, TypeVar
 from pydantic import ConfigDict, Field, ValidationError
 
 from libo2cb.status.schema_counters import Counters
-from libo2cb.status.schema_dlm import Admission, CutLink, ForgottenCondition, JoinBar, PosixLocks, RefusedJoin
+from libo2cb.status.schema_dlm import (
+    Admission,
+    CutLink,
+    Detour,
+    Detours,
+    ForgottenCondition,
+    JoinBar,
+    PosixLocks,
+    RefusedJoin,
+)
 from libo2cb.status.schema_groups import (
     Change,
     Condition,
@@ -45,6 +54,8 @@ __all__ = [
     "Change",
     "Condition",
     "CutLink",
+    "Detour",
+    "Detours",
     "EngineState",
     "FailedPlugin",
     "FenceTest",
@@ -284,6 +295,7 @@ class O2cbReport(_Report):
         staying: why it would refuse to exit now (invariant 15); None when it would.
         cut_links: with the dlm driver, the members that the kernel cannot reach.
         heartbeat: o2cb's disk heartbeat and time-outs; None where they are not in use.
+        detours: None if cluster.detour has no effect, or is off while corosync has no second link.
     """
 
     daemon: Literal["o2cb_controld"] = "o2cb_controld"
@@ -293,6 +305,7 @@ class O2cbReport(_Report):
     staying: Text | None = None
     cut_links: tuple[CutLink, ...] = ()
     heartbeat: Heartbeat | None = None
+    detours: Detours | None = None
 
 
 class FailedPlugin(Part):

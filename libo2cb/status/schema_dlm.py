@@ -87,6 +87,48 @@ class CutLink(Part):
     seconds: Seconds
 
 
+class Detour(Part):
+    """The DLM's way to another node over a second link.
+
+    Attributes:
+        name: node name.
+        number: node number.
+        address: the node's address for the DLM.
+        link: corosync's link with that address; None if it is a dlm_addr.
+        via_link: the link that the detour takes, or would take; None if there is none.
+        via_address: the node's address on that link.
+        in_use: the detour carries the DLM's traffic.
+        direct_down: the direct path does not answer. The detour stays in use for a while after it does.
+        tested: the detour is not needed, and probes show that it would work.
+        obstacle: why it does not work, or would not.
+        do: the remedy for that.
+    """
+
+    name: Text
+    number: int
+    address: Text
+    link: int | None = None
+    via_link: int | None = None
+    via_address: Text | None = None
+    in_use: bool = False
+    direct_down: bool = False
+    tested: bool = False
+    obstacle: Text | None = None
+    do: Text | None = None
+
+
+class Detours(Part):
+    """What cluster.detour does.
+
+    Attributes:
+        enabled: whether that key is set.
+        peers: if so, all other configured nodes.
+    """
+
+    enabled: bool
+    peers: tuple[Detour, ...] = ()
+
+
 class JoinBar(Part):
     """A dlm_controld on another node keeps this one from joining lockspaces. Those that it has joined keep running.
 

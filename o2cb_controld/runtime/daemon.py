@@ -32,8 +32,8 @@ from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.program import check_runnable
 from libo2cb.drivers import traits
-from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, MembershipEvent, MembershipPort
-from libo2cb.events import Log
+from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, LinksPort, MembershipEvent, MembershipPort
+from libo2cb.events import Event, Log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
 from libo2cb.threads import Worker
@@ -41,6 +41,7 @@ from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
+from o2cb_controld.runtime.detour import DetourRunner
 from o2cb_controld.runtime.heartbeat import HeartbeatWatch
 from o2cb_controld.runtime.kernel import KernelExecutor, describe_call
 from o2cb_controld.runtime.ordering_server import OrderingServer
@@ -114,6 +115,9 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self._ordering = OrderingServer(config.sockets, ports.trusted, self, self._queries)
         self._manager = ServiceManager(lambda: headline(Shown(o2cb=self._queries.report())))
         self._serving: asyncio.Task[None] | None = None
+        self._detour = DetourRunner(config, lambda number: self._state.name_of(number), self._on_change)  # noqa: PLW0108 (the state is replaced)
+        self._queries.detours = self._detour.report
+        self._is_replaced = False
 
     # Startup and shutdown.
 
@@ -128,9 +132,11 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self._serving = asyncio.create_task(self._queries.serve(), name="documents")
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
             self._ports.membership.watch_cuts(self._on_link_failures)
+        if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, LinksPort):
+            self._ports.membership.watch_links(self._detour.links_reported)
         await self._ports.membership.start(self._on_engine_event)
         if self._ports.heartbeat is not None:
-            await self._ports.heartbeat.start(lambda: self._state, self._on_heartbeat)
+            await self._ports.heartbeat.start(lambda: self._state, self._on_change)
 
     async def close(self) -> None:
         """Shut down and close the locks. If a kernel call is still running, they stay held until the process exits."""
@@ -140,6 +146,7 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         if self._ports.heartbeat is not None:
             await self._ports.heartbeat.close()
         await self._ports.membership.close()
+        await self._detour.close(for_good=self._code == 0 and not self._is_replaced)
         self._ordering.server.close()
         self._worker.clear()
         await asyncio.wait({self._worker.do(self._ports.kernel.close)}, timeout=LAST_CALL_SECONDS)
@@ -159,10 +166,10 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self.post(event)
 
     def _on_link_failures(self, cuts: frozenset[Cut]) -> None:
-        if self._queries.note_cuts(cuts):
+        if self._queries.note_cuts(frozenset(cut for cut in cuts if not self._detour.carries(cut.node))):
             self._manager.schedule_update()
 
-    def _on_heartbeat(self, entry: Log) -> None:
+    def _on_change(self, entry: Log) -> None:
         self.logger.write(entry)
         self._manager.schedule_update()
 
@@ -184,6 +191,7 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         """Run one action. Kernel operations are queued for the worker, and nothing else waits for them."""
         match action:
             case Log():
+                self._is_replaced |= action.event is Event.REPLACED
                 self.logger.write(action)
             case do.Grant(number=number):
                 shared = partial(self._ports.kernel.locks.shared, number)

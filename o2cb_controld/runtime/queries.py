@@ -86,6 +86,7 @@ class QueryHandler:
         now: Callable[[], float],
     ) -> None:
         self.cuts: Mapping[Cut, float] = {}
+        self.detours: Callable[[], schema.Detours | None] = lambda: None
         self.last_cost = 0.0
         self._kernel = executor
         self._logger = logger
@@ -131,6 +132,7 @@ class QueryHandler:
             violations={v.value: n for v, n in self.server.violations.items()},
             silent=call if call is not None and call[1] >= HUNG_CALL_SECONDS else None,
             cuts=self.cuts,
+            detours=self.detours(),
             heartbeat=self.heartbeat.report() if self.heartbeat else None,
         )
         return build(self._state(), self._now(), facts)

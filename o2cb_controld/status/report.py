@@ -10,7 +10,17 @@ from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import NodeEntry
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.reason import STARTING, Reason, action
-from libo2cb.status.schema import CutLink, EngineState, Identity, ListedNode, LockRequest, O2cbReport, TreeNode, Wait
+from libo2cb.status.schema import (
+    CutLink,
+    Detours,
+    EngineState,
+    Identity,
+    ListedNode,
+    LockRequest,
+    O2cbReport,
+    TreeNode,
+    Wait,
+)
 from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.wording import shown
 from o2cb_controld.state import State
@@ -36,6 +46,7 @@ class Facts:
         silent: a kernel call that hangs, and for how many seconds; None if there is none.
         cuts: failures of the corosync link that the DLM uses, each with when it was first seen, on the clock of `now`.
         heartbeat: the last reading of the disk heartbeat and the time-outs.
+        detours: the DLM's ways over a second link.
     """
 
     process: DaemonRun
@@ -47,6 +58,7 @@ class Facts:
     silent: tuple[str, float] | None = None
     cuts: Mapping[Cut, float] = field(default_factory=dict)
     heartbeat: Heartbeat | None = None
+    detours: Detours | None = None
 
 
 def build(state: State, now: float, facts: Facts) -> O2cbReport:
@@ -102,6 +114,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
             if c.node in members
         ),
         heartbeat=facts.heartbeat,
+        detours=facts.detours,
         staying="; ".join(facts.uses) or None,
         notes=(*engine.notes, *_old_names(state, difference)),
     )

@@ -48,6 +48,8 @@ def documented(table: str) -> dict[str, list[str]]:
 
 
 def shown_default(field: FieldInfo) -> str:
+    if isinstance(field.default, bool):
+        return f"`{str(field.default).lower()}`"
     value: Any = field.default
     if field.is_required():
         return "required"

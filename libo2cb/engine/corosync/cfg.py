@@ -72,7 +72,9 @@ class Cfg(Handle[Shutdown]):
         """Return (link number, address, is up) for each link to a node. Raises CorosyncError."""
         status = FFI.new("struct cfg_node_status *")
         call_with_retry(self._library, "corosync_cfg_node_status_get", self._number, node, MODEL_V1, status)
-        return tuple((n, to_text(FFI.string(x.to)), bool(x.connected)) for n, x in enumerate(status.links) if x.enabled)
+        enabled = ((number, link) for number, link in enumerate(status.links) if link.enabled)
+        # knet appends its interface to an IPv6 address, as in "fd00::2%3".
+        return tuple((n, to_text(FFI.string(x.to)).partition("%")[0], bool(x.connected)) for n, x in enabled)
 
 
 def _address(link_address: Any) -> str:

@@ -1,7 +1,8 @@
 """Finds the members that corosync can reach, but not at the address that the kernel has for them.
 
 A and B have two links, and the cable of the first is pulled. corosync silently continues over the second. The DLM has
-only one address for B, so every lock that needs B waits, in a cluster that looks healthy.
+only one address for B, so every lock that needs B waits, in a cluster that looks healthy. The same polls
+tell o2cb_controld's detour which other links there are.
 """
 
 import asyncio
@@ -9,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from libo2cb.engine.corosync.cfg import Cfg
-from libo2cb.engine.port import ConfiguredNode, Cut
+from libo2cb.engine.port import ConfiguredNode, Cut, Link, PeerLinks
 
 POLL_SECONDS: Final = 1.0
 """Seconds between two polls."""
@@ -17,8 +18,11 @@ CONFIRM_SECONDS: Final = 0.5
 """Seconds until a link that went down is rechecked: the links of a node that fails or starts do not change together."""
 
 
-def find(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> frozenset[Cut]:
+def find(cfg: Cfg, peers: Iterable[ConfiguredNode], seen: list[PeerLinks] | None = None) -> frozenset[Cut]:
     """Ask corosync for the peers whose DLM link is down while another link is up. Blocks.
+
+    Args:
+        seen: gets the links of each peer.
 
     Raises:
         CorosyncError: the query failed.
@@ -26,6 +30,8 @@ def find(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> frozenset[Cut]:
     found: set[Cut] = set()
     for peer in peers:
         links = cfg.links(peer.number)
+        if seen is not None:
+            seen.append(PeerLinks(peer.number, peer.address, tuple(Link(*link) for link in links)))
         if any(up for _, _, up in links):
             found |= {Cut(peer.number, link, at) for link, at, up in links if at == peer.address and not up}
     return frozenset(found)

@@ -21,7 +21,18 @@ from libo2cb.engine.corosync.process import ProcessWatch, signals_exit
 from libo2cb.engine.corosync.quorum import Quorum
 from libo2cb.engine.corosync.resolver import Resolver, has_address
 from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source
-from libo2cb.engine.port import Configured, Cut, EngineDown, EngineUp, MembershipEvent, ShutdownAsked, Suspendable
+from libo2cb.engine.port import (
+    Configured,
+    ConfiguredNode,
+    Cut,
+    EngineDown,
+    EngineUp,
+    MembershipEvent,
+    Network,
+    PeerLinks,
+    ShutdownAsked,
+    Suspendable,
+)
 
 H = TypeVar("H", Quorum, Cmap, Cfg)
 T = TypeVar("T")
@@ -53,6 +64,7 @@ class CorosyncMembership:
         self._resolver = Resolver(enter)
         self._questions = count(1)
         self._of_cuts: Callable[[frozenset[Cut]], None] | None = None
+        self._of_links: Callable[[Network], None] | None = None
         self._channel: Suspendable | None = None
         self._link: _MembershipLink | None = None
         self._session: Connector[MembershipEvent] = Connector(
@@ -66,6 +78,10 @@ class CorosyncMembership:
     def watch_cuts(self, sink: Callable[[frozenset[Cut]], None]) -> None:
         """Pass all links that are down to `sink` after each poll. With a single link nothing is polled."""
         self._of_cuts = sink
+
+    def watch_links(self, sink: Callable[[Network], None]) -> None:
+        """Pass the links to `sink` after each poll of `watch_cuts`. Where nothing is polled, the peers have none."""
+        self._of_links = sink
 
     def leave_before_stop(self, channel: Suspendable) -> None:
         """See AnnouncesStop."""
@@ -89,6 +105,7 @@ class CorosyncMembership:
     def _make_link(self) -> "_MembershipLink":
         self._link = _MembershipLink(self._session, self._resolver, self._questions, dlm=self._dlm)
         self._link.of_cuts = self._of_cuts
+        self._link.of_links = self._of_links
         self._link.channel = self._channel
         return self._link
 
@@ -119,6 +136,7 @@ class _MembershipLink(Connection):
         self._stop: asyncio.Task[None] | None = None
         self.channel: Suspendable | None = None
         self.of_cuts: Callable[[frozenset[Cut]], None] | None = None
+        self.of_links: Callable[[Network], None] | None = None
 
     # On the worker thread.
 
@@ -299,16 +317,30 @@ class _MembershipLink(Connection):
 
     def _watch_cuts(self) -> None:
         """Start or stop the link watch; a reload can add or remove a link."""
-        wanted = self._attached and self._configuration.redundant
+        has_dlm_addr = any(node.ring_address for node in self._configuration.nodes)
+        wanted = self._attached and (self._configuration.redundant or has_dlm_addr)
+        if self._attached and not wanted:
+            self._tell_links([PeerLinks(node.number, node.address, ()) for node in self._peers()])
         if wanted and self._watch is None and self.of_cuts is not None:
             self._watch = asyncio.create_task(link_monitor.watch(self._poll_links, self.of_cuts), name="cuts")
         elif not wanted and self._watch is not None:
             self._watch.cancel()
             self._watch = None
 
+    def _peers(self) -> list[ConfiguredNode]:
+        return [node for node in self._configuration.nodes if node.number not in {0, self._local}]
+
     def _poll_links(self) -> "asyncio.Future[frozenset[Cut]]":
-        peers = [node for node in self._configuration.nodes if node.number not in {0, self._local}]
-        return self._call_cfg(lambda: link_monitor.find(self._cfg, peers))
+        peers = self._peers()
+        seen: list[PeerLinks] = []
+        poll = self._call_cfg(lambda: link_monitor.find(self._cfg, peers, seen))
+        poll.add_done_callback(lambda _: self._tell_links(seen) if len(seen) == len(peers) else None)
+        return poll
+
+    def _tell_links(self, peers: list[PeerLinks]) -> None:
+        own = next((node.address for node in self._configuration.nodes if node.number == self._local), None)
+        if self.of_links is not None and own is not None and self._attached:
+            self.of_links(Network(own, tuple(peers)))
 
     def _call_cfg(self, function: Callable[[], T]) -> "asyncio.Future[T]":
         self._session.pause(self._cfg)

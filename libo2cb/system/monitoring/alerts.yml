@@ -55,13 +55,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not fence {{ $labels.node }} with {{ $labels.agent }}"
           description: "The device failed its test. Repair it, then run `ocfs2_ctl fence test`."
+      - alert: Ocfs2DetourInUse
+        expr: ocfs2_detour_in_use == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The DLM on {{ $labels.instance }} reaches {{ $labels.node }} only over a second link"
+          description: "Repair the first network. `ocfs2_ctl status` on that node names the link."
       - alert: Ocfs2Degraded
         expr: ocfs2_degraded == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The cluster of {{ $labels.instance }} is degraded"
-          description: "A node or a vote is missing, or one more failure would lose quorum."
+          description: "A node, a vote or a network link is missing, or one more failure would lose quorum."
       - alert: Ocfs2NodeRecovered
         expr: increase(ocfs2_recoveries_total[30m]) > 0
         labels: {severity: warning}

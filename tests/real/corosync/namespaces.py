@@ -106,6 +106,7 @@ class Machines:
     def __init__(self, directory: Path, shm: str = "1g") -> None:
         self._shm = shm
         self._bridges = 1
+        self._has_second_switch = False
         self._sides: dict[int, int | None] = {}
         self._keeper = self._start_keeper(directory)
         self._switch = self._hold((*_outer(), "unshare", "-n"), "ip link set lo up\n", [])
@@ -173,6 +174,20 @@ class Machines:
         """Give a machine's interface these addresses, and no others."""
         lines = ["link set eth0 up", "addr flush dev eth0", *(f"addr add {a}/24 dev eth0{_now(a)}" for a in addresses)]
         self._batch(self.prefix(number), lines)
+
+    def second_card(self, number: int, address: str) -> None:
+        """Move one of a machine's addresses to a card of its own, on a second switch. `move` leaves that alone."""
+        if not self._has_second_switch:
+            self._ip(["link add second type bridge stp_state 0 forward_delay 0", "link set second up"])
+            self._has_second_switch = True
+        pid = self.machines[number].holder.pid
+        self._ip([f"link add w{number} type veth peer name eth1 netns {pid}", f"link set w{number} master second up"])
+        moved = [f"addr del {address}/24 dev eth0", f"addr add {address}/24 dev eth1{_now(address)}"]
+        self._batch(self.prefix(number), ["link set eth1 up", *moved])
+
+    def plug_second_card(self, number: int, *, plugged: bool) -> None:
+        """Connect that card to its switch, or disconnect it."""
+        self._ip([f"link set w{number} {'master second' if plugged else 'nomaster'}"])
 
     def _inside(self, pid: int, *, mounts: bool = True) -> tuple[str, ...]:
         user = () if os.geteuid() == 0 else ("-U", "--preserve-credentials")

@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from libo2cb.ctl.__main__ import main
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.metrics import StatusCollector
-from libo2cb.status.schema import FenceTest, PosixLocks
+from libo2cb.status.schema import Detour, Detours, FenceTest, PosixLocks
 from libo2cb.status.schema_counters import Counters, LockspaceCounters
 from libo2cb.status.schema_health import KernelProblem
 from ocfs2_controld.plugins.health.holds import as_stopped
@@ -130,6 +130,11 @@ def test_the_manual_lists_every_metric():
     assert [name for name in names if f"`{name.removeprefix('ocfs2_')}`" not in manual] == []
 
 
+def with_detour(facts):
+    peer = Detour(name="n2", number=2, address="10.0.0.12", link=0, via_link=1, in_use=True, direct_down=True)
+    return replace(facts, o2cb=facts.o2cb.model_copy(update={"detours": Detours(enabled=True, peers=(peer,))}))
+
+
 def scenarios():
     """The facts at the start and for the next 20 minutes, and the alerts that fire at the end."""
     healthy, dead = with_recoveries(with_tests(samples.healthy(), True), 0), samples.dead()
@@ -148,6 +153,7 @@ def scenarios():
         (with_tests(healthy, False), ["FenceDeviceFailing", "NeedsAction"]),
         (with_recoveries(healthy, 1), ["NodeRecovered"]),
         (replace(healthy, expected_mounts=(("/srv/vm", False),)), ["VolumeNotMounted"]),
+        (with_detour(healthy), ["DetourInUse", "Degraded"]),
         (None, ["MetricsStale"]),
     ]
 

@@ -1,0 +1,12 @@
+"""The setups' advice on cluster.detour. None sets it: only the administrator knows if that network is private."""
+
+from libo2cb.check.detour import TURN_ON, UNUSED
+from libo2cb.config import Config
+from libo2cb.tools import common
+
+
+def advise_detour(config: Config) -> None:
+    """Print the advice, if corosync has a link that the DLM could use."""
+    report = None if config.cluster.detour else common.facts(config).o2cb
+    if report is not None and report.detours is not None:
+        common.print_result(f"\nNote: {UNUSED}.\nTo avoid that, {TURN_ON}")
