@@ -1,6 +1,7 @@
 """The messages between the check and the daemons of all nodes, on a CPG group of their own.
 
     check: look     each daemon probes the asking node's port, and answers with its nodelist and settings
+                    If the check asks for it, each first sends one "disks!" for each of its filesystems.
     check: probes each of them, then
     check: heard    each daemon answers whether that probe arrived
 
@@ -31,10 +32,11 @@ class CheckMessage:
     Attributes:
         word: "look", "heard", or one of them with "!" for its answer.
         asker: "NODE/PID" of the check.
-        yes: the probe was answered, or has arrived.
+        yes: the probe was answered, or has arrived. In "look": the check wants the disks.
         trouble: why the daemon cannot probe.
         nodes: the `nodelist` of the answering node.
         settings: its `settings`.
+        backings: in "disks!", by lockspace, as `protocol.backing` encodes them. Added after release 0.3.0.
     """
 
     word: str
@@ -43,10 +45,12 @@ class CheckMessage:
     trouble: str = ""
     nodes: dict[str, str] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
+    backings: dict[str, object] = field(default_factory=dict)
 
     def encode(self) -> bytes:
         """The message as it is sent."""
-        return json.dumps({"version": VERSION, **asdict(self)}).encode()
+        fields = {name: value for name, value in asdict(self).items() if value or name != "backings"}
+        return json.dumps({"version": VERSION, **fields}).encode()
 
     @classmethod
     def decode(cls, payload: bytes) -> Self | None:
@@ -58,6 +62,7 @@ class CheckMessage:
         model = asdict(cls("", ""))
         if not isinstance(fields, dict) or fields.get("version") != VERSION:
             return None
+        fields.setdefault("backings", {})
         fits = all(type(fields.get(name)) is type(value) for name, value in model.items())
         return cls(**{name: fields[name] for name in model}) if fits else None
 

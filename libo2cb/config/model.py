@@ -29,6 +29,7 @@ from libo2cb.config.values import (
     ConfigTable,
     Name,
     Port,
+    SameDisks,
     Seconds,
     SocketName,
     normalize_choice,
@@ -53,11 +54,13 @@ class Cluster(ConfigTable):
         name: 1 to 16 bytes. When given, an engine that serves another cluster is refused.
         port: TCP port of the kernels' cluster traffic, one per cluster.
         detour: while the DLM's link to a node is down, route its traffic over another of corosync's links.
+        same_disks: lists of the identifiers under which different nodes see one disk.
     """
 
     name: ClusterName | None = None
     port: Port = 7777
     detour: bool = False
+    same_disks: SameDisks = ()
 
 
 class Engine(ConfigTable):

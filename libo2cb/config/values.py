@@ -91,6 +91,18 @@ def _cluster_name(name: str) -> str:
     return name
 
 
+def _same_disks(value: Any) -> tuple[tuple[str, ...], ...]:
+    example = '[["naa.600a0001", "naa.600b0002"]]'
+    if not isinstance(value, list | tuple) or not all(isinstance(each, list | tuple) and each[1:] for each in value):
+        raise ValueError(f"must have a list of two or more identifiers for each disk, such as {example}")
+    found = tuple(tuple(str(name).strip().lower() for name in each) for each in value)
+    for name in (name for each in found for name in each):
+        if not re.fullmatch(r"(naa|eui|uuid)\.[0-9a-f]+", name):
+            raise ValueError(f'"{shown(name)}" is not an identifier as a refused mount prints it, such as in {example}')
+    return found
+
+
+SameDisks = Annotated[tuple[tuple[str, ...], ...], BeforeValidator(_same_disks)]
 SocketName = Annotated[str, BeforeValidator(_trimmed), AfterValidator(_socket_name)]
 AbsolutePath = Annotated[Path, BeforeValidator(_trimmed), Field(strict=False), AfterValidator(_absolute)]
 ClusterName = Annotated[str, BeforeValidator(_trimmed), AfterValidator(_cluster_name)]

@@ -45,6 +45,12 @@ def attribute(device: Path, name: str) -> str:
     return ""
 
 
+def title(device: Path) -> str:
+    """The name that an administrator knows on this node, such as /dev/mapper/mpatha."""
+    mapped = attribute(device, "dm/name")
+    return f"/dev/mapper/{mapped}" if mapped else device_node(device.name)
+
+
 def volume_group(device: Path) -> str:
     """The volume group of a logical volume; empty for any other device."""
     group = re.match(r"(?:[^-]|--)+", attribute(device, "dm/name"))  # LVM doubles the hyphens within names

@@ -1,6 +1,7 @@
 """The lines of the status that only the driver dlm has. Pure."""
 
 from collections import defaultdict
+from errno import ENOTUNIQ
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean, since, some
@@ -33,6 +34,7 @@ def refused_joins(facts: Facts, only: str | None = None) -> list[str]:
         clean(
             f"join of {some([facts.fs_name(join.lockspace) for join in joins])} refused {since(joins[0].ago)} ago,"
             f" {errno_name(errno)}: {why}"
+            + (f"; do: {joins[0].do}" if errno == ENOTUNIQ else "")  # no finding has this remedy
         )
         for (errno, why), joins in by_cause.items()
     ]

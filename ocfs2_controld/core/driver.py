@@ -15,7 +15,7 @@ from libo2cb.status.reason import Reason
 from ocfs2_controld.core.events import Event, KernelFound, MountsRead
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Service
 from protocol.frozen import EMPTY, FrozenMap, frozen
-from protocol.group import Group, GroupTable, Leave, Withdraw
+from protocol.group import Group, GroupTable, HaveLock, Leave, Withdraw
 from protocol.identity import Life
 
 if TYPE_CHECKING:
@@ -145,6 +145,13 @@ class Driver(ABC):
         """Whether this node, which holds all locks for the group's joiner, must not say so yet."""
         return False
 
+    def lock_answer(self, s: "Step", fs: str, g: Group, joiner: Life) -> HaveLock | None:
+        """The message with which this node admits the group's joiner; None while it cannot."""
+        return HaveLock(fs, joiner)
+
+    def lock_answered(self, s: "Step", node: int, message: HaveLock) -> None:
+        """Note that a node has admitted the group's joiner."""
+
     def link_blocked_by(self, state: "State", life: Life) -> str:
         """The filesystem that has to recover before this boot of a node may be locked or linked; empty if none."""
         return ""
@@ -156,6 +163,10 @@ class Driver(ABC):
     def untested_join(self, state: "State") -> tuple[str, float] | None:
         """The filesystem and the deadline of the join that waits for a PortTested."""
         return None
+
+    def unread_backings(self, state: "State") -> frozenset[tuple[str, float]]:
+        """The filesystem and the time of each request that waits for a BackingsRead."""
+        return frozenset()
 
     # Leaves.
 

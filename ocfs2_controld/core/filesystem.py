@@ -4,7 +4,7 @@ In the kernel, a filesystem has a region (a heartbeat region, or a lockspace wit
 link per member: a member entry that references the node's entry in configfs.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from ocfs2_controld.core.events import Peer
@@ -130,13 +130,18 @@ class Role(Enum):
 
 @dataclass(slots=True, unsafe_hash=True)
 class Session:
-    """One client's connection."""
+    """One client's connection.
+
+    Attributes:
+        device: the identity of the device that its MOUNT names.
+    """
 
     peer: Peer
     role: Role = Role.FREE
     fs: str = ""
     service: str = ""
     since: float = 0.0
+    device: str = field(default="", compare=False)
 
 
 class MountEvent(Enum):

@@ -44,6 +44,7 @@ class Settings:
         fence_agents: the names of the agents in the configuration; None if this node fences nobody by itself.
         fence_effect: what a fence may do to this node, until the fence method knows better.
         fence_call_seconds: how long another node's fence call is taken to go on after its daemon has left.
+        same_disks: sets of identifiers that name one disk each.
     """
 
     boot: str
@@ -71,3 +72,4 @@ class Settings:
     fence_agents: tuple[str, ...] | None = None
     fence_effect: FenceEffect = STOPS
     fence_call_seconds: float = 0.0
+    same_disks: tuple[tuple[str, ...], ...] = ()

@@ -20,7 +20,7 @@ from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.status.reasons import name_of, title
 from protocol.frozen import FrozenMap
-from protocol.group import Group, HaveLock, Join, Phase, Refuse, Slow, Stopped, Withdraw
+from protocol.group import Group, Join, Phase, Refuse, Slow, Stopped, Withdraw
 from protocol.identity import Life, NodeIdentity
 
 MAX_ERRNO = 4095
@@ -226,8 +226,8 @@ def _lock_answer(s: Step, fs: str, g: Group) -> None:
             return
     expected = len(g.members) + 1 if g.joiner == state.me else 1
     locked = len(needs) >= expected and all(x.key in state.locks.held for x in needs)
-    if locked and not state.driver.delays_join(s, fs, g):
-        s.send(HaveLock(fs, g.joiner))
+    if locked and not state.driver.delays_join(s, fs, g) and (answer := state.driver.lock_answer(s, fs, g, g.joiner)):
+        s.send(answer)
 
 
 def _may_link(state: State, life: Life) -> bool:

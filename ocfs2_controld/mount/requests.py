@@ -28,6 +28,7 @@ def defer_answer(s: Step, fs: str, d: Details) -> None:
     """Let a MOUNT's client wait for its answer."""
     if (session := s.session(d.connection)) is not None:
         session.role, session.fs, session.service, session.since = Role.WAITING, fs, d.service, s.now
+        session.device = d.device
 
 
 def answer_mount(s: Step, fs: str, client: int | None, code: int, text: str, *, role: Role = Role.FREE) -> None:

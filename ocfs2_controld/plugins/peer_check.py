@@ -12,6 +12,8 @@ from libo2cb.wording import os_error_text
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.backing.plugin import BackingReader
+from protocol import backing
 
 MAX_CHECKS: Final = 256
 """Concurrent checks: two from each node. Further ones get no answer, and report that."""
@@ -50,11 +52,11 @@ class PeerCheck(Plugin):
             self._checks[asker][1].set()
         elif message.word == "look" and asker not in self._checks and len(self._checks) < MAX_CHECKS:
             peer_probed = asyncio.Event()
-            task = self.context.spawn(self._serve(event.sender.node, asker, peer_probed))
+            task = self.context.spawn(self._serve(event.sender.node, asker, peer_probed, disks=message.yes))
             task.add_done_callback(lambda _: self._checks.pop(asker))
             self._checks[asker] = task, peer_probed
 
-    async def _serve(self, node: int, asker: str, peer_probed: asyncio.Event) -> None:
+    async def _serve(self, node: int, asker: str, peer_probed: asyncio.Event, *, disks: bool) -> None:
         with suppress(TimeoutError, ValueError), ExitStack() as stack:  # ValueError: too long for the channel
             async with asyncio.timeout(3 * messages.ANSWER_SECONDS):
                 await self._has_nodelist.wait()
@@ -66,9 +68,20 @@ class PeerCheck(Plugin):
                         stack.enter_context(closing(probe))
                     except OSError as error:
                         problem = os_error_text(error)
+                if disks:
+                    await self._send_disks(asker)
                 answered = probe is not None and await probe.send()
                 settings = messages.settings(self._config, engine.nodes, two_node=engine.two_node)
                 view = CheckMessage("look!", asker, answered, problem, messages.nodelist(engine.nodes), settings)
                 self._channel.send(view.encode())
                 await peer_probed.wait()
                 self._channel.send(CheckMessage("heard!", asker, probe is not None and probe.answered).encode())
+
+    async def _send_disks(self, asker: str) -> None:
+        """Send those that can be read while the check waits. Many disks that hang would take longer."""
+        if isinstance(reader := self.context.plugin("backing"), BackingReader):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(messages.ANSWER_SECONDS / 2):
+                    async for fs, found in reader.read_all():
+                        message = CheckMessage("disks!", asker, backings={fs: backing.to_json(found)})
+                        self._channel.send(message.encode())

@@ -65,6 +65,13 @@ PLUGINS: Final = (
         blocks_joins=True,
     ),
     PluginSpec(
+        "backing",
+        "plugins.backing.plugin:BackingReader",
+        _real_dlm,
+        "a copy of a volume could be mounted beside its original",
+        blocks_joins=True,
+    ),
+    PluginSpec(
         "health",
         "plugins.health.plugin:KernelHealth",
         _real_dlm,

@@ -52,6 +52,9 @@ to the table, are used only in a change in which all members support it. In 1.5:
 - The groups of an `unsure` member wait for its NotFenced, unless all other configured nodes list it as `unfenced`.
 - The groups of an `opaque` member wait for the fence of the absent nodes that nobody vouches for.
 - If all support it, the claim of an unseen node is stale once a member has made a START without it.
+
+In any version a member's HaveLock may carry `backings`, with which a joiner that knows the field tells a copy of the
+volume from its original (ocfs2_controld/drivers/dlm/copies.py). The table does not depend on it.
 """
 
 from protocol.group.codec import (

@@ -6,6 +6,7 @@ DRIVER = "ocfs2_controld/drivers/dlm/driver.py"
 STOP = "ocfs2_controld/group/stop.py"
 ADMISSION = "ocfs2_controld/drivers/dlm/admission.py"
 ECHO = "ocfs2_controld/group/echo.py"
+COPIES = "ocfs2_controld/drivers/dlm/copies.py"
 FORGETTING = "ocfs2_controld/drivers/dlm/recovery.py"
 LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
@@ -19,6 +20,10 @@ NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
+    Mutation("join-with-a-copy", "rule copies", COPIES, "if found := difference(", "if found := None and difference("),
+    Mutation("members-send-no-disks", "rule copies", COPIES, "joiner, reading.backings)", "joiner)"),
+    Mutation("disks-are-read-once", "rule copies", COPIES, "if len(needed) != len(readings):", "if False:"),
+    Mutation("inherit-a-comparison", "rule copies", LOCKSPACES, "elif _inherits_turn(state, join.fs):", "elif False:"),
     Mutation("start-without-a-slot", "invariant 19, rule slots", SLOTS, "held=True) if skips", "held=False) if skips"),
     Mutation(
         "a-silent-log-is-good-news", "invariant 19, rule slots", SLOTS, "= slots.doubtful and", "= slots.erased and"

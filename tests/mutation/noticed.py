@@ -4,6 +4,10 @@ A wrong entry costs time and nothing else.
 """
 
 NOTICED: dict[str, str] = {
+    "join-with-a-copy": "unit ocfs2_controld/drivers/dlm/test_copies",
+    "members-send-no-disks": "unit ocfs2_controld/drivers/dlm/test_copies",
+    "disks-are-read-once": "unit ocfs2_controld/drivers/dlm/test_copies",
+    "inherit-a-comparison": "unit ocfs2_controld/drivers/dlm/test_copies",
     "start-without-a-slot": "unit ocfs2_controld/drivers/dlm/test_slots",
     "a-silent-log-is-good-news": "unit ocfs2_controld/drivers/dlm/test_slots",
     "join-a-held-lockspace": "unit ocfs2_controld/drivers/dlm/test_slots",

@@ -3,6 +3,7 @@
 from hypothesis import strategies as st
 
 from protocol import client, framing, ordering
+from protocol.backing import Backing, BackingDisk
 from protocol.client import (
     ClientMessage,
     Dump,
@@ -167,6 +168,8 @@ tables = st.builds(
 )
 nodes = st.lists(numbers, max_size=3).map(tuple)
 disks = st.lists(texts, max_size=3).map(tuple)
+backing_disks = st.lists(st.builds(BackingDisk, disks, numbers), max_size=2).map(tuple)
+backings = st.lists(st.builds(Backing, texts, backing_disks, texts), max_size=2).map(tuple)
 machines = st.builds(Machine, texts, texts, texts, st.none() | disks, st.booleans(), st.none() | disks)
 claims = st.builds(Claim, st.sampled_from(Inside), st.booleans(), starts, nodes)
 statements = st.builds(
@@ -202,7 +205,7 @@ words = st.one_of(
     st.builds(Join, texts),
     st.builds(Withdraw, texts),
     st.builds(Leave, texts),
-    st.builds(HaveLock, texts, lives),
+    st.builds(HaveLock, texts, lives, backings),
     st.builds(Refuse, texts, lives, numbers, texts),
     st.builds(Stopped, texts, starts),
     st.builds(Started, texts, starts),

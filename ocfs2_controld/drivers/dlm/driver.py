@@ -7,6 +7,7 @@ How it differs from "links":
 - STOP and START are calls to the kernel, and a stopped lockspace grants no locks.
 - A failed node's entry is removed before the START, which makes the kernel replay its journal (recovery.py).
 - A leave can need a journal replay too (withdraw.py).
+- A node does not join with another disk than the members have (copies.py).
 - A node joins again only when the kernels have finished removing it (rejoin.py).
 - The lowest node starts a little later than the others (stagger.py).
 """
@@ -17,6 +18,8 @@ from libo2cb.status.reason import NODE_IN_USE, Reason, waiting
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.driver import Condition, Driver, PendingMount, Rules
 from ocfs2_controld.core.events import (
+    BackingsOffered,
+    BackingsRead,
     Call,
     Event,
     KernelDone,
@@ -31,12 +34,12 @@ from ocfs2_controld.core.events import (
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, rejoin, stagger, withdraw
+from ocfs2_controld.drivers.dlm import admission, copies, lockspaces, recovery, rejoin, stagger, withdraw
 from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import name_of, o2cb_wait, previous_boot_wait, title
 from protocol.frozen import replace
-from protocol.group import Group, GroupTable, Leave, Started, Withdraw
+from protocol.group import Group, GroupTable, HaveLock, Leave, Started, Withdraw
 from protocol.identity import Life
 from protocol.ordering import Forgotten
 
@@ -64,7 +67,7 @@ class DlmDriver(Driver):
             lockspaces.adopt(s, space, found.sources.get(space.name, ("", "")), found.entries)
 
     def handle(self, s: Step, event: Event) -> bool:
-        """Handle uevents, results of kernel calls, port tests and FORGOTTEN."""
+        """Handle uevents, results of kernel calls, port tests, readings of disks and FORGOTTEN."""
         match event:
             case KernelDone():
                 lockspaces.kernel_done(s, event)
@@ -76,6 +79,10 @@ class DlmDriver(Driver):
                 update(s.state, tests_port=event.offered)
             case PortTested():
                 lockspaces.port_tested(s, event)
+            case BackingsOffered():
+                copies.offered(s, reads=event.offered)
+            case BackingsRead():
+                copies.was_read(s, event)
             case OrderingReceived(Forgotten() as answer):
                 recovery.handle_forgotten(s, answer)
             case _:
@@ -121,6 +128,7 @@ class DlmDriver(Driver):
     def settle(self, s: Step) -> None:
         """Answer the MOUNTs that can be answered."""
         admission.settle(s)
+        copies.settle(s.state)
 
     def deadlines(self, state: State) -> Iterator[float]:
         """The timeouts of the kernel's join and of waiting MOUNTs, and the delays of STARTs and joins."""
@@ -155,6 +163,14 @@ class DlmDriver(Driver):
     def delays_join(self, s: Step, fs: str, g: Group) -> bool:
         """Return True while the kernel is still removing the joiner."""
         return rejoin.must_wait(s, fs, g)
+
+    def lock_answer(self, s: Step, fs: str, g: Group, joiner: Life) -> HaveLock | None:
+        """Return it once the disks have been read, and on the joiner compared."""
+        return copies.lock_answer(s, fs, g, joiner)
+
+    def lock_answered(self, s: Step, node: int, message: HaveLock) -> None:
+        """Keep the member's disks."""
+        copies.member_answered(s, node, message)
 
     def link_blocked_by(self, state: State, life: Life) -> str:
         """Return a lockspace that still needs the entry of the node's previous boot removed."""
@@ -203,6 +219,11 @@ class DlmDriver(Driver):
         """See lockspaces.untested."""
         join = lockspaces.untested(state)
         return None if join is None else (join.fs, join.deadline)
+
+    def unread_backings(self, state: State) -> frozenset[tuple[str, float]]:
+        """See copies.py."""
+        readings = dlm_state(state).readings
+        return frozenset((fs, each.asked_at) for fs, each in readings.items() if each.backings is None)
 
     def refused_joins(self, state: State) -> tuple[RefusedJoin, ...]:
         """Return the refused joins. Their programs got only an errno, so status shows the reason."""

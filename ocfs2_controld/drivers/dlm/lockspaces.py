@@ -75,8 +75,16 @@ def settle_join(s: Step) -> None:
     join = _note_progress(s, join)
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
+    elif _inherits_turn(state, join.fs):
+        return
     elif _is_cleared(state.local(join.fs)) and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
+
+
+def _inherits_turn(state: State, fs: str) -> bool:
+    """Whether the group is still admitting an earlier join of this node, which may have been for another disk."""
+    g = state.group(fs)
+    return dlm_state(state).reads_backings and state.me in (g.joiner, *g.members)
 
 
 def _is_cleared(local: Local) -> bool:

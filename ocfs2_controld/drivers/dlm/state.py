@@ -4,6 +4,7 @@ from typing import Final
 
 from ocfs2_controld.core.filesystem import Local, RefusedJoin
 from ocfs2_controld.core.state import State
+from protocol.backing import Backing
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import StartName
 from protocol.identity import Life
@@ -60,12 +61,23 @@ class WaitingJoin:
         deadline: when it is refused.
         tested: the DLM's port has been tested.
         ahead: the fewest phases that have lain between the group and the beginning of its turn; None until queued.
+        backings: by member, what it has sent with its HaveLock.
     """
 
     fs: str
     deadline: float
     tested: bool = False
     ahead: int | None = None
+    backings: FrozenMap[int, tuple[Backing, ...]] = EMPTY
+
+
+@frozen
+class Reading:
+    """What this node has under a volume, for one join (copies.py). `backings` is None until it has been read."""
+
+    joiner: Life
+    asked_at: float
+    backings: tuple[Backing, ...] | None = None
 
 
 @frozen
@@ -88,6 +100,8 @@ class DlmState:
         forgetting: FORGETs that o2cb_controld has not answered.
         tests_port: a join waits until the DLM's port has been tested.
         removing: the lockspaces and nodes of the last KernelRemoving.
+        reads_backings: a plugin answers the readings.
+        readings: by lockspace.
     """
 
     join: WaitingJoin | None = None
@@ -96,6 +110,8 @@ class DlmState:
     forgetting: frozenset[tuple[Life, str]] = frozenset()
     tests_port: bool = False
     removing: frozenset[tuple[str, int]] = frozenset()
+    reads_backings: bool = False
+    readings: FrozenMap[str, Reading] = EMPTY
 
 
 _INITIAL: Final = DlmState()

@@ -1,0 +1,88 @@
+"""Finds the device of a lockspace, and reads what it is stored on. These functions block, for a limited time.
+
+A helper process touches the disks. A thread of ours that waits for a dead disk could not be killed, so the daemon could
+neither exit nor be replaced.
+"""
+
+import os
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Final
+
+from libo2cb.kernel import block, identifiers
+from libo2cb.kernel.mounts import KernelMounts
+from protocol.backing import MAX_DISKS, Backing, BackingDisk
+
+GFS2: Final = Path("/sys/fs/gfs2")
+_OCFS2_LOCKSPACE: Final = re.compile(r"[0-9A-F]{32}")
+_HELPER: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("helper.py")))
+
+
+def read(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> tuple[Backing, ...]:
+    """What is under a lockspace's filesystem. Nothing for LVM's; several if two devices are being mounted at once.
+
+    Args:
+        points: where the mount table has it.
+        asked: the devices, as "MAJOR:MINOR", for which a mount helper has been admitted.
+        seconds: for each of the two steps that touch disks.
+    """
+    devices = _gfs2_devices(lockspace)
+    if not devices and _OCFS2_LOCKSPACE.fullmatch(lockspace):
+        devices = _mounted(points) or [(block.BY_NUMBER / each).resolve() for each in asked]
+        devices = devices or _search(lockspace, seconds)
+    return tuple(_backing(device, seconds) for device in sorted(set(devices)))
+
+
+def _gfs2_devices(lockspace: str) -> list[Path]:
+    """GFS2 makes this directory before it joins."""
+    tables = (table for table in GFS2.glob("*:*") if table.name.partition(":")[2] == lockspace)
+    clustered = (table for table in tables if block.attribute(table, "lock_module/proto_name") != "lock_nolock")
+    return [(block.BY_NUMBER / number).resolve() for table in clustered if (number := block.attribute(table, "id"))]
+
+
+def _mounted(points: Collection[str]) -> list[Path]:
+    """The uppermost mount on a point need not be this volume, so a point with several says nothing."""
+    mounts = KernelMounts().mounts() if points else ()
+    found = ({mount.device.device for mount in mounts if mount.mount_point == point} for point in points)
+    return [block.by_number(numbers.pop()) for numbers in found if len(numbers) == 1]
+
+
+def _search(uuid: str, seconds: float) -> list[Path]:
+    """OCFS2 shows its device nowhere before the join, and Debian's mount helper does not ask for a pcmk volume."""
+    usable = (each for each in block.BY_NAME.glob("*") if block.attribute(each, "size") != "0")
+    devices = {block.device_node(each.name): each for each in usable if not block.has_holders(each)}
+    return [devices[name].resolve() for name in _run_helper(seconds, uuid, devices)]
+
+
+def _backing(device: Path, seconds: float) -> Backing:
+    stack = identifiers.stack_of(device)
+    disks = stack.disks[:MAX_DISKS]
+    # The kernel keeps a disk's identifiers even if the array has put another LUN in its place.
+    nodes = {disk: block.device_node(disk.name) for disk, _ in disks if disk and identifiers.can_be_asked(disk)}
+    pages = _run_helper(seconds, "identify", nodes.values())
+
+    def identify(disk: Path | None) -> tuple[str, ...]:
+        if disk in nodes and nodes[disk] in pages:
+            return identifiers.parse_page(bytes.fromhex(pages[nodes[disk]]))
+        return identifiers.known_to_kernel(disk) if disk else ()
+
+    found = [BackingDisk(identify(disk), partition) for disk, partition in disks]
+    found += [BackingDisk()] * (len(stack.disks) > MAX_DISKS)
+    return Backing(block.title(device), tuple(dict.fromkeys(found)), stack.logical_volume)
+
+
+def _run_helper(seconds: float, what: str, devices: Collection[str]) -> dict[str, str]:
+    """Its answer for each device that has one. Its end is not awaited, which a disk that hangs can delay."""
+    if not devices:
+        return {}
+    command = (*_HELPER, str(seconds), what, *devices)
+    helper = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)  # noqa: S603 (no shell)
+    assert helper.stdout is not None  # noqa: S101 (it is a pipe)
+    with helper.stdout:
+        lines = os.fsdecode(helper.stdout.read()).splitlines()
+    threading.Thread(target=helper.wait, name="backing helper", daemon=True).start()
+    return {device: answer for device, _, answer in (line.rpartition(" ") for line in lines)}

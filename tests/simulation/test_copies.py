@@ -1,0 +1,18 @@
+"""Seeded runs in which nodes mount a volume and its copy, under all faults of the dlm driver."""
+
+import pytest
+
+from tests.simulation.copies import CopiesRun
+from tests.simulation.many import everywhere
+
+
+def test_copies_are_refused_and_never_share_a_lockspace():
+    runs = [CopiesRun(seed) for seed in range(8)]
+    for run in runs:
+        run.go()
+    assert any(run.cluster.copies_refused for run in runs)
+
+
+@pytest.mark.apart
+def test_a_thousand_seeds_violate_no_invariant():
+    assert list(everywhere(0, 1000, CopiesRun)) == [], "python -m tests.simulation --driver copies --seed N"
