@@ -10,7 +10,7 @@ from libo2cb.volumes import fstab
 from libo2cb.volumes.fstab import FstabLine, Mistake
 from libo2cb.volumes.index import Seen, Volume, VolumeIndex, type_of
 from libo2cb.volumes.mistakes import option_mistakes, ordering_mistakes, syntax_mistakes
-from protocol.frozen import replace
+from protocol.frozen import EMPTY, replace
 
 
 def check_entries(
@@ -63,14 +63,20 @@ def check_overlaps(table: Iterable[FstabLine], clustered: Mapping[str, FstabLine
             yield failed("fstab", f"{line.origin}: {what}", "add the options _netdev,nofail")
 
 
-def check_mounted(expected: Iterable[tuple[FstabLine, bool]]) -> Iterator[CheckLine]:
-    """A line for each volume that should be mounted, and is not."""
+def check_mounted(
+    expected: Iterable[tuple[FstabLine, bool]], written: Mapping[str, str] = EMPTY
+) -> Iterator[CheckLine]:
+    """A line for each volume that should be mounted, and is not. `written` names the files in bare mount points."""
     for entry in (entry for entry, is_mounted in expected if not is_mounted):
-        what = f"{entry.source} is not mounted on {entry.mount_point}: programs may be writing into the bare directory"
+        what = f"{entry.source} is not mounted on {entry.mount_point}"
+        do = f"systemctl start {shlex.quote(entry.mount_point)}"
+        if files := written.get(entry.mount_point):
+            what += f", and files were written into the bare directory: {files}"
+            do = f"stop what writes them, and move them away, or the mount hides them; then {do}"
+        else:
+            what += ": programs may be writing into the bare directory"
         otherwise = f"disable {entry.unit}" if not entry.number else f"add noauto to /etc/fstab line {entry.number}"
-        yield failed(
-            "mounts", what, f"systemctl start {shlex.quote(entry.mount_point)}; if it is intended, {otherwise}"
-        )
+        yield failed("mounts", what, f"{do}; if it is intended, {otherwise}")
 
 
 def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:

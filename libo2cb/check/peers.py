@@ -1,4 +1,4 @@
-"""Checks that the other nodes have the same nodelist and settings, and that the DLM's port is open both ways."""
+"""Checks that the other nodes have the same nodelist, settings and disks, and that the DLM's port is open both ways."""
 
 import asyncio
 import os
@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing, suppress
 import psutil
 
 from libo2cb import choose
+from libo2cb.check.copies import check_backings
 from libo2cb.client import messages
 from libo2cb.client.messages import CheckMessage
 from libo2cb.config import Config
@@ -17,6 +18,7 @@ from libo2cb.kernel.syn_probe import SynProbe
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.schema import TreeNode
 from libo2cb.wording import os_error_text
+from protocol import backing
 
 
 class Inquiry:
@@ -33,6 +35,8 @@ class Inquiry:
         self._me = (local, os.getpid())
         self._events: asyncio.Queue[ChannelEvent] = asyncio.Queue()
         self._present: set[int] | None = None
+        self.backings: dict[str, dict[int, tuple[backing.Backing, ...]]] = {}
+        """By lockspace and node, what the daemons have sent of their disks."""
 
     async def join(self) -> None:
         """Join the CPG group, and learn which nodes have a daemon in it."""
@@ -42,11 +46,11 @@ class Inquiry:
                 while self._present is None:
                     await self._next()
 
-    async def ask(self, word: str, nodes: Collection[int]) -> dict[int, CheckMessage]:
+    async def ask(self, word: str, nodes: Collection[int], *, disks: bool = False) -> dict[int, CheckMessage]:
         """Ask a question; the answers of those of these nodes that reply in time."""
         asker = "/".join(map(str, self._me))
         answers: dict[int, CheckMessage] = {}
-        self.channel.send(CheckMessage(word, asker).encode())
+        self.channel.send(CheckMessage(word, asker, disks).encode())
         with suppress(TimeoutError):
             async with asyncio.timeout(self._timeout):
                 while any(n in nodes and n not in answers for n in self._present or ()):
@@ -54,7 +58,14 @@ class Inquiry:
                         answer = CheckMessage.decode(event.payload)
                         if answer and (answer.word, answer.asker) == (f"{word}!", asker):
                             answers[event.sender.node] = answer
+                        elif answer and (answer.word, answer.asker) == ("disks!", asker):
+                            self._keep_backings(event.sender.node, answer)
         return answers
+
+    def _keep_backings(self, node: int, answer: CheckMessage) -> None:
+        for fs, encoded in answer.backings.items():
+            with suppress(TypeError, KeyError):
+                self.backings.setdefault(fs, {})[node] = backing.from_json(encoded)
 
     async def _next(self) -> ChannelEvent:
         event = await self._events.get()
@@ -98,7 +109,7 @@ async def check_peers(
         inquiry = Inquiry(config, engine.local, engine.detection)
         try:
             await inquiry.join()
-            views = await inquiry.ask("look", nodes)
+            views = await inquiry.ask("look", nodes, disks=True)
             answered = await asyncio.gather(*(probe.send() for probe in probes.values()))
             heard = await inquiry.ask("heard", views)
         finally:
@@ -113,7 +124,8 @@ async def check_peers(
             else:
                 lines += _ports(here, nodes[number], port, there, None)
     seen = _views(config, engine, nodes, views) if messages.answers_peer_check(config) else ()
-    return [*seen, *lines]
+    names = {number: node.name for number, node in nodes.items()}
+    return [*seen, *lines, *check_backings(inquiry.backings, names, config.cluster.same_disks)]
 
 
 async def _outdated_path(entries: Collection[TreeNode], here: ConfiguredNode, peer: ConfiguredNode) -> CheckLine | None:

@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
-from uuid import UUID
 
+from libo2cb.check.copies import find_duplicates
 from libo2cb.check.entries import check_entries
 from libo2cb.drivers import traits
 from libo2cb.kernel import block
@@ -28,9 +28,10 @@ from libo2cb.kernel.superblock import (
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.human import counted
 from libo2cb.threads import in_thread
+from libo2cb.volumes import copies
 from libo2cb.volumes import fstab as fstab_rules
 from libo2cb.volumes.fstab import FSTAB_OPTIONS, FstabLine, Mistake, device_path
-from libo2cb.volumes.index import Seen, Volume, VolumeIndex, tag_of, tags_of
+from libo2cb.volumes.index import Seen, Volume, VolumeIndex, tag_of
 from protocol.frozen import EMPTY
 
 __all__ = ["FSTAB_OPTIONS", "FstabLine", "Volume", "block_devices", "check_volumes", "parse_fstab", "read_all"]
@@ -134,12 +135,15 @@ def check_volumes(
     ocfs2_driver = "classic" if classic_volumes else driver
     stacks = traits(ocfs2_driver).stacks
     stack = next((it.stack for it in used if isinstance(it, Superblock) and it.stack in stacks), "")
-    misfits = {path: _why_unmountable(path, it, ocfs2_driver, stack, cluster) for path, it in volumes.items()}
+    labels = {it.label for it in volumes.values()}
+    misfits = {
+        path: _why_unmountable(path, it, ocfs2_driver, stack, cluster, labels=labels) for path, it in volumes.items()
+    }
+    duplicates = find_duplicates(volumes, disks, named)
     none_fits = all(misfits.values())
     for path, it in sorted(volumes.items()):
         title = f"{it.label or it.uuid[:8]} on {path}"
-        if len(disks[it.uuid]) > 1:
-            yield _duplicate(it, disks[it.uuid], named)
+        yield from [duplicates[path]] if path in duplicates else ()
         if misfit := misfits[path]:
             # An unused volume beside good ones may be a guest's disk, or belong to another cluster.
             grade = failed if it in used or none_fits else note
@@ -152,7 +156,7 @@ def check_volumes(
             yield failed("volumes", what, do)
         elif shortage := too_few_slots(it, path, nodes):
             yield note("volumes", f"{title} {shortage[0]}", shortage[1])
-        elif len(disks[it.uuid]) == 1:
+        elif path not in duplicates:
             slots = f", {counted(it.slots, 'slot')}" if isinstance(it, Superblock) else ""
             kind = it.stack if isinstance(it, Superblock) else "GFS2"
             yield passed("volumes", f"{title}: {kind}, cluster {it.cluster or '-'}{slots}")
@@ -183,17 +187,9 @@ def _disks(seen: Seen, devices: Mapping[str, object]) -> dict[str, list[str]]:
     return {uuid: list(paths.values()) for uuid, paths in found.items()}
 
 
-def _duplicate(volume: Volume, paths: Sequence[str], named: Mapping[str, FstabLine]) -> CheckLine:
-    """Two nodes that mount different copies share their locks but not their data."""
-    what = f"{' and '.join(paths)} have the same UUID {UUID(volume.uuid)}"
-    new_uuid = "tunefs.ocfs2 --cloned-volume" if isinstance(volume, Superblock) else "tunegfs2 -U $(uuidgen)"
-    do = f"if they are paths to one disk, start multipathd; if one is a copy, hide it, or run {new_uuid} on the copy"
-    for line in filter(None, map(named.get, tags_of(volume))):
-        return failed("volumes", f"{what}: {line.origin} may mount a different one on each node", do)
-    return note("volumes", f"{what}: mounting different ones on two nodes corrupts both", do)
-
-
-def _why_unmountable(path: str, volume: Volume, driver: str, stack: str, cluster: str) -> Mistake | None:
+def _why_unmountable(
+    path: str, volume: Volume, driver: str, stack: str, cluster: str, *, labels: Collection[str]
+) -> Mistake | None:
     """Why this cluster cannot mount a volume. `stack` is that of the OCFS2 volumes in use, if there are any."""
     if volume.local:
         return None
@@ -202,8 +198,9 @@ def _why_unmountable(path: str, volume: Volume, driver: str, stack: str, cluster
         command = relabel_offline_command(path, stack or stacks[0], name)
         command = command.replace(",none", ",local") if traits(driver).disk_heartbeat else command
     else:
-        command = shlex.join(("tunegfs2", "-o", f"locktable={name}:{volume.label.partition(':')[2]}", path))
-    do = f"if it belongs to this cluster, unmount it everywhere; {command}"
+        table = copies.free_lock_table(name, volume.label.partition(":")[2], labels)
+        command = shlex.join(("tunegfs2", "-o", f"locktable={table}", path))
+    do = f"if it belongs to this cluster, unmount it everywhere; {command}. {copies.IF_REPLICA}"
     if isinstance(volume, Superblock) and volume.stack not in stacks:
         return f"has the cluster stack {volume.stack}", do
     if cluster and volume.cluster and volume.cluster != cluster:

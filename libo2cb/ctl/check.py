@@ -9,10 +9,10 @@ from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.detour import check_detour
-from libo2cb.check.entries import check_mounted
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
+from libo2cb.check.mounts import check_mounts
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.stuck import check_stuck
@@ -163,4 +163,4 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
     yield from direct_writes.check_layouts(seen, name)
-    yield from check_mounted(table.expected_mounts(entries, table.mounted()))
+    yield from () if in_sandbox(config) else check_mounts(entries)

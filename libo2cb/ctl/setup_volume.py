@@ -4,7 +4,10 @@ import argparse
 import asyncio
 import os
 import shlex
+import time
+from collections.abc import Sequence
 from contextlib import suppress
+from errno import ENOTUNIQ
 from pathlib import Path
 
 from libo2cb.check import barriers, direct_writes, errors_panic
@@ -84,12 +87,14 @@ def _set_up(
         common.print_result(f"{clean(remark)}\n")
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
+    began = time.monotonic()
     try:
         if not changes.apply(plan, yes=options.yes, dry_run=options.dry_run, question=question):
             return 0
     except changes.CommandFailed as failure:
         if failure.command.purpose != volume.MOUNT:
             raise
+        _stop_if_copy(config, plan, time.monotonic() - began)
         common.print_result(f"\n{clean(str(point))} does not mount. Checking this node:")
         check(options.config, as_json=False)
         if shortage := too_few_slots(wanted.volume, volume.portable_path(disk), len(engine.nodes)):
@@ -101,6 +106,18 @@ def _set_up(
     code = check(options.config, as_json=False)
     common.print_result("\n".join(("", *map(clean, _next_steps(report, request, type_of(wanted.volume))))))
     return code
+
+
+def _stop_if_copy(config: Config, plan: Sequence[changes.Change], seconds: float) -> None:
+    """Raise Failure if the mount was refused for its disk. Its new line goes again, or a boot might mount it first."""
+    report = common.facts(config, common.REPORT_TIMEOUT).ocfs2
+    for refused in report.refused_joins if report else ():
+        if refused.errno == ENOTUNIQ and refused.ago <= seconds:
+            for done in (each for each in plan if isinstance(each, changes.FileChange)):
+                reload = changes.Command("Have systemd forget it", ("systemctl", "daemon-reload"))
+                undo = changes.FileChange(done.path, done.text.encode("utf-8", "surrogateescape"), done.old_text)
+                changes.apply([undo, reload], yes=True)
+            raise Failure(f"the mount was refused: {refused.why}; do: {refused.do}")
 
 
 def ready_report(facts: Facts) -> Ocfs2Report:

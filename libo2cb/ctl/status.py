@@ -28,6 +28,7 @@ from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 from libo2cb.volumes import table
+from libo2cb.volumes.lockless import lockless_mounts
 
 
 def run(options: argparse.Namespace) -> int:
@@ -100,6 +101,7 @@ def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Fa
 
 def _with_mounts(config: Config, facts: Facts) -> Facts:
     if not in_sandbox(config):
+        facts = replace(facts, lockless_mounts=tuple(lockless_mounts()))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), table.mounted())
             return replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))

@@ -70,6 +70,7 @@ class Facts:
         lockspaces: with the driver dlm, what the kernel shows of each group.
         changed_keys: the keys of the configuration file for which a running daemon has other values.
         expected_mounts: the mount point of each cluster volume that a boot mounts, and whether it is mounted.
+        lockless_mounts: device and mount point of each cluster volume that is mounted without cluster locks.
     """
 
     o2cb: O2cbReport | None = None
@@ -81,6 +82,7 @@ class Facts:
     lockspaces: tuple[LockspaceUse, ...] = ()
     changed_keys: tuple[str, ...] = ()
     expected_mounts: tuple[tuple[str, bool], ...] = ()
+    lockless_mounts: tuple[tuple[str, str], ...] = ()
 
     @property
     def unmounted(self) -> list[str]:

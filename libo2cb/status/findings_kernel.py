@@ -11,7 +11,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict, finding_for
 from libo2cb.status.human import clean, since, some, took
 from libo2cb.status.older_daemons import problem_reason, problem_summary
-from libo2cb.status.reason import action, waiting
+from libo2cb.status.reason import Reason, action, waiting
 from libo2cb.status.schema import JournalReplay, KernelProblem, StuckNode
 from protocol.health import Kind
 
@@ -24,6 +24,9 @@ _SEPARATE_REPLAYS: Final = 2
 
 def kernel_findings(facts: Facts) -> Iterator[Finding]:
     """The problems that the kernels report, and the journal replays that run."""
+    for device, point in facts.lockless_mounts:
+        what, reason = lockless_reason(device, point)
+        yield finding_for(reason, what)
     if facts.ocfs2 is None:
         return
     cut = {link.name for link in facts.o2cb.cut_links} if facts.o2cb else set()
@@ -38,6 +41,15 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
             found = finding_for(waiting("journal_replay", ""), f"{_journal(replay)} is being replayed", replay.seconds)
             found = found.about((facts.fs_name(replay.lockspace),), replay.lockspace)
             yield found.plus(("now", "I/O that needs its locks waits until that has finished"))
+
+
+def lockless_reason(device: str, point: str) -> tuple[str, Reason]:
+    """What is wrong with a mount without cluster locks, and the remedy. `point` is empty if it is not visible."""
+    where = f"on {point}" if point else "in another namespace, or lazily unmounted and still in use,"
+    unmount = f"umount {shlex.quote(point)} now" if point else "stop what uses it now"
+    do = f"{unmount}; if another node has had it mounted meanwhile, unmount it everywhere and run its fsck"
+    reason = action("mounted_without_locks", "a mount on any other node destroys the volume", do)
+    return f"the cluster volume {device} is mounted {where} without cluster locks", reason
 
 
 def replayed(facts: Facts, within: float = math.inf) -> list[str]:

@@ -22,8 +22,8 @@ class Step(NamedTuple):
 
 
 def steps(title: str) -> list[Step]:
-    """Those under a heading of recipes.md or migration.md."""
-    pages = "".join((DOCS / name).read_text() for name in ("recipes.md", "migration.md"))
+    """Those under a heading of recipes.md, copies.md or migration.md."""
+    pages = "".join((DOCS / name).read_text() for name in ("recipes.md", "copies.md", "migration.md"))
     found = []
     for number, item in re.findall(r"(?m)^(\d+)\. (.*\n(?:   .*\n)*)", section(pages, f"## {title}")):
         where = re.match(r"\*\*On ([\w ]+)\*\*", item)

@@ -4,6 +4,7 @@ import os
 import uuid
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,7 +18,7 @@ from libo2cb.ctl.setup.sbd import stable_path
 from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import fstab, table
+from libo2cb.volumes import bare, copies, fstab, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of
 from protocol.frozen import EMPTY, frozen
@@ -213,6 +214,7 @@ def _check_volume(disk: Disk, volume: Volume, node: Node, in_use: str) -> None:
         why = f"a volume of the cluster stack {stack}" + (f", and this node uses {in_use}" if in_use else "")
     elif volume.cluster != node.cluster:
         why = f"a volume of the cluster {volume.cluster or 'with no name'}, and this is {node.cluster}"
+        raise Failure(f"{disk.title} holds {why}. It is left as it is. {copies.IF_REPLICA}")
     else:
         return
     raise Failure(f"{disk.title} holds {why}. It is left as it is; to take it over, see {_MIGRATION}")
@@ -234,8 +236,10 @@ def _is_mounted(request: Request, node: Node, others: Sequence[FstabLine]) -> bo
         return True
     try:
         with suppress(FileNotFoundError), os.scandir(point) as entries:
-            if next(entries, None) is not None:
-                raise Failure(f"{point} is not empty, and the mount would hide its files: name another mount point")
+            if found := [entry.path for entry in islice(entries, bare.NAMED + 1)]:
+                what = f"{point} is not empty, and the mount would hide {bare.listing(found)}"
+                do = "stop what writes there, move its files away, and run this again; then move them onto the volume"
+                raise Failure(f"{what}: {do}. Or name another mount point")
     except OSError as error:
         raise Failure(f"cannot mount on {point}: {error.strerror}; name another mount point") from None
     return False

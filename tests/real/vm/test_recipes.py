@@ -12,8 +12,8 @@ import pytest
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME
-from tests.real.vm.lab.pair import DISK
-from tests.real.vm.lab.site import INSTALL, site
+from tests.real.vm.lab.recipes import follow
+from tests.real.vm.lab.site import site
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.support.recipes import steps
 from tests.support.stock_guests import everywhere, typed
@@ -21,45 +21,6 @@ from tests.support.stock_guests import everywhere, typed
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SETUP = "ocfs2_ctl setup volume --yes"
 APPEND_DIO = Path(__file__).with_name("images") / "append_dio.c"
-
-
-def follow(cluster, title, by_hand=None, *, subject=0, names=None):
-    """Run a recipe, and return the output of its last step.
-
-    Args:
-        by_hand: for a step's number, what is done on each of its nodes before its commands: a command or a function.
-        subject: the new or the old node.
-        names: what to type for words of the page.
-    """
-    output = []
-    for step in steps(title):
-        others = [node for node in cluster.on if node != subject]
-        places = {"every node": cluster.on, "the other nodes": others, "one node": others[:1]}
-        places |= {"one other node": others[:1], "the new node": [subject], "the old node": [subject]}
-        nodes, prose = places[step.where], (by_hand or {}).get(step.number)
-        for node in nodes if prose else ():
-            prose(node) if callable(prose) else typed(cluster, node, prose)
-        for line in step.text:
-            everywhere(cluster, f"echo {renamed(cluster, line, names)} >/etc/fstab")
-        for line in step.commands:
-            command = f"cd /run/tmp; {as_typed(renamed(cluster, line, names))}"
-            if line == "reboot":
-                cluster.reboot(*nodes)
-            else:
-                output = cluster.each(lambda node, command=command: typed(cluster, node, command), nodes)
-    return "".join(output)
-
-
-def renamed(cluster, line, names):
-    for word, value in {DISK: cluster.disks[0].device, "prod": NAME, **(names or {})}.items():
-        line = line.replace(word, value)
-    return line
-
-
-def as_typed(line):
-    if line.startswith("apt-get install"):
-        return INSTALL if "ocfs2-controld" in line else "true"
-    return f"{line} --yes" if " setup " in line else f"echo y | {line}"
 
 
 def install(cluster):

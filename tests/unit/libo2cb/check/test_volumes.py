@@ -146,6 +146,21 @@ def test_two_disks_with_one_uuid_are_reported_but_two_paths_of_one_disk_are_not(
     assert complaint.startswith(f"{grade} /dev/a and /dev/b have the same UUID")
 
 
+def test_the_advice_for_a_copy_of_gfs2_gives_it_locks_of_its_own_and_the_warning_stays_until_then():
+    def warnings(copy):
+        seen = {"/dev/a": WEB, "/dev/b": copy, "/dev/c": Gfs2Superblock("01" * 16, "prod:web-copy")}
+        lines = check_volumes(seen, (), (), driver="dlm", cluster="prod", nodes=3, devices={x: x for x in seen})
+        return [line.do for line in lines if line.grade != "fine"]
+
+    with_new_uuid = replace(WEB, uuid="02" * 16)
+    for copy in (WEB, with_new_uuid):
+        assert re.search(r"tunegfs2 -U .* -o locktable=prod:web-copy2 on the copy", warnings(copy)[0])
+    assert warnings(replace(with_new_uuid, label="prod:web-copy2")) == []
+    [foreign] = warnings(replace(with_new_uuid, label="east:web"))
+    assert "locktable=prod:web-copy2 /dev/b" in foreign
+    assert "Taking over a replica" in foreign
+
+
 def test_a_gfs2_superblock_is_recognised():
     image = Path(__file__).parents[3] / "data" / "gfs2-superblock.gz"  # of mkfs.gfs2 -p lock_dlm -t prod:web -U ...
     with NamedTemporaryFile() as disk:

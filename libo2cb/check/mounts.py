@@ -1,0 +1,36 @@
+"""Checks what is mounted: that each volume is, that it has its locks, and that it hides no files."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from libo2cb.check.entries import check_mounted
+from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.status.findings_kernel import lockless_reason
+from libo2cb.volumes import bare, table
+from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.lockless import lockless_mounts
+
+
+def check_mounts(entries: Sequence[FstabLine]) -> Iterator[CheckLine]:
+    """Only what is wrong."""
+    mounts = table.mounted()
+    for device, point in lockless_mounts():
+        what, reason = lockless_reason(device, point)
+        yield failed("mounts", f"{what}: {reason.why}", reason.do)
+    volumes = {entry.mount_point: entry for entry in reversed(entries) if entry.is_cluster_volume}
+    written = {point: bare.listing(found) for point, entry in volumes.items() if (found := _bare_files(entry, mounts))}
+    uncovered = {point: files for point, files in written.items() if point not in mounts}
+    yield from check_mounted(table.expected_mounts(entries, mounts), uncovered)
+    for point, files in sorted(written.items()):
+        if point in mounts:
+            what = f"the mount on {point} hides files that were written without it, on this node: {files}"
+            yield note("mounts", what, bare.how_to_move(point))
+        elif volumes[point].noauto:
+            what = f"files were written into {point} without its volume: {files}"
+            yield note("mounts", what, "move them away before you mount it, or the mount hides them")
+
+
+def _bare_files(entry: FstabLine, mounts: Mapping[str, FstabLine]) -> list[str]:
+    """A mount point within another shared filesystem is not searched, since that may be frozen."""
+    if not entry.mount_point.startswith("/") or any(mounts[p].is_remote for p in entry.needed_paths if p in mounts):
+        return []
+    return bare.files_in(entry.mount_point, mounted=entry.mount_point in mounts)

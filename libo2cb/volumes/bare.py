@@ -1,0 +1,56 @@
+"""Finds the files that were written into a mount point while its volume was not mounted. A mount hides them."""
+
+import ctypes
+import os
+import posixpath
+import shlex
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+_OPEN_TREE, _AT_FDCWD, _OPEN_TREE_CLONE = 428, -100, 1
+MAX_DIRECTORIES: Final = 1000
+"""Empty directories hold no data. A search gives up after so many."""
+NAMED: Final = 3
+VIEW: Final = "/run/bare"
+
+
+def files_in(point: str, *, mounted: bool) -> list[str]:
+    """The first few, as absolute paths. None is found below a mount without root. The volume itself is not touched."""
+    parent, name = posixpath.split(point)
+    # A copy of the parent's mount has none of the mounts below it. It belongs to no namespace, and ends when closed.
+    flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
+    top = ctypes.CDLL(None).syscall(_OPEN_TREE, _AT_FDCWD, os.fsencode(parent), flags) if mounted else None
+    if top is not None and top < 0:
+        return []
+    try:
+        found = islice(_files(point if top is None else name, top), NAMED + 1)
+        return [posixpath.join(parent, each) for each in found]
+    finally:
+        if top is not None:
+            os.close(top)
+
+
+def _files(directory: str, top: int | None) -> Iterator[str]:
+    device = None
+    with suppress(OSError):
+        for path, below, files, descriptor in islice(os.fwalk(directory, dir_fd=top), MAX_DIRECTORIES):
+            here = os.fstat(descriptor).st_dev
+            device = here if device is None else device
+            if here == device:
+                yield from (posixpath.join(path, each) for each in sorted(files))
+            else:  # another filesystem is mounted within it
+                below.clear()
+
+
+def listing(files: Collection[str]) -> str:
+    """Name them."""
+    return ", ".join([*files][:NAMED]) + " and more" * (len(files) > NAMED)
+
+
+def how_to_move(point: str) -> str:
+    """The advice for files that a mount hides."""
+    parent, name = posixpath.split(point)
+    show = shlex.join(("mount", "--mkdir", "--bind", parent, VIEW))
+    return f"{show}; move them from {shlex.quote(f'{VIEW}/{name}')} to the volume, or delete them; umount {VIEW}"

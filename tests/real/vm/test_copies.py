@@ -1,0 +1,122 @@
+"""Copies of a volume on real kernels and a real iSCSI target, and the recipes of docs/copies.md."""
+
+import re
+
+import pytest
+
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.recipes import follow
+from tests.real.vm.lab.site import site
+from tests.support.stock_guests import everywhere, typed
+
+pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+SETUP = "ocfs2_ctl setup volume --yes"
+ASK_AGAIN = "ocfs2_ctl replace; until ocfs2_ctl status; do sleep 1; done"
+each_filesystem = pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
+
+
+def make_volume(cluster, fstype, *nodes):
+    """On the first LUN, with a file that only the journal has in full."""
+    disk = cluster.disks[0].device
+    if fstype == "gfs2":  # the setup's journals would not fit
+        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:vm -j 2 -J 8 {disk}")
+    for node in nodes:
+        typed(cluster, node, f"{SETUP} {'--format' * (node == 1 and fstype == 'ocfs2')} {disk} /srv/vm")
+    typed(cluster, 1, "seq 20000 | dd of=/srv/vm/ledger conv=fsync")
+
+
+def snapshot(cluster):
+    """The array copies the first LUN to the second."""
+    cluster.target.guest.run("dd if=/dev/dm-0 of=/dev/dm-1 bs=4M iflag=direct oflag=direct").check()
+    everywhere(cluster, f"blockdev --flushbufs {cluster.disks[1].device}; udevadm trigger --settle -s block")
+
+
+def is_refused(cluster, node, command):
+    """Return the line of status that says why."""
+    typed(cluster, node, command, fails=True)
+    return re.search(r"join of .* ENOTUNIQ: .*", cluster.run(node, "ocfs2_ctl status").out)[0]
+
+
+@each_filesystem
+def test_a_snapshot_is_refused_and_its_files_are_restored(fstype):
+    with site(nodes=2, luns=2) as cluster:
+        original, copy = (disk.device for disk in cluster.disks)
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {original}")
+        make_volume(cluster, fstype, 1)
+        snapshot(cluster)
+        typed(cluster, 1, "seq 20001 90000 >>/srv/vm/ledger; sync")
+        # Without a mount helper no client names the device, and a restarted daemon has not seen the member's mount.
+        typed(cluster, 1, ASK_AGAIN)
+        bare = f"mount -i {'-o cluster_stack=cman' * (fstype == 'ocfs2')}"
+        for mount in ("mount", bare):
+            why = is_refused(cluster, 2, f"{mount} --mkdir {copy} /mnt/restore")
+            assert all(f"naa.{disk.rpartition('0x')[2]}" in why for disk in (original, copy))
+        typed(cluster, 2, f"{bare} {original} /mnt/restore; umount /mnt/restore; {SETUP} {original} /srv/vm")
+        assert "on the copy" in typed(cluster, 1, "ocfs2_ctl check")
+
+        prose = {3: "seq 20000 | cmp - /mnt/restore/ledger; cp /mnt/restore/ledger /srv/vm/restored; ocfs2_ctl status"}
+        checked = follow(cluster, "Restoring files from a snapshot", prose, names={"COPY": copy}, fstype=fstype)
+        assert "on the copy" not in checked
+        typed(cluster, 2, "seq 90000 | cmp - /srv/vm/ledger; seq 20000 | cmp - /srv/vm/restored")
+
+
+@each_filesystem
+def test_the_setup_refuses_a_copy_until_it_has_the_treatment_that_the_check_advises(fstype):
+    with site(nodes=2, luns=2) as cluster:
+        copy = cluster.disks[1].device
+        make_volume(cluster, fstype, 1)
+        snapshot(cluster)
+        assert "copies.md" in typed(cluster, 2, f"{SETUP} {copy} /srv/copy", fails=True).splitlines()[-1]
+        typed(cluster, 2, "test ! -s /etc/fstab")
+        advice = re.search(r"or run (.*) on the copy", typed(cluster, 2, "ocfs2_ctl check"))[1]
+        assert "on the copy" not in typed(cluster, 2, f"yes | {advice} {copy}; {SETUP} {copy} /srv/copy")
+        typed(cluster, 1, "seq 20001 90000 >>/srv/vm/ledger; sync")
+        typed(cluster, 2, "echo restored >>/srv/copy/ledger; sync")
+        typed(cluster, 1, "systemctl restart /srv/vm; seq 90000 | cmp - /srv/vm/ledger")
+
+
+def test_the_key_admits_another_disk_a_hanging_member_still_answers_and_the_check_finds_members_that_differ():
+    with site(nodes=2, luns=2) as cluster:
+        mount = f"mount --mkdir {cluster.disks[1].device} /mnt/copy"
+        make_volume(cluster, "ocfs2", 1)
+        snapshot(cluster)
+        cluster.target.cut([1])
+        why = is_refused(cluster, 2, mount)
+        cluster.target.repair([1])
+        key = re.search(r"same_disks = \[\[.*\]\]", why)[0]
+        typed(cluster, 2, f"printf '[cluster]\\n%s\\n' '{key}' >>/etc/ocfs2/controld.toml; {ASK_AGAIN}; {mount}")
+        assert "different disks" not in cluster.run(2, "ocfs2_ctl check").out
+        assert "is mounted from different disks" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
+
+
+def test_a_logical_volume_mounts_after_pvmove_and_its_snapshot_does_not():
+    with site(nodes=2, luns=3) as cluster:
+        first, second, third = (disk.device for disk in cluster.disks)
+        # Each node is to see only what it is told to, as behind a filter of LVM's.
+        lvm = "--config 'global {use_lvmlockd=0}' --devices"
+        both = f"{lvm} {first},{second}"
+        typed(cluster, 1, f"vgcreate {both} vg {first} {second}; lvcreate {both} -L 64M -n vm vg {first}")
+        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:vm -j 2 -J 8 /dev/vg/vm; mount --mkdir /dev/vg/vm /srv/vm")
+        mount = "mount --mkdir /dev/vg/vm /srv/vm"
+        leave = f"umount /srv/vm; vgchange {both} -an vg"
+        typed(cluster, 2, f"vgchange {both} -ay vg; {mount}; {leave}")
+        typed(cluster, 1, f"modprobe dm_mirror; pvmove {both} -i 1 {first}; touch /srv/vm/moved; sync")
+        typed(cluster, 2, f"vgchange {both} -ay vg; {mount}; test -e /srv/vm/moved; {leave}")
+        cluster.target.guest.run("dd if=/dev/dm-1 of=/dev/dm-2 bs=4M iflag=direct oflag=direct").check()
+        assert "naa." in is_refused(cluster, 2, f"vgchange {lvm} {first},{third} -ay vg; {mount}")
+
+
+@each_filesystem
+def test_a_replica_of_another_cluster_is_taken_over(fstype):
+    with site(nodes=2, luns=2) as cluster:
+        lost, replica = (disk.device for disk in cluster.disks)
+        make_volume(cluster, fstype, 1, 2)
+        typed(cluster, 2, "echo kept | dd of=/srv/vm/file conv=fsync")
+        snapshot(cluster)
+        everywhere(cluster, "systemctl stop /srv/vm; : >/etc/fstab; systemctl daemon-reload")
+        name = f"$(head -c 66000 {replica} | grep -abo {NAME} | head -n 1 | cut -d: -f1)"
+        typed(cluster, 1, f"wipefs -a {lost}; printf east | dd of={replica} bs=1 seek={name} conv=fsync")
+        assert "Taking over a replica" in typed(cluster, 1, f"{SETUP} {replica} /srv/vm", fails=True)
+        assert "Taking over a replica" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
+        follow(cluster, "Taking over a replica", names={"REPLICA": replica}, fstype=fstype)
+        everywhere(cluster, "seq 20000 | cmp - /srv/vm/ledger; grep kept /srv/vm/file; touch /srv/vm/$HOSTNAME")
