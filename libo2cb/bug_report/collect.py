@@ -14,6 +14,8 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import IO, Final
 
+from libo2cb.programs import with_system_path
+
 MAX_OUTPUT_BYTES: Final = 32 << 20
 """The output limit for one command. The end is kept, because that is the newest part of a log."""
 _KILL_SECONDS: Final = 0.2
@@ -36,7 +38,14 @@ def run_all(commands: Mapping[str, str], seconds: float) -> dict[str, Output]:
             file = stack.enter_context(tempfile.TemporaryFile())
             # The working directory may be on the frozen volume.
             process = subprocess.Popen(  # noqa: S602 (our own commands, with quoted arguments)
-                command, shell=True, stdin=subprocess.DEVNULL, stdout=file, stderr=file, cwd="/", start_new_session=True
+                command,
+                shell=True,
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=file,
+                cwd="/",
+                start_new_session=True,
+                env=with_system_path(),
             )
             stack.callback(_kill, process)
             running[name] = process, file

@@ -2,12 +2,12 @@
 
 import os
 import re
-import shutil
 from typing import Final, NamedTuple
 from xml.etree import ElementTree as ET
 
 from libo2cb.fence.runner import execute
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.programs import find_program
 
 MAX_OUTPUT_BYTES: Final = 16 * 1024 * 1024
 _STORAGE_AGENTS: Final = frozenset(
@@ -95,7 +95,7 @@ def _stonith_admin(*options: str, timeout: float) -> ET.Element:
 
 
 def _xml(name: str, *options: str, timeout: float) -> ET.Element:
-    program = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
+    program = find_program(name)
     if program is None:
         raise DeviceError(
             f"the program {name} is not installed on this node", "apt-get install pacemaker pacemaker-cli-utils"

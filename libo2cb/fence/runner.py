@@ -16,6 +16,7 @@ from typing import Final
 
 from libo2cb.fence import call_lock
 from libo2cb.fence.proof import Proof
+from libo2cb.programs import with_system_path
 from protocol.frozen import frozen
 
 MAX_OUTPUT_BYTES: Final = 4096
@@ -116,7 +117,7 @@ def execute(
                 stdin=stdin,
                 stdout=writing,
                 stderr=writing,
-                env=environment,
+                env=with_system_path(environment),
                 start_new_session=True,
                 pass_fds=call_lock.INHERITED.get(),
             )

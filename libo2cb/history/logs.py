@@ -20,6 +20,8 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any, Final
 
+from libo2cb.programs import find_program
+
 DAEMON: Final = "ocfs2_controld"
 TOKEN_LOST: Final = "token_lost"  # noqa: S105 (corosync's token)
 LOCKS_RECOVERED: Final = "locks_recovered"
@@ -206,7 +208,13 @@ def _lines(file: IO[bytes] | gzip.GzipFile) -> Iterator[bytes]:
 
 
 def _journal(since: float | None, *options: str) -> Iterator[bytes]:
-    command = ["journalctl", "--output=json", "--all", "--output-fields=MESSAGE,_HOSTNAME", *options]
+    command = [
+        find_program("journalctl") or "journalctl",
+        "--output=json",
+        "--all",
+        "--output-fields=MESSAGE,_HOSTNAME",
+        *options,
+    ]
     if since is not None:
         command.append(f"--since=@{max(since, 0):.0f}")
     try:

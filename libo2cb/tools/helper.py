@@ -13,7 +13,6 @@ from libo2cb.daemon.imports import without_pydantic_plugins
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.verbose import trace_everything
 from libo2cb.tools import common
-from libo2cb.wording import errno_text
 from protocol.framing import BadMessage
 
 EXIT_USAGE: Final = 1
@@ -95,8 +94,9 @@ def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int,
         common.print_error(command, error)
         return failed
     except OSError as error:
-        what = f"{os.fsdecode(error.filename)}: " if isinstance(error.filename, str | bytes) else ""
-        common.print_stderr(command, what + (errno_text(error.errno) if error.errno else str(error)))
+        from libo2cb.tools.system_errors import explain  # noqa: PLC0415 (a mount does not wait for its imports)
+
+        common.print_stderr(command, explain(error))
         return failed
     finally:
         _flush_stdout()

@@ -3,7 +3,6 @@
 import difflib
 import os
 import shlex
-import shutil
 import stat
 import sys
 import tempfile
@@ -19,7 +18,7 @@ from libo2cb.config.retyped import retyped_options
 from libo2cb.config.text import decode, plain
 from libo2cb.ctl.setup.config_edit import Table, with_device
 from libo2cb.fence.runner import execute
-from libo2cb.programs import run_program
+from libo2cb.programs import find_program, run_program
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
@@ -84,8 +83,8 @@ class CommandFailed(Failure):
 
 
 def is_installed(program: str) -> bool:
-    """Whether a program is in PATH, or in the sbin directories, which `su` leaves out of it."""
-    return shutil.which(program, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin") is not None
+    """Whether a system tool can be found."""
+    return find_program(program) is not None
 
 
 def require_programs(packages: Mapping[str, str]) -> None:

@@ -12,7 +12,7 @@ from protocol.grow import Refresh
 BLOCK: Final = Path("/sys/block")
 _SECTOR: Final = 512
 # Through the shell, because the daemon is suspended until the exec: see libo2cb/fence/runner.py.
-_REFRESH: Final = ("/bin/sh", "-c", 'PATH="$PATH:/usr/sbin:/sbin"; exec lvm lvchange --refresh "$1"', "sh")
+_REFRESH: Final = ("/bin/sh", "-c", 'exec lvm lvchange --refresh "$1"', "sh")
 
 
 def refresh(request: Refresh, *, mounted: bool) -> str:

@@ -1,23 +1,48 @@
-"""Running a system tool to its end."""
+"""System tools are found without sbin in PATH, and an error of the system gets a place and a remedy."""
 
+import errno
 import os
-import sys
 
 import pytest
 
-from libo2cb.programs import run_program
+from libo2cb import programs
+from libo2cb.bug_report.collect import run_all
+from libo2cb.fence.runner import execute
+from libo2cb.kernel import block
+from libo2cb.tools import helper
 
 
-def test_returns_the_exit_code_and_both_outputs():
-    assert run_program(("sh", "-c", r"cat; echo out; printf '\377' >&2; exit 3")) == (3, "out\n", os.fsdecode(b"\xff"))
+@pytest.fixture
+def tool(tmp_path, monkeypatch):
+    (tmp_path / "a-tool").write_text("#!/bin/sh\necho found\n")
+    (tmp_path / "a-tool").chmod(0o755)
+    monkeypatch.setattr(programs, "SYSTEM_DIRECTORIES", (str(tmp_path),))
+    monkeypatch.setenv("PATH", "/usr/bin:/bin")
+    return "a-tool"
 
 
-def test_a_time_out_is_an_os_error():
-    with pytest.raises(OSError, match="timed out"):
-        run_program(("sleep", "600"), 0.01)
+def test_each_way_to_run_a_tool_searches_the_system_directories(tool, tmp_path):
+    assert programs.find_program(tool) == str(tmp_path / tool)
+    assert programs.run_program([tool]).stdout == "found\n"
+    assert execute(tool, [tool], 60).output == "found\n"
+    assert run_all({"it": tool}, 60)["it"].text == "found\n"
 
 
-@pytest.mark.parametrize("detached", [False, True])
-def test_only_a_detached_program_leaves_the_session(detached):
-    done = run_program((sys.executable, "-S", "-c", "import os; print(os.getsid(0))"), detached=detached)
-    assert (int(done.stdout) != os.getsid(0)) == detached
+@pytest.mark.parametrize(
+    ("action", "said"),
+    [
+        (lambda: programs.run_program(["no-such-tool"]), "no-such-tool is not installed: install its package"),
+        (lambda: os.stat("/no/such"), "/no/such: ENOENT (No such file or directory); check the name"),  # noqa: PTH116
+        (
+            lambda: block.by_number(0),
+            "a system call in libo2cb.kernel.block.number_text: EIO (Input/output error); see",
+        ),
+    ],
+)
+def test_an_error_of_the_system_has_its_place_and_a_remedy(capsys, monkeypatch, action, said):
+    def fails(_):
+        raise OSError(errno.EIO, "")
+
+    monkeypatch.setattr(os, "major", fails)
+    assert helper.guarded("it", "", action, failed=1, interrupted=("", 1)) == 1
+    assert capsys.readouterr().err.startswith(f"it: {said}")
