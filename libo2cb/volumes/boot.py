@@ -29,8 +29,8 @@ class Mounts(Protocol):
     def attempts(self, points: Collection[str]) -> Mapping[str, Attempt]:
         """Where each stands."""
 
-    def repeat(self, points: Collection[str]) -> None:
-        """Try these again, once the cluster admits mounts."""
+    def repeat(self, points: Collection[str], pause: float = 0.0) -> None:
+        """Try these again after so many seconds, once the cluster admits mounts."""
 
 
 def see_through(mounts: Mounts, points: Collection[str], pause: float = PAUSE) -> list[str]:
@@ -44,8 +44,7 @@ def see_through(mounts: Mounts, points: Collection[str], pause: float = PAUSE) -
             attempts, now, report = mounts.attempts(watched), time.monotonic(), _report()
             decision = decide(watched, attempts, now, disturbed=is_disturbed(before, report, time.monotonic() - then))
             if decision.repeat:
-                common.print_stderr(COMMAND, f"trying again, as the cluster was recovering: {some(decision.repeat)}")
-                mounts.repeat(decision.repeat)
+                _repeat(mounts, decision.repeat, max(decision.watched[point].pause for point in decision.repeat))
         except OSError as error:
             common.print_stderr(COMMAND, str(error))
             continue
@@ -54,6 +53,12 @@ def see_through(mounts: Mounts, points: Collection[str], pause: float = PAUSE) -
         watched, then, before = decision.watched, now, report
         failed += decision.give_up
     return failed
+
+
+def _repeat(mounts: Mounts, points: list[str], pause: float) -> None:
+    when = f" in {pause:.0f} s" if pause else ""
+    common.print_stderr(COMMAND, f"trying again{when}, as the cluster was recovering: {some(points)}")
+    mounts.repeat(points, pause)
 
 
 def wait_for_recovery() -> int:
@@ -71,7 +76,8 @@ def _report() -> Ocfs2Report | None:
 
 def main() -> int:
     """Run the command and return its exit code."""
-    if sys.argv[1:] == ["--wait"]:
+    if sys.argv[1:2] == ["--wait"]:
+        time.sleep(sum(map(float, sys.argv[2:])))
         return wait_for_recovery()
     wait = (sys.executable, "-I", "-m", "libo2cb.volumes.boot", "--wait")
     try:

@@ -13,6 +13,7 @@ from libo2cb.status.schema import Ocfs2Report
 
 DETECTION_SECONDS: Final = 60.0
 """A mount can fail on a dead peer before corosync has noticed the death. So long is it given for that."""
+FIRST_PAUSE, MAX_PAUSE = 10.0, 300.0
 _TEMPORARY: Final = frozenset({errno.EAGAIN, errno.ENOTCONN, errno.ETIMEDOUT})
 
 
@@ -27,10 +28,16 @@ class Attempt(Enum):
 
 
 class Watch(NamedTuple):
-    """What is remembered of a mount's latest attempt."""
+    """What is remembered of a mount's latest attempt, and how many have failed before it."""
 
     disturbed: bool = False
     failed_at: float | None = None
+    failures: int = 0
+
+    @property
+    def pause(self) -> float:
+        """Seconds before this attempt. Each briefly stops the volume on all nodes, so they get rarer."""
+        return 0.0 if self.failures <= 1 else min(MAX_PAUSE, FIRST_PAUSE * (1 << min(self.failures - 2, 16)))
 
 
 class Decision(NamedTuple):
@@ -67,14 +74,14 @@ def decide(watched: Mapping[str, Watch], attempts: Mapping[str, Attempt], now: f
         excused, failed_at = disturbed or watch.disturbed, now if watch.failed_at is None else watch.failed_at
         match attempts[name]:
             case Attempt.QUEUED:
-                decision.watched[name] = Watch()
+                decision.watched[name] = Watch(failures=watch.failures)
             case Attempt.RUNNING:
-                decision.watched[name] = Watch(excused)
+                decision.watched[name] = Watch(excused, failures=watch.failures)
             case Attempt.FAILED if excused:
-                decision.watched[name] = Watch()
+                decision.watched[name] = Watch(failures=watch.failures + 1)
                 decision.repeat.append(name)
             case Attempt.FAILED if now - failed_at < DETECTION_SECONDS:
-                decision.watched[name] = Watch(failed_at=failed_at)
+                decision.watched[name] = Watch(failed_at=failed_at, failures=watch.failures)
             case Attempt.FAILED:
                 decision.give_up.append(name)
     return decision

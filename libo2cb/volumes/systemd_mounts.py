@@ -41,16 +41,16 @@ class SystemdMounts:
                 self._queued_with[point] = jobs
         return found
 
-    def repeat(self, points: Collection[str]) -> None:
+    def repeat(self, points: Collection[str], pause: float = 0.0) -> None:
         """Queue them again, with the units that have failed for lack of them.
 
-        They wait in systemd's queue until the cluster admits mounts, so that `systemctl stop` can cancel them.
+        They wait in systemd's queue for the pause and for the cluster, so that `systemctl stop` can cancel them.
         """
         units = [self._when_queued[point]["Id"] for point in points]
         settings = ("Type=oneshot", f"PartOf={CLUSTER_UNIT}", *(f"Before={_quoted(unit)}" for unit in units))
         gate = ("--description=Wait until the cluster admits mounts again", *(f"--property={it}" for it in settings))
         waiting = _dependents(units, {unit for point in points for unit in self._queued_with[point]})
-        _run("systemd-run", "--no-block", "--collect", *gate, *self._wait)
+        _run("systemd-run", "--no-block", "--collect", *gate, *self._wait, f"{pause:g}")
         # With the default mode, this would cancel a stop of corosync that is under way.
         _run("systemctl", "start", "--no-block", "--job-mode=fail", "--", *units, *waiting)
         self._when_queued |= {point: self._seen[point] for point in points}

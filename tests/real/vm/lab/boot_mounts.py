@@ -27,8 +27,8 @@ class CommandMounts:
             self._results[point] = Attempt.FAILED if code else Attempt.ENDED
         return self._results
 
-    def repeat(self, points: Collection[str]) -> None:
-        time.sleep(PAUSE)
+    def repeat(self, points: Collection[str], pause: float = 0.0) -> None:
+        time.sleep(PAUSE + pause)
         wait_for_recovery()
         for point in points:
             del self._results[point]

@@ -31,6 +31,16 @@ def test_a_mount_is_repeated_only_after_a_disturbance_of_that_attempt(looks, exp
     assert done == expected
 
 
+def test_the_pause_doubles_with_each_failure_up_to_a_limit():
+    watched, pauses = {"/m": Watch()}, []
+    for now in range(2000):
+        for attempt in (Attempt.QUEUED, Attempt.RUNNING, Attempt.FAILED):
+            watched = decide(watched, {"/m": attempt}, now, disturbed=True).watched
+        pauses.append(watched["/m"].pause)
+    assert pauses[:7] == [0, 10, 20, 40, 80, 160, 300]
+    assert set(pauses[7:]) == {300}
+
+
 def test_what_counts_as_a_disturbance():
     calm = samples.healthy().ocfs2
 
