@@ -76,6 +76,9 @@ def check_mounted(
         else:
             what += ": programs may be writing into the bare directory"
         otherwise = f"disable {entry.unit}" if not entry.number else f"add noauto to /etc/fstab line {entry.number}"
+        otherwise = (
+            f"remove its x-systemd.wanted-by= or required-by=, and {otherwise}" if entry.wanted_by else otherwise
+        )
         yield failed("mounts", what, f"{do}; if it is intended, {otherwise}")
 
 

@@ -19,12 +19,14 @@ def check_mounts(entries: Sequence[FstabLine]) -> Iterator[CheckLine]:
     volumes = {entry.mount_point: entry for entry in reversed(entries) if entry.is_cluster_volume}
     written = {point: bare.listing(found) for point, entry in volumes.items() if (found := _bare_files(entry, mounts))}
     uncovered = {point: files for point, files in written.items() if point not in mounts}
-    yield from check_mounted(table.expected_mounts(entries, mounts), uncovered)
+    expected = table.expected_mounts(entries, mounts)
+    yield from check_mounted(expected, uncovered)
+    due = {entry.mount_point for entry, _ in expected}
     for point, files in sorted(written.items()):
         if point in mounts:
             what = f"the mount on {point} hides files that were written without it, on this node: {files}"
             yield note("mounts", what, bare.how_to_move(point))
-        elif volumes[point].noauto:
+        elif point not in due:
             what = f"files were written into {point} without its volume: {files}"
             yield note("mounts", what, "move them away before you mount it, or the mount hides them")
 

@@ -86,8 +86,18 @@ class FstabLine:
 
     @property
     def automatic(self) -> bool:
-        """Whether systemd mounts it without being told: at boot, or at the first access."""
-        return not self.noauto or AUTOMOUNT in self.options
+        """Whether systemd mounts it without being told: at boot, for another unit, or at the first access."""
+        return not self.noauto or self.on_access or bool(self.wanted_by)
+
+    @property
+    def on_access(self) -> bool:
+        """Whether the first access mounts it. systemd still knows the option's old spelling."""
+        return AUTOMOUNT in self.options or "comment=systemd.automount" in self.options
+
+    @property
+    def wanted_by(self) -> list[str]:
+        """The units whose start mounts it, in spite of noauto."""
+        return self.values("x-systemd.wanted-by", "x-systemd.required-by")
 
     @property
     def noauto(self) -> bool:

@@ -20,6 +20,7 @@ _BEFORE_FSTAB: Final = ("etc/systemd/system.control", "etc/systemd/system", "run
 """A unit in these directories overrides a line of fstab."""
 _AFTER_FSTAB: Final = ("usr/local/lib/systemd/system", "lib/systemd/system", "usr/lib/systemd/system")
 _SUFFIXES: Final = (".mount", ".automount")
+_WANTS_SINCE: Final = 257
 
 
 def unit_name(mount_point: str) -> str:
@@ -29,10 +30,18 @@ def unit_name(mount_point: str) -> str:
     return f"{escaped.decode().replace('/', '-') or '-'}.mount"
 
 
+def systemd_version(root: Path) -> int:
+    """That of the installed systemd, by the name of its library; 0 if there is none."""
+    places = ("usr/lib*/systemd", "usr/lib/*-linux-*/systemd", "lib/systemd")
+    names = (path.name for place in places for path in root.glob(f"{place}/libsystemd-shared-*.so"))
+    return max((int(found[0]) for name in names if (found := re.search(r"\d+", name))), default=0)
+
+
 class MountUnits:
     """The units below a root directory."""
 
     def __init__(self, root: Path) -> None:
+        self._root = root
         self._files: dict[str, Path] = {}
         self._overriding: set[str] = set()
         self._drop_ins: defaultdict[str, dict[str, Path]] = defaultdict(dict)
@@ -48,9 +57,16 @@ class MountUnits:
                 elif path.suffix in {".wants", ".requires"}:
                     self._enabled.update(link.name for link in _listed(path) if link.suffix in _SUFFIXES)
 
+    def _with_wanted_units(self, line: FstabLine) -> FstabLine:
+        """From systemd 257 on, x-systemd.wants= is Wants= together with After=. Older ones ignore it."""
+        if not (wanted := line.values("x-systemd.wants")) or systemd_version(self._root) < _WANTS_SINCE:
+            return line
+        settings = (("Unit", key, unit) for unit in wanted for key in ("Wants", "After"))
+        return replace(line, options=tuple(dict.fromkeys((*line.options, *_dependencies(settings)))))
+
     def in_force(self, lines: Iterable[FstabLine]) -> list[FstabLine]:
         """These lines of fstab as the units change them, and then the other units, each in the form of a line."""
-        named = [(unit_name(line.mount_point), line) for line in lines]
+        named = [(unit_name(line.mount_point), self._with_wanted_units(line)) for line in lines]
         others = sorted(self._files.keys() - {name for name, _ in named})
         for name in others:
             point = fstab.hex_unescaped(name.removesuffix(".mount").replace("-", "/"))
@@ -76,7 +92,7 @@ class MountUnits:
         options += _dependencies(settings)
         options += ["_netdev"] * bool(own and fstype in fstab.CLUSTER_TYPES)  # systemd knows that of these types
         options += ["noauto"] * (line.noauto and not enabled)
-        options += [fstab.AUTOMOUNT] * (on_access or fstab.AUTOMOUNT in line.options)
+        options += [fstab.AUTOMOUNT] * (on_access or line.on_access)
         return replace(
             base,
             source=fstab.normal_source(mount.get("What", base.source)),

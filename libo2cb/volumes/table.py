@@ -49,7 +49,7 @@ def mounted() -> dict[str, FstabLine]:
 def expected_mounts(table: Iterable[FstabLine], mounts: Mapping[str, FstabLine]) -> list[tuple[FstabLine, bool]]:
     """Each cluster volume that a boot mounts, and whether it is mounted."""
     first = {entry.mount_point: entry for entry in reversed([*table])}  # systemd skips later lines for a mount point
-    due = (entry for entry in reversed(first.values()) if entry.is_cluster_volume and not entry.noauto)
+    due = (entry for entry in reversed(first.values()) if entry.is_cluster_volume and _is_due(entry))
     return [(entry, _is_mounted(entry, mounts.get(entry.mount_point))) for entry in due]
 
 
@@ -57,6 +57,11 @@ def device_of(source: str) -> Path | None:
     """The directory in sysfs of a source's device; None if it is not there."""
     path = fstab.device_path(source)
     return block.in_sysfs(path) if path.startswith("/dev/") else None
+
+
+def _is_due(entry: FstabLine) -> bool:
+    """A service that wants the mount need not be running, so only a target counts."""
+    return not entry.noauto or any(unit.endswith(".target") for unit in entry.wanted_by)
 
 
 def _is_mounted(entry: FstabLine, mount: FstabLine | None) -> bool:

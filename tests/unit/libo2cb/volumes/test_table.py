@@ -24,6 +24,8 @@ VM = Superblock("AB" * 16, "vm", 4096, 4096, 4, "cman", "prod", False)
 LINE = f"/dev/a /srv/vm ocfs2 {FSTAB_OPTIONS}"
 MOUNT = "[Mount]\nWhat=/dev/a\nWhere=/srv/vm\nType=ocfs2\n"
 WAITS = "[Unit]\nRequires = a.service \\\n# why\n ocfs2-cluster.service\r\nAfter=ocfs2-cluster.service\n"
+DESPITE_NOAUTO = ("x-systemd.wanted-by=a.service", "x-systemd.required-by=a.target", "comment=systemd.automount")
+LIBRARY = "usr/lib/x86_64-linux-gnu/systemd/libsystemd-shared-{}.so"
 UNIT, ENABLED = "etc/systemd/system/srv-vm.mount", {"etc/systemd/system/remote-fs.target.wants/srv-vm.mount": ""}
 
 
@@ -60,6 +62,10 @@ def failures(entries, seen=None):
         ({UNIT: MOUNT, "etc/systemd/system/a.target.wants/srv-vm.automount": ""}, "would not wait"),
         ({"fstab": LINE, UNIT: MOUNT}, "which overrides /etc/fstab line 1"),
         ({"fstab": LINE, UNIT: ""}, "masked"),
+        *(({"fstab": f"/dev/a /m ocfs2 _netdev,noauto,{it}"}, "would not wait") for it in DESPITE_NOAUTO),
+        *(({"fstab": f"{LINE},noauto,{it}"}, "") for it in DESPITE_NOAUTO),
+        ({"fstab": LINE.replace("requires", "wants"), LIBRARY.format("256.7"): ""}, "would not wait"),
+        ({"fstab": LINE.replace("requires", "wants"), LIBRARY.format("257"): ""}, ""),
         ({"fstab": LINE, f"{UNIT}.d/a.conf": "[Mount]\nOptions=nocluster"}, "a.conf: nocluster turns off"),
         *(({"fstab": f"/dev/gone /m {it} noauto"}, "write ocfs2") for it in ("OCFS2", "ocfs", "ocsf2")),
         ({"fstab": "/dev/gone /m gfs noauto"}, "write gfs2"),
@@ -77,6 +83,8 @@ def test_the_check_judges_what_systemd_would_use(read, files, complaint):
         ({"fstab": LINE}, True),
         ({"fstab": f"{LINE},noauto"}, False),
         ({"fstab": f"{LINE},noauto,auto"}, True),
+        ({"fstab": f"{LINE},noauto,x-systemd.wanted-by=multi-user.target"}, True),
+        ({"fstab": f"{LINE},noauto,x-systemd.wanted-by=backup.service"}, False),
         ({"fstab": LINE.replace(" ocfs2 ", " auto ")}, True),
         ({"fstab": "/dev/a /srv/vm ext4 defaults"}, False),
         ({UNIT: MOUNT}, False),
