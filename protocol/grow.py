@@ -2,6 +2,8 @@
 
     REFRESH volume size lockspace group               ocfs2_grow to the local daemon, which replies with a STATUS
     1 REFRESH serial volume size lockspace group      that daemon to all
+    MEASURE uuid size lockspace identifiers           the same two for any other device, since release 0.4.0
+    1 MEASURE serial uuid size lockspace identifiers
     1 REFRESHED node pid serial problem               each daemon to all; `problem` is empty on success
 
 The 1 is the version. A request names a logical volume only by its UUID, and no part of it reaches a command line.
@@ -48,11 +50,33 @@ class Refresh:
 
 
 @frozen
+class Measure:
+    """Asks each node that has a device with this filesystem whether that is large enough.
+
+    Attributes:
+        uuid: of the filesystem, as 32 upper-case hexadecimal digits.
+        size: the device's minimum size, in bytes.
+        lockspace: of the filesystem.
+        identifiers: of the disk, to tell it from a copy.
+    """
+
+    uuid: str
+    size: int
+    lockspace: str
+    identifiers: tuple[str, ...] = ()
+
+    @property
+    def words(self) -> tuple[str, ...]:
+        """The message's arguments."""
+        return (self.uuid, str(self.size), self.lockspace, ",".join(self.identifiers))
+
+
+@frozen
 class RefreshAsked:
     """A request sent to the CPG group, with the sender's serial number."""
 
     serial: int
-    refresh: Refresh
+    refresh: Refresh | Measure
 
 
 @frozen
@@ -75,6 +99,14 @@ def _asked(serial: str, *rest: str) -> RefreshAsked:
     return RefreshAsked(number(serial, "the serial", _TOP), _refresh(*rest))
 
 
+def _measure(uuid: str, size: str, lockspace: str, identifiers: str) -> Measure:
+    return Measure(uuid, number(size, "the size", _TOP), lockspace, tuple(filter(None, identifiers.split(","))))
+
+
+def _measure_asked(serial: str, *rest: str) -> RefreshAsked:
+    return RefreshAsked(number(serial, "the serial", _TOP), _measure(*rest))
+
+
 def _answered(node: str, pid: str, serial: str, problem: str) -> Refreshed:
     asker = number(node, "the node", _TOP), number(pid, "the pid", _TOP)
     return Refreshed(*asker, number(serial, "the serial", _TOP), problem)
@@ -82,13 +114,20 @@ def _answered(node: str, pid: str, serial: str, problem: str) -> Refreshed:
 
 _FORMS: Final[Mapping[bytes, tuple[int, Callable[..., RefreshAsked | Refreshed]]]] = {
     b"REFRESH": (5, _asked),
+    b"MEASURE": (5, _measure_asked),
     b"REFRESHED": (4, _answered),
 }
 
 
-def parse_request(text: bytes) -> Refresh:
+_REQUESTS: Final[Mapping[bytes, tuple[int, Callable[..., Refresh | Measure]]]] = {
+    b"REFRESH": (4, _refresh),
+    b"MEASURE": (4, _measure),
+}
+
+
+def parse_request(text: bytes) -> Refresh | Measure:
     """Parse a request from ocfs2_grow. Raises BadMessage."""
-    request = read(text, {b"REFRESH": (4, _refresh)})
+    request = read(text, _REQUESTS)
     if request is None:
         raise BadMessage(f"{shown(text)} is not a REFRESH request")
     return request
@@ -102,11 +141,15 @@ def parse(payload: bytes) -> RefreshAsked | Refreshed:
     return word
 
 
-def text(word: Refresh | RefreshAsked | Refreshed) -> bytes:
+def text(word: Refresh | Measure | RefreshAsked | Refreshed) -> bytes:
     """Encode a message."""
     match word:
         case Refresh():
             return join_words("REFRESH", *word.words)
+        case Measure():
+            return join_words("MEASURE", *word.words)
+        case RefreshAsked(serial, Measure() as measure):
+            return _VERSION + join_words("MEASURE", str(serial), *measure.words)
         case RefreshAsked(serial, refresh):
             return _VERSION + join_words("REFRESH", str(serial), *refresh.words)
         case Refreshed(node, pid, serial, problem):

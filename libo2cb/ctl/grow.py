@@ -3,7 +3,6 @@
 import argparse
 import os
 import shlex
-import shutil
 import stat
 import sys
 from collections.abc import Callable, Sequence
@@ -18,12 +17,13 @@ from libo2cb.ctl.operands import mount_point
 from libo2cb.ctl.usage.grow import add_arguments
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, identifiers
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.resize import grow_mounted
 from libo2cb.kernel.superblock import read_superblock
-from libo2cb.programs import run_program
+from libo2cb.programs import find_program, run_program
 from libo2cb.status.human import clean
 from libo2cb.tools import common, helper
 from libo2cb.tools.common import Failure
@@ -76,7 +76,7 @@ def run(options: argparse.Namespace) -> int:
     if volume := _logical_volume(mount):
         _grow_logical_volume(config, options, mount, volume, grow_filesystem)
     elif options.rescanned:
-        grow_filesystem(mount.source, int((_sysfs(mount) / "size").read_text()) * _SECTOR_BYTES)
+        _grow_disk(config, mount, grow_filesystem)
     else:
         again = shlex.join(("ocfs2_ctl", "grow", "--rescanned", mount.mount_point))
         raise Failure(f"{mount.source} is not a logical volume: enlarge it, rescan it on every node, then `{again}`")
@@ -115,6 +115,21 @@ def _grow_logical_volume(
         grow_filesystem(device, size)
     except (Failure, O2cbError) as error:
         raise Failure(f"{name}: {error}\n{state}") from error
+
+
+def _grow_disk(config: Config, mount: Mount, grow_filesystem: _Grower) -> None:
+    device, size = mount.source, int((_sysfs(mount) / "size").read_text()) * _SECTOR_BYTES
+    volume = read_superblock(device) if mount.fstype == "ocfs2" else read_gfs2_superblock(device)
+    if volume is None:
+        raise Failure(f"the superblock of {device} cannot be read: see dmesg, and check the paths to the disk")
+    if not volume.local:
+        request = grow.Measure(volume.uuid, size, _lockspace(mount, device), identifiers.of_first_disk(_sysfs(mount)))
+        try:
+            nodes = _refresh(config, request)
+        except (Failure, O2cbError) as error:
+            raise Failure(f"{error}\nnothing was grown") from error
+        common.print_result(f"{clean(device)}: {_mib(size)} on {clean(nodes)}")
+    grow_filesystem(device, size)
 
 
 def _mib(size: int) -> str:
@@ -161,7 +176,7 @@ def _lockspace(mount: Mount, device: str) -> str:
 
 
 def _program(name: str, package: str) -> str:
-    found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
+    found = find_program(name)
     if found is None:
         raise Failure(f"{name} is not installed on this node: install {package}")
     return found
@@ -185,15 +200,16 @@ def _describe(lvm: str, device: str) -> tuple[str, str, int]:
     raise Failure(f'lvs did not report the size of {device}; it printed "{output.strip()}"')
 
 
-def _refresh(config: Config, request: grow.Refresh) -> str:
-    """Make all nodes refresh the logical volume, and return their names.
+def _refresh(config: Config, request: grow.Refresh | grow.Measure) -> str:
+    """Make all nodes refresh the logical volume or measure the disk, and return their names.
 
     lvextend resizes only the local device. If the filesystem grew before another node had refreshed its device, that
     node would see the new space at once, and its writes there would fail.
     """
 
     def waiting(seconds: float) -> None:
-        common.print_stderr(COMMAND, f"waiting for lvchange --refresh on all nodes, {seconds:.0f} of {grow.SECONDS} s")
+        what = "lvchange --refresh" if isinstance(request, grow.Refresh) else "the size of the disk"
+        common.print_stderr(COMMAND, f"waiting for {what} on all nodes, {seconds:.0f} of {grow.SECONDS} s")
 
     with Connection(str(config.sockets.run / grow.SOCKET)) as connection:
         connection.send(framing.encode(grow.text(request)))

@@ -53,6 +53,12 @@ def stack_of(device: Path, partition: int = 0) -> Stack:
     return Stack(disks, "-".join(volume.groups()) if volume else stacks[0].logical_volume)
 
 
+def of_first_disk(device: Path) -> tuple[str, ...]:
+    """The identifiers that the kernel knows for the first disk under a device."""
+    disk = stack_of(device).disks[0][0]
+    return known_to_kernel(disk) if disk else ()
+
+
 def _targets(device: Path) -> set[str]:
     """The types in the table of a device-mapper device; none for any other device."""
     if not (device / "dm").exists():

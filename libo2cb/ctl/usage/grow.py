@@ -6,7 +6,8 @@ volume, has every node refresh it, and then grows the filesystem. Without -L or
 device, enlarge it, rescan it on every node, and then give --rescanned.
 
 The filesystem grows only if every node confirms the new size. A node refuses
-while it has 16 refreshes queued.
+while it has 16 requests queued. For --rescanned, a node of release 0.3.0 or
+older is not asked, and is named instead.
 
 A mounted OCFS2 cannot grow past 16 TiB. Nor can it grow from exactly 4, 16, 64,
 256 or 1024 GiB, where a backup superblock belongs, so those sizes are avoided.
@@ -32,6 +33,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
     size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
     size.add_argument(
-        "--rescanned", action="store_true", help="it is not a logical volume, and all nodes see its new size"
+        "--rescanned", action="store_true", help="it is not a logical volume, and you have rescanned it everywhere"
     )
     parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, label, device or VG/LV")

@@ -23,18 +23,23 @@ _HELPER: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("help
 
 
 def read(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> tuple[Backing, ...]:
-    """What is under a lockspace's filesystem. Nothing for LVM's; several if two devices are being mounted at once.
+    """What is under each of `devices_of`. Each of the two steps that touch disks may take `seconds`."""
+    return tuple(_backing(device, seconds) for device in devices_of(lockspace, points, asked, seconds))
+
+
+def devices_of(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> list[Path]:
+    """The device of a lockspace's filesystem. None for LVM's; several if two are being mounted at once.
 
     Args:
         points: where the mount table has it.
         asked: the devices, as "MAJOR:MINOR", for which a mount helper has been admitted.
-        seconds: for each of the two steps that touch disks.
+        seconds: for a search of all disks.
     """
     devices = _gfs2_devices(lockspace)
     if not devices and _OCFS2_LOCKSPACE.fullmatch(lockspace):
         devices = _mounted(points) or [(block.BY_NUMBER / each).resolve() for each in asked]
         devices = devices or _search(lockspace, seconds)
-    return tuple(_backing(device, seconds) for device in sorted(set(devices)))
+    return sorted(set(devices))
 
 
 def _gfs2_devices(lockspace: str) -> list[Path]:

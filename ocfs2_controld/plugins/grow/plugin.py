@@ -14,7 +14,8 @@ from libo2cb.kernel.locks import Descriptor
 from libo2cb.threads import Worker
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
-from ocfs2_controld.plugins.grow import lvm
+from ocfs2_controld.plugins.backing import reader
+from ocfs2_controld.plugins.grow import lvm, size
 from ocfs2_controld.plugins.grow.round import (
     RefreshResult,
     RefreshRound,
@@ -28,10 +29,11 @@ from protocol.framing import BadMessage
 
 MAX_WAITING: Final = 16
 """Requests that wait for lvchange here, and connections of ocfs2_grow."""
+SEARCH_SECONDS: Final = 10.0
 
 
 class VolumeRefresh(Plugin):
-    """Refreshes a logical volume on all nodes. A connection carries one request, whose serial is the connection id."""
+    """Refreshes or measures a volume on all nodes. A connection carries one request, with its id as the serial."""
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
@@ -116,10 +118,11 @@ class VolumeRefresh(Plugin):
 
     def _refresh(self, asker: ChannelMember, asked: grow.RefreshAsked) -> None:
         request, state = asked.refresh, self._state
+        volume = request.volume if isinstance(request, grow.Refresh) else request.uuid
 
         def answer(problem: str) -> None:
             level, peer = "warning" if problem else "info", f"nodeid {asker.node}"
-            self._log(log(Event.REFRESHED, level, volume=request.volume, peer=peer, size=request.size, cause=problem))
+            self._log(log(Event.REFRESHED, level, volume=volume, peer=peer, size=request.size, cause=problem))
             self._channel.send(grow.text(grow.Refreshed(asker.node, asker.pid, asked.serial, problem)))
 
         def done(call: asyncio.Future[str]) -> None:
@@ -132,5 +135,12 @@ class VolumeRefresh(Plugin):
             answer(f"{MAX_WAITING} requests are already waiting there: look for a hung lvchange")
         else:
             self._waiting += 1
-            mounted = state.local(request.lockspace).region
-            self._worker.do(partial(lvm.refresh, request, mounted=mounted)).add_done_callback(self.context.guard(done))
+            self._worker.do(_work(state, request)).add_done_callback(self.context.guard(done))
+
+
+def _work(state: State, request: grow.Refresh | grow.Measure) -> Callable[[], str]:
+    fs = request.lockspace
+    mounted, points = state.local(fs).region, state.mounts.get(fs, ())
+    if isinstance(request, grow.Refresh):
+        return partial(lvm.refresh, request, mounted=mounted)
+    return lambda: size.measure(request, reader.devices_of(fs, points, (), SEARCH_SECONDS) if mounted else None)

@@ -1,21 +1,33 @@
 """One refresh request, on the node that sends it: which answers it needs, and its result. No I/O."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import replace
 from errno import EAGAIN, EHOSTDOWN, EIO, ETIMEDOUT
+from typing import Final
 
 from libo2cb.engine.port import ChannelMember
 from ocfs2_controld.core.state import State
 from protocol.frozen import frozen
-from protocol.grow import SECONDS, Refresh
+from protocol.grow import SECONDS, Measure, Refresh
+
+MEASURES_SINCE: Final = (0, 4)
+_REFRESH, _MEASURE = "refresh it", "confirm the new size"
 
 
 @frozen
 class RefreshRound:
-    """The daemons that were asked, and those of them that have not answered."""
+    """The daemons that were asked, and those of them that have not answered.
+
+    Attributes:
+        task: what they were asked to do, for messages.
+        older: the nodes whose release does not know the request.
+    """
 
     asked: frozenset[ChannelMember]
     pending: frozenset[ChannelMember]
+    task: str = _REFRESH
+    older: frozenset[int] = frozenset()
 
 
 @frozen
@@ -30,7 +42,9 @@ def _names(state: State, nodes: Iterable[int]) -> str:
     return ", ".join(map(state.engine.name, sorted(nodes)))
 
 
-def start_round(state: State, request: Refresh, members: frozenset[ChannelMember]) -> RefreshRound | RefreshResult:
+def start_round(
+    state: State, request: Refresh | Measure, members: frozenset[ChannelMember]
+) -> RefreshRound | RefreshResult:
     """Ask all daemons on the channel, if nobody else can have the volume.
 
     B has the volume active and not mounted. Left out, it would mount the grown filesystem on a device of the old size.
@@ -38,13 +52,22 @@ def start_round(state: State, request: Refresh, members: frozenset[ChannelMember
     """
     if not (state.has_quorum and state.complete and members):
         return RefreshResult(EAGAIN, "this node has no quorum, or the cluster is changing: see ocfs2_ctl status")
-    groups = (state.group(request.lockspace), state.group(request.group))
+    task = _REFRESH if isinstance(request, Refresh) else _MEASURE
+    groups = [state.group(request.lockspace), *([state.group(request.group)] if isinstance(request, Refresh) else ())]
     if lost := {life.node for group in groups for life in group.lost}:
         return RefreshResult(EAGAIN, f"the recovery of {_names(state, lost)} has not finished: see ocfs2_ctl status")
     users = {life.node for group in groups for life in group.members}
     if absent := users - {each.node for each in members}:
-        return RefreshResult(EHOSTDOWN, f"{_names(state, absent)} cannot refresh it: start ocfs2_controld there")
-    return RefreshRound(members, members)
+        return RefreshResult(EHOSTDOWN, f"{_names(state, absent)} cannot {task}: start ocfs2_controld there")
+    older = frozenset(each.node for each in members if isinstance(request, Measure) and _is_older(state, each.node))
+    asked = frozenset(each for each in members if each.node not in older)
+    return RefreshRound(asked, asked, task, older)
+
+
+def _is_older(state: State, node: int) -> bool:
+    """Whether a daemon is known to be too old to measure. It would not answer, so the operator's word has to do."""
+    daemon = state.present.get(node) if node != state.engine.local else None
+    return daemon is not None and tuple(map(int, re.findall(r"[0-9]{1,9}", daemon.program))) < MEASURES_SINCE
 
 
 def handle_answer(
@@ -52,10 +75,11 @@ def handle_answer(
 ) -> RefreshRound | RefreshResult:
     """Handle a daemon's answer."""
     if problem:
-        return RefreshResult(EIO, f"{state.engine.name(sender.node)} cannot refresh it: {problem}")
+        return RefreshResult(EIO, f"{state.engine.name(sender.node)} cannot {current.task}: {problem}")
     if pending := current.pending - {sender}:
         return replace(current, pending=pending)
-    return RefreshResult(0, _names(state, (each.node for each in current.asked)))
+    unasked = f"; not asked, because of an older release: {_names(state, current.older)}" if current.older else ""
+    return RefreshResult(0, _names(state, (each.node for each in current.asked)) + unasked)
 
 
 def handle_members(
@@ -63,11 +87,12 @@ def handle_members(
 ) -> RefreshRound | RefreshResult:
     """Handle a change of the channel's members. A node whose daemon left may stay mounted at the old size."""
     if gone := {each.node for each in current.pending - members}:
-        return RefreshResult(EHOSTDOWN, f"the daemon of {_names(state, gone)} left before it had refreshed it")
+        return RefreshResult(EHOSTDOWN, f"the daemon of {_names(state, gone)} left before it could {current.task}")
     return current
 
 
 def handle_timeout(state: State, current: RefreshRound) -> RefreshResult:
     """Fail the request because answers are missing."""
     late = _names(state, (each.node for each in current.pending))
-    return RefreshResult(ETIMEDOUT, f"{late} did not refresh it in {SECONDS} s: look for a hung lvchange there")
+    hung = "lvchange" if current.task == _REFRESH else "disk or lvchange"
+    return RefreshResult(ETIMEDOUT, f"{late} did not {current.task} in {SECONDS} s: look for a hung {hung} there")

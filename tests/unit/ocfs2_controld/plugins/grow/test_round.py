@@ -3,10 +3,11 @@
 from dataclasses import replace
 from errno import EAGAIN, EHOSTDOWN
 
+from ocfs2_controld.core.cluster import Present
 from ocfs2_controld.plugins.grow.round import RefreshResult, handle_answer, handle_members, handle_timeout, start_round
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable
-from protocol.grow import Refresh
+from protocol.grow import Measure, Refresh
 from protocol.identity import Life
 from tests.unit.ocfs2_controld.plugin_support import A, B, C, state_of
 
@@ -26,6 +27,14 @@ def test_the_last_answer_decides():
     assert handle_answer(STATE, without_c(), C, "") == RefreshResult(0, "n1, n2, n3")
     assert handle_answer(STATE, without_c(), C, "no disk").text == "n3 cannot refresh it: no disk"
     assert handle_timeout(STATE, without_c()).text.startswith("n3 did not")
+
+
+def test_all_measure_a_disk_except_for_an_older_release_which_is_named():
+    present = {n: Present(None, Life(n, "boot"), None, "", release) for n, release in ((2, "0.10.0"), (3, "0.3.0"))}
+    state = replace(STATE, present=FrozenMap(present))
+    asking = handle_answer(state, start_round(state, Measure("AB" * 16, 1 << 30, "vm"), ALL), A, "")
+    assert handle_answer(state, asking, B, "too small").text == "n2 cannot confirm the new size: too small"
+    assert handle_answer(state, asking, B, "").text == "n1, n2; not asked, because of an older release: n3"
 
 
 def test_a_daemon_may_go_once_it_has_answered():
