@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import json
+import re
 from collections.abc import Collection, Iterator
 
 from libo2cb.check.cluster import ask_engine
@@ -19,6 +20,7 @@ from protocol.frozen import frozen
 from protocol.health import Kind
 
 YES, NO, UNKNOWN = 0, 2, 3
+_OF_FENCING = frozenset({"fencing_not_ready", "self_fenced"})
 
 
 @frozen
@@ -80,9 +82,14 @@ def judge(facts: Facts, engine: EngineUp, members: Members, node: str | None) ->
         return Answer(name, NO, obstacles)
     if number not in members.members:
         return Answer(name, YES, ("it is not a member, and the others have quorum",))
+    broken = list(_broken_fencing(facts))
+    cured = [why for why, do in broken if _is_cured_by_reboot(do, name, is_local=number == engine.local)]
+    if broken and not cured:
+        return Answer(name, NO, tuple(f"fencing is broken: {why}" + f"; do: {do}" * bool(do) for why, do in broken))
     others = [nodes[other] for other in nodes if other in members.members and other != number]
     alone = [facts.fs_name(g.fs) for g in facts.groups if [member.number for member in g.members] == [number]]
-    notes = (f"only {name} uses {listed(alone)}",) if alone else ()
+    notes: tuple[str, ...] = (f"only {name} uses {listed(alone)}",) if alone else ()
+    notes += tuple(f"fencing is broken, and a reboot of {name} is the remedy: {why}" for why in cured)
     return Answer(name, YES, (f"{listed(others)} would keep quorum",), notes)
 
 
@@ -123,6 +130,20 @@ def _recovery_obstacles(facts: Facts, nodes: dict[int, str], number: int) -> Ite
     yield from (x.what for x in problems if x.node != nodes[number] and x.kind != Kind.SLOT_LOST)
     if facts.ocfs2 and any(not replay.done for replay in facts.ocfs2.journal_replays):
         yield "a journal is being replayed"
+
+
+def _broken_fencing(facts: Facts) -> Iterator[tuple[str, str]]:
+    """Cause and remedy. A shutdown that hangs ends in a fence, and a node that returns may be unable to mount."""
+    if report := facts.ocfs2:
+        waits = ((wait.why, wait.do) for wait in report.waits if wait.code in _OF_FENCING)
+        tests = ((test.text, test.do) for test in report.fencing.tests if not test.ok)
+        yield from dict.fromkeys((why, do or "") for why, do in (*waits, *tests))
+
+
+def _is_cured_by_reboot(do: str, name: str, *, is_local: bool) -> bool:
+    """Whether a remedy is to reboot this node. Each device words its own, in every release, and has no code for it."""
+    subjects = [re.escape(name), *(("it", "this node") if is_local else ())]
+    return re.search(rf"\breboot (of )?({'|'.join(subjects)})(?![\w-])", do) is not None
 
 
 def _uses_volumes(facts: Facts, number: int) -> bool:

@@ -4,7 +4,8 @@ The question is about a clean shutdown of that node, now. It changes nothing and
 reserves nothing: of two nodes that are each safe to stop, stop only one.
 
 The answer is no if the others would lose quorum, a member has no daemon, a
-failed node is not fenced yet, or a volume is recovering.
+failed node is not fenced yet, or a volume is recovering. It is also no while
+automatic fencing is broken, unless a reboot of that node is the remedy.
 
 Exit status: 0 yes, 2 no, 3 not known because a daemon or corosync does not
 answer, 1 on an error.
