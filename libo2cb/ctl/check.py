@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.detour import check_detour
+from libo2cb.check.disk_names import check_disk_names
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
@@ -141,6 +142,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         mounts = table.mounted().values()
         yield from errors_panic.check_errors_panic(config.fencing, (*entries, *mounts))
         yield from barriers.check_barriers(mounts)
+        yield from check_disk_names(config.fencing, entries)
         yield from direct_writes.check_writers(mounts)
         if config.engine.volume:
             yield o2cb.TESTED

@@ -9,6 +9,7 @@ from libo2cb.config import DEFAULT_PATH
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes
 from libo2cb.ctl.setup.o2cb import plan
+from libo2cb.kernel.disk_names import for_other_nodes
 from libo2cb.tools import common
 
 
@@ -20,7 +21,7 @@ def run(options: argparse.Namespace) -> int:
     device = str(Path(options.device).absolute())
     if changes.apply(plan(DEFAULT_PATH, device, point), yes=options.yes, dry_run=options.dry_run):
         common.print_result(
-            f"\nOn every other node:   {COMMAND} setup o2cb {shlex.quote(device)}\n"
+            f"\nOn every other node:   {COMMAND} setup o2cb {shlex.quote(for_other_nodes(device))}\n"
             f"Then on every node:    {COMMAND} check\n"
             "For shared LVM:        vgcreate --shared GROUP DISK on one node; systemctl start ocfs2-lvm@GROUP on all"
         )

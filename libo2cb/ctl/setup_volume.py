@@ -19,7 +19,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.config import DEFAULT_PATH, Config, find_config
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, locate, outcome, proxmox, volume
+from libo2cb.ctl.setup import boot_entry, changes, locate, outcome, proxmox, volume
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
@@ -104,7 +104,7 @@ def _set_up(
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
-    common.print_result("\n".join(("", *map(clean, _next_steps(report, request, type_of(wanted.volume))))))
+    common.print_result("\n".join(("", *map(clean, _next_steps(report, request, wanted)))))
     return code
 
 
@@ -218,9 +218,9 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
     return remarks
 
 
-def _next_steps(report: Ocfs2Report, request: volume.Request, fstype: str) -> list[str]:
+def _next_steps(report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted) -> list[str]:
     command = (COMMAND, "setup", "volume", *[errors_panic.FLAG] * request.panics)
-    again = shlex.join((*command, volume.portable_path(request.disk), str(request.mount_point)))
+    again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if report.fencing.kind == "command":
         steps.append(f"Then prove fencing once, before the volume holds data:  {COMMAND} fence now NODE")
@@ -228,6 +228,6 @@ def _next_steps(report: Ocfs2Report, request: volume.Request, fstype: str) -> li
         steps.append(f"Then set up fencing (see {COMMAND} fence setup --help), and prove it:  {COMMAND} fence now NODE")
     if proxmox.is_installed():
         steps.append(f"Then on one node:      {proxmox.add_storage(request.mount_point)}")
-    if fstype == "ocfs2":
+    if type_of(wanted.volume) == "ocfs2":
         steps.append(f"Warning: {direct_writes.RISK}. Before a guest or a database uses it, {direct_writes.REMEDY}")
     return steps

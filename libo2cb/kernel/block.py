@@ -8,6 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.kernel.disk_names import stable_path
+
 BY_NAME: Final = Path("/sys/class/block")
 BY_NUMBER: Final = Path("/sys/dev/block")
 MULTIPATH_PREFIX: Final = "mpath-"
@@ -107,6 +109,13 @@ def identity(path: str) -> str:
 
 
 def uncovered(device: Path, disks: Iterable[str]) -> list[str]:
-    """The disks under a device that are not among these."""
+    """The disks under a device that are not among these, by the names to give them on every node."""
     covered = {leaf for disk in filter(None, map(in_sysfs, disks)) for leaf in leaves(disk)}
-    return sorted({f"/dev/{leaf.name}" for leaf in leaves(device) if leaf not in covered})
+    return sorted({_name_of_disk(leaf) for leaf in leaves(device) if leaf not in covered})
+
+
+def _name_of_disk(leaf: Path) -> str:
+    """The stable name of its multipath device, or else its own; the kernel's name if neither has one."""
+    holders = (each.resolve() for each in leaf.glob("holders/*"))
+    nodes = [device_node(each.name) for each in (*filter(is_multipath, holders), leaf)]
+    return next((path for node in nodes if (path := stable_path(node)) != node), nodes[-1])

@@ -9,6 +9,7 @@ from libo2cb.check import barriers, errors_panic
 from libo2cb.check.entries import check_entries, check_overlaps
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, FileChange
+from libo2cb.kernel.disk_names import is_unstable
 from libo2cb.status.check_line import Grade
 from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab, table
@@ -19,8 +20,6 @@ from protocol.frozen import frozen, replace
 
 _WAIT_FOR_DEVICE: Final = "x-systemd.device-timeout=0"
 _CLUSTER_DEPENDENCY: Final = re.compile(r"x-systemd\.(requires|after|wants)=(ocfs2|o2cb|dlm\b).*")
-_KERNEL_NAME: Final = re.compile(r"/dev/(sd[a-z]+\d*|dm-\d+|nvme\w+)")
-"""These are handed out anew at each boot."""
 
 
 @frozen
@@ -112,7 +111,7 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     if wanted.panics and not errors_panic.is_set(line):
         options = errors_panic.with_option(options)
     text = fstab_edit.with_options(text, line, [*options, *_barrier_options(wanted, own, line)] or ["defaults"])
-    return fstab_edit.with_source(text, line, wanted.source) if _KERNEL_NAME.fullmatch(line.source) else text
+    return fstab_edit.with_source(text, line, wanted.source) if is_unstable(line.source) else text
 
 
 def _barrier_options(wanted: Wanted, *present: FstabLine) -> list[str]:

@@ -18,7 +18,7 @@ from libo2cb.ctl.usage.fence_setup_sbd import MULTIPATH_WATCHDOG_SECONDS, WATCHD
 from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, disk_names
 from libo2cb.tools.common import Failure
 
 ENVIRONMENT = Path("/etc/default/sbd")
@@ -141,12 +141,7 @@ def _initialize(disk: str, header: sbd.Header, has_lock: Callable[[], bool]) -> 
 
 def stable_path(device: str) -> str:
     """A path that names the disk on every node and after every boot, if udev has made one."""
-    real = os.path.realpath(device)
-    for pattern in ("dm-uuid-*", "wwn-*", "scsi-[23]*", "nvme-eui.*", "virtio-*"):
-        for link in sorted((DEV / "disk" / "by-id").glob(pattern)):
-            if os.path.realpath(link) == real:
-                return str(link)
-    return str(Path(device).absolute())
+    return disk_names.stable_path(device, DEV)
 
 
 def with_settings(text: str, settings: Mapping[str, str], header: sbd.Header = _USUAL) -> str:

@@ -11,7 +11,7 @@ from tests.support.stock_guests import everywhere, typed
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SETUP = "ocfs2_ctl setup volume --yes"
-ASK_AGAIN = "ocfs2_ctl replace; until ocfs2_ctl status; do sleep 1; done"
+UNTIL_READY = "until ocfs2_ctl status >/dev/null; do sleep 2; done"
 each_filesystem = pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
 
 
@@ -38,41 +38,31 @@ def is_refused(cluster, node, command):
 
 
 @each_filesystem
-def test_a_snapshot_is_refused_and_its_files_are_restored(fstype):
+def test_a_snapshot_is_refused_until_it_is_treated_as_the_check_or_the_recipe_says(fstype):
     with site(nodes=2, luns=2) as cluster:
         original, copy = (disk.device for disk in cluster.disks)
-        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {original}")
-        make_volume(cluster, fstype, 1)
-        snapshot(cluster)
-        typed(cluster, 1, "seq 20001 90000 >>/srv/vm/ledger; sync")
-        # Without a mount helper no client names the device, and a restarted daemon has not seen the member's mount.
-        typed(cluster, 1, ASK_AGAIN)
-        bare = f"mount -i {'-o cluster_stack=cman' * (fstype == 'ocfs2')}"
-        for mount in ("mount", bare):
-            why = is_refused(cluster, 2, f"{mount} --mkdir {copy} /mnt/restore")
-            assert all(f"naa.{disk.rpartition('0x')[2]}" in why for disk in (original, copy))
-        typed(cluster, 2, f"{bare} {original} /mnt/restore; umount /mnt/restore; {SETUP} {original} /srv/vm")
-        assert "on the copy" in typed(cluster, 1, "ocfs2_ctl check")
-
-        prose = {3: "seq 20000 | cmp - /mnt/restore/ledger; cp /mnt/restore/ledger /srv/vm/restored; ocfs2_ctl status"}
-        checked = follow(cluster, "Restoring files from a snapshot", prose, names={"COPY": copy}, fstype=fstype)
-        assert "on the copy" not in checked
-        typed(cluster, 2, "seq 90000 | cmp - /srv/vm/ledger; seq 20000 | cmp - /srv/vm/restored")
-
-
-@each_filesystem
-def test_the_setup_refuses_a_copy_until_it_has_the_treatment_that_the_check_advises(fstype):
-    with site(nodes=2, luns=2) as cluster:
-        copy = cluster.disks[1].device
         make_volume(cluster, fstype, 1)
         snapshot(cluster)
         assert "copies.md" in typed(cluster, 2, f"{SETUP} {copy} /srv/copy", fails=True).splitlines()[-1]
         typed(cluster, 2, "test ! -s /etc/fstab")
+        # The restarted daemon has not seen its node's mount, and without a mount helper no client names the device.
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {original}; {UNTIL_READY}")
+        bare = f"mount --mkdir -i {'-o cluster_stack=cman' * (fstype == 'ocfs2')}"
+        why = is_refused(cluster, 2, f"{bare} {copy} /mnt/restore")
+        assert all(f"naa.{disk.rpartition('0x')[2]}" in why for disk in (original, copy))
+
         advice = re.search(r"or run (.*) on the copy", typed(cluster, 2, "ocfs2_ctl check"))[1]
-        assert "on the copy" not in typed(cluster, 2, f"yes | {advice} {copy}; {SETUP} {copy} /srv/copy")
+        assert "on the copy" not in typed(cluster, 2, f"yes | {advice} {copy}; ocfs2_ctl check")
         typed(cluster, 1, "seq 20001 90000 >>/srv/vm/ledger; sync")
-        typed(cluster, 2, "echo restored >>/srv/copy/ledger; sync")
-        typed(cluster, 1, "systemctl restart /srv/vm; seq 90000 | cmp - /srv/vm/ledger")
+        typed(cluster, 2, f"mount {copy} /mnt/restore; echo restored >>/mnt/restore/ledger; umount /mnt/restore")
+        typed(cluster, 2, f"{bare} {original} /srv/vm; seq 90000 | cmp - /srv/vm/ledger")
+
+        typed(cluster, 2, "echo lost | dd of=/srv/vm/file conv=fsync")
+        snapshot(cluster)
+        prose = {1: "rm /srv/vm/file", 3: "cp /mnt/restore/file /srv/vm; ocfs2_ctl status"}
+        checked = follow(cluster, "Restoring files from a snapshot", prose, names={"COPY": copy}, fstype=fstype)
+        assert "on the copy" not in checked
+        typed(cluster, 2, "seq 90000 | cmp - /srv/vm/ledger; grep lost /srv/vm/file")
 
 
 def test_the_key_admits_another_disk_a_hanging_member_still_answers_and_the_check_finds_members_that_differ():
@@ -84,7 +74,12 @@ def test_the_key_admits_another_disk_a_hanging_member_still_answers_and_the_chec
         why = is_refused(cluster, 2, mount)
         cluster.target.repair([1])
         key = re.search(r"same_disks = \[\[.*\]\]", why)[0]
-        typed(cluster, 2, f"printf '[cluster]\\n%s\\n' '{key}' >>/etc/ocfs2/controld.toml; {ASK_AGAIN}; {mount}")
+        typed(
+            cluster,
+            2,
+            f"printf '[cluster]\\n%s\\n' '{key}' >>/etc/ocfs2/controld.toml; systemctl restart ocfs2_controld",
+        )
+        typed(cluster, 2, f"{UNTIL_READY}; {mount}")
         assert "different disks" not in cluster.run(2, "ocfs2_ctl check").out
         assert "is mounted from different disks" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
 

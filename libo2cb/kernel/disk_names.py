@@ -1,0 +1,35 @@
+"""Names of disks that hold on every node and after every boot. /dev/sdb on another node may be any disk."""
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+DEV = Path("/dev")
+_LINKS: Final = ("dm-uuid-*", "wwn-*", "scsi-[23]*", "nvme-eui.*", "nvme-uuid.*", "virtio-*")
+_UNSTABLE: Final = re.compile(
+    r"/dev/(?:(?:s|v|xv)d[a-z]+\d*|dm-\d+|nvme\d+n\d+(?:p\d+)?|block/.+|disk/by-diskseq/.+"
+    r"|(?:mapper/|disk/by-id/dm-name-)mpath[a-z]+(?:-part\d+|p?\d+)?)"
+)
+"""Handed out in the order in which one node has found its disks."""
+
+
+def stable_path(device: str, dev: Path | None = None) -> str:
+    """The device's link in /dev/disk/by-id, if udev has made one from its identifier; otherwise the path as it is."""
+    real = os.path.realpath(device)
+    for pattern in _LINKS:
+        for link in sorted(((dev or DEV) / "disk" / "by-id").glob(pattern)):
+            if os.path.realpath(link) == real:
+                return str(link)
+    return str(Path(device).absolute())
+
+
+def is_unstable(path: str) -> bool:
+    """Whether it may name another disk on another node, or after a boot. Pure."""
+    return _UNSTABLE.fullmatch(path) is not None
+
+
+def for_other_nodes(device: str) -> str:
+    """The name to print in a command for other nodes. Without a stable one it is a placeholder, which fails safely."""
+    path = stable_path(device)
+    return f"ITS_NAME_FOR_{Path(path).name}" if is_unstable(path) else path
