@@ -200,7 +200,7 @@ def _why_unmountable(
     else:
         table = copies.free_lock_table(name, volume.label.partition(":")[2], labels)
         command = shlex.join(("tunegfs2", "-o", f"locktable={table}", path))
-    do = f"if it belongs to this cluster, unmount it everywhere; {command}. {copies.IF_REPLICA}"
+    do = f"if it belongs to this cluster, unmount it everywhere; {command}; {copies.IF_REPLICA}"
     if isinstance(volume, Superblock) and volume.stack not in stacks:
         return f"has the cluster stack {volume.stack}", do
     if cluster and volume.cluster and volume.cluster != cluster:

@@ -12,7 +12,7 @@ from protocol.backing import Difference
 
 RECIPES: Final = "/usr/share/doc/ocfs2-controld/docs/copies.md"
 TO_RESTORE: Final = f'"Restoring files from a snapshot" in {RECIPES}'
-IF_REPLICA: Final = f'For a replica, or after a crash, follow "Taking over a replica" in {RECIPES}'
+IF_REPLICA: Final = f'for a replica, or after a crash, follow "Taking over a replica" in {RECIPES}'
 _MAX_GFS2_NAME: Final = 30
 
 

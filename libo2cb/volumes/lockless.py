@@ -1,13 +1,13 @@
 """Finds the cluster volumes that are mounted here without cluster locks, as after a rescue. No daemon hears of them."""
 
-import asyncio
-from functools import partial
+import threading
+import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.kernel import block
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
-from libo2cb.threads import in_thread
 from libo2cb.volumes import table
 
 GFS2: Final = Path("/sys/fs/gfs2")
@@ -33,12 +33,21 @@ def lockless_mounts() -> list[LocklessMount]:
             device = (block.BY_NUMBER / block.attribute(each, "id")).resolve()
             mount = points.get(device)
             found[mount.source if mount else block.title(device)] = mount.mount_point if mount else ""
-    local = asyncio.run(_are_local(list(found))) if found else {}
+    local = _are_local(found)
     return [LocklessMount(*each) for each in sorted(found.items()) if not local.get(each[0], each[0] not in given)]
 
 
-async def _are_local(devices: list[str]) -> dict[str, bool]:
-    """For each device whose GFS2 superblock can be read, whether it is for a single node."""
-    reads = {device: in_thread(partial(read_gfs2_superblock, device)) for device in devices}
-    await asyncio.wait(reads.values(), timeout=READ_SECONDS)
-    return {device: volume.local for device, read in reads.items() if read.done() and (volume := read.result())}
+def _are_local(devices: Iterable[str]) -> dict[str, bool]:
+    """For each device whose GFS2 superblock can be read in time, whether it is for a single node."""
+    found, deadline = {}, time.monotonic() + READ_SECONDS
+
+    def read(device: str) -> None:
+        if volume := read_gfs2_superblock(device):
+            found[device] = volume.local
+
+    threads = [threading.Thread(target=read, args=(device,), daemon=True) for device in devices]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(0.0, deadline - time.monotonic()))
+    return dict(found)

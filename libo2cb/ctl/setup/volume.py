@@ -214,7 +214,7 @@ def _check_volume(disk: Disk, volume: Volume, node: Node, in_use: str) -> None:
         why = f"a volume of the cluster stack {stack}" + (f", and this node uses {in_use}" if in_use else "")
     elif volume.cluster != node.cluster:
         why = f"a volume of the cluster {volume.cluster or 'with no name'}, and this is {node.cluster}"
-        raise Failure(f"{disk.title} holds {why}. It is left as it is. {copies.IF_REPLICA}")
+        raise Failure(f"{disk.title} holds {why}. It is left as it is; {copies.IF_REPLICA}")
     else:
         return
     raise Failure(f"{disk.title} holds {why}. It is left as it is; to take it over, see {_MIGRATION}")

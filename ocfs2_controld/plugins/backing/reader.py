@@ -19,26 +19,32 @@ from protocol.backing import MAX_DISKS, Backing, BackingDisk
 
 GFS2: Final = Path("/sys/fs/gfs2")
 _OCFS2_LOCKSPACE: Final = re.compile(r"[0-9A-F]{32}")
+_IDENTIFIABLE: Final = ("sd", "nvme", "dm-")
+"""Nothing can be proved about any other device."""
 _HELPER: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("helper.py")))
 
 
 def read(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> tuple[Backing, ...]:
     """What is under each of `devices_of`. Each of the two steps that touch disks may take `seconds`."""
-    return tuple(_backing(device, seconds) for device in devices_of(lockspace, points, asked, seconds))
+    devices = devices_of(lockspace, points, asked, seconds, _IDENTIFIABLE)
+    return tuple(_backing(device, seconds) for device in devices)
 
 
-def devices_of(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> list[Path]:
+def devices_of(
+    lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float, kinds: tuple[str, ...] = ("",)
+) -> list[Path]:
     """The device of a lockspace's filesystem. None for LVM's; several if two are being mounted at once.
 
     Args:
         points: where the mount table has it.
         asked: the devices, as "MAJOR:MINOR", for which a mount helper has been admitted.
         seconds: for a search of all disks.
+        kinds: how the names of the devices begin that it looks at.
     """
     devices = _gfs2_devices(lockspace)
     if not devices and _OCFS2_LOCKSPACE.fullmatch(lockspace):
         devices = _mounted(points) or [(block.BY_NUMBER / each).resolve() for each in asked]
-        devices = devices or _search(lockspace, seconds)
+        devices = devices or _search(lockspace, seconds, kinds)
     return sorted(set(devices))
 
 
@@ -56,9 +62,10 @@ def _mounted(points: Collection[str]) -> list[Path]:
     return [block.by_number(numbers.pop()) for numbers in found if len(numbers) == 1]
 
 
-def _search(uuid: str, seconds: float) -> list[Path]:
+def _search(uuid: str, seconds: float, kinds: tuple[str, ...]) -> list[Path]:
     """OCFS2 shows its device nowhere before the join, and Debian's mount helper does not ask for a pcmk volume."""
-    usable = (each for each in block.BY_NAME.glob("*") if block.attribute(each, "size") != "0")
+    named = (each for each in block.BY_NAME.glob("*") if each.name.startswith(kinds))
+    usable = (each for each in named if block.attribute(each, "size") != "0")
     devices = {block.device_node(each.name): each for each in usable if not block.has_holders(each)}
     return [devices[name].resolve() for name in _run_helper(seconds, uuid, devices)]
 
