@@ -6,10 +6,8 @@ answer proves depends on the kind of device: see devices/. Each call blocks.
 
 import difflib
 import hashlib
-import os
 import re
 import shlex
-import shutil
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -24,6 +22,7 @@ from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.scsi.tables import BUILT_IN
 from libo2cb.fence.secret_file import DeviceError, read_secrets
 from libo2cb.fence.timing import Timing
+from libo2cb.programs import find_program
 from libo2cb.wording import one_line
 
 __all__ = ["OUTPUT_BYTES", "FenceAgent", "Metadata"]
@@ -81,7 +80,7 @@ class FenceAgent:
         self.configured = device
         self._timeout = timeout
         self._transcript = [] if transcript is None else transcript
-        program = shutil.which(device.agent, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
+        program = find_program(device.agent)
         if program is None and self.name not in BUILT_IN:
             do = f"{install_advice(self.name)}, or correct agent in controld.toml"
             raise DeviceError(f"the program {device.agent} is not installed on this node", do)

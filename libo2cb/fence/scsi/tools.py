@@ -1,9 +1,7 @@
 """The programs that send reservation commands, and what their exit codes mean. Every call blocks."""
 
-import os
 import re
 import shlex
-import shutil
 from enum import Enum, auto
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -11,6 +9,7 @@ from typing import Final, NamedTuple
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.runner import FenceResult, execute
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
+from libo2cb.programs import find_program
 from protocol.frozen import frozen
 
 MAX_ATTEMPTS: Final = 4
@@ -139,7 +138,7 @@ def words(program: str) -> list[str]:
         first, *rest = shlex.split(program)
     except ValueError as error:
         raise DeviceError(f'"{program}" is not a valid command line: {error}', "correct it in controld.toml") from None
-    return [shutil.which(first, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin") or first, *rest]
+    return [find_program(first) or first, *rest]
 
 
 def run(path: str, program: str, tool: Tool, arguments: str, timeout: float, *, once: bool = False) -> Answer:
