@@ -15,6 +15,7 @@ CHANNEL: Final = "ocfs2_controld.keys"
 VERSION: Final = 1
 """An incompatible version would need a different CPG group."""
 MAX_KEY: Final = 2**64 - 1
+_FIRST: Final = ("key", "registering", "disks", "uncovered")
 
 
 @frozen
@@ -26,7 +27,10 @@ class Announcement:
         registering: the registration is not complete.
         disks: the world-wide identifiers of its shared disks, as far as it knows them.
         uncovered: a volume that it uses on a disk outside `disks`; empty if there is none.
-        split: the paths of one of its disks disagree. Since release 0.4.
+        split: the paths of one of its disks disagree. Since release 0.4, like the fields below.
+        initiators: the iSCSI initiator names and NVMe host ids with which it reaches its disks.
+        devices: its disks as they are configured, even those that are gone.
+        in_use: those that hold a volume in use, each by its identifier or else as configured; None if not said.
     """
 
     key: int
@@ -34,14 +38,20 @@ class Announcement:
     disks: tuple[str, ...] = ()
     uncovered: str = ""
     split: bool = False
+    initiators: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
+    in_use: tuple[str, ...] | None = None
 
 
 def encode(announcement: Announcement) -> bytes:
-    """Encode an announcement."""
-    fields = asdict(announcement)
-    if not announcement.split:
-        del fields["split"]
-    return json.dumps(fields).encode()
+    """Encode an announcement. The fields that came after the first release are left out while they say nothing."""
+    unsaid = asdict(Announcement(0))
+    fields = asdict(announcement).items()
+    return json.dumps({name: value for name, value in fields if name in _FIRST or value != unsaid[name]}).encode()
+
+
+def _texts(value: object) -> tuple[str, ...] | None:
+    return tuple(value) if isinstance(value, list) and all(isinstance(each, str) for each in value) else None
 
 
 def decode(payload: bytes) -> Announcement:
@@ -54,6 +64,10 @@ def decode(payload: bytes) -> Announcement:
         case {"key": int(key), "registering": bool(registering), "disks": list(disks), "uncovered": str(uncovered)} if (
             0 < key <= MAX_KEY and all(isinstance(disk, str) for disk in disks)
         ):
-            return Announcement(key, registering, tuple(disks), uncovered, data.get("split") is True)
+            initiators, devices, in_use = (_texts(data.get(name)) for name in ("initiators", "devices", "in_use"))
+            split = data.get("split") is True
+            return Announcement(
+                key, registering, tuple(disks), uncovered, split, initiators or (), devices or (), in_use
+            )
         case _:
             raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type")

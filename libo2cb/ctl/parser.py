@@ -34,6 +34,7 @@ SUBCOMMANDS: Final = {
     "fence setup nvme": "fence by NVMe reservations on the shared disks",
     "fence setup sbd": "fence by sbd, with a small shared disk and a watchdog",
     "fence setup scsi": "fence by SCSI reservations on the shared disks",
+    "fence drop": "stop fencing by the reservation of a disk",
     "fence test": "test the fence devices without fencing a node",
     "fence now": "fence a node at once, even a healthy one",
     "fence ack": "confirm that a failed node is powered off",

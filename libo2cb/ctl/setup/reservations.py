@@ -19,7 +19,7 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import keys, nvme, tables, topology
 from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.multipath import maps
-from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading
+from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
 from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.kernel import block
@@ -119,6 +119,8 @@ def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
     reasons: dict[Path, str] = {}
     others: dict[Path, None] = {}
     for source, why in sources.items():
+        if source in configured and not Path(source).exists():
+            raise Failure(f"{source} is configured, but this node has no such device: attach it; {if_gone(source)}")
         device = _block_device(source)
         if unshared := shared_disk.divergence(device):
             what = f"{source}, which {why}" if why else source

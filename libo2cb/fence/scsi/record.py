@@ -7,7 +7,7 @@ Fences and tests read it too. Only the daemon's plugin writes it.
 import json
 from dataclasses import asdict
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from libo2cb.fence.scsi.rules import Cluster, Node, Registration
 from protocol.frozen import frozen
@@ -46,6 +46,10 @@ def save(run_dir: Path, record: Record) -> None:
     new.replace(run_dir / FILE)
 
 
+def _as_set(value: Any) -> Any:
+    return frozenset(value) if isinstance(value, list) else value
+
+
 def load(run_dir: Path | None) -> Record | None:
     """The record; None if there is no usable one."""
     if run_dir is None:
@@ -53,7 +57,7 @@ def load(run_dir: Path | None) -> Record | None:
     try:
         data = json.loads((run_dir / FILE).read_bytes())
         own, cluster = data["own"], data["cluster"]
-        nodes = tuple(Node(**node | {"disks": frozenset(node["disks"])}) for node in cluster["nodes"])
+        nodes = tuple(Node(**{name: _as_set(value) for name, value in node.items()}) for node in cluster["nodes"])
         disks, lost, blank = frozenset(own["disks"]), frozenset(own["lost"]), frozenset(own.get("blank", ()))
         registration = Registration(own["key"], disks, lost, own["fenced"], blank)
         absent = frozenset(data.get("locked_out", ())), frozenset(data.get("returned", ()))

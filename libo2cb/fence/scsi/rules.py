@@ -99,6 +99,8 @@ class Node:
         undeclared: it is in our partition or about to return, but has not said whether it has a lockspace.
         restarting: its fence is held, because its corosync may only be restarting.
         split: it has announced that the paths of one of its disks disagree.
+        devices: its disks as they are configured there, where they are known.
+        in_use: those of its disks that hold a volume in use; None if it has not said.
     """
 
     number: int
@@ -113,6 +115,8 @@ class Node:
     undeclared: bool = False
     restarting: bool = False
     split: bool = False
+    devices: frozenset[str] = frozenset()
+    in_use: frozenset[str] | None = None
 
 
 @frozen
@@ -306,8 +310,13 @@ def unreadable(readings: Sequence[Reading]) -> Blocked | None:
             return Blocked(each.error, each.remedy)
         if each.error:
             why = f"cannot read the reservation of {each.disk}: {each.error}"
-            return Blocked(why, "check this node's connection to the disk")
+            return Blocked(why, f"check this node's connection to the disk; {if_gone(each.disk)}")
     return None
+
+
+def if_gone(disk: str) -> str:
+    """The remedy for a disk that will not come back."""
+    return f"if it is gone for good, run on every node: ocfs2_ctl fence drop {shlex.quote(disk)}"
 
 
 def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Fenced | Blocked | None:

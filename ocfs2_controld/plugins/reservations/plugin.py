@@ -12,8 +12,8 @@ from typing import Final
 
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.fence.scsi import doubts, record, request, rules, sharing
-from libo2cb.fence.scsi.disk import Disk
+from libo2cb.fence.scsi import doubts, dropping, initiators, record, request, rules, sharing
+from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
@@ -62,6 +62,7 @@ class Reservations(Plugin):
         self._survey: Survey | None = None
         self._surveyed: tuple[object, float] = (None, 0.0)  # from which inputs, and when
         self._own = rules.Registration(0)
+        self._initiators: tuple[str, ...] = ()
         self._missing_keys: dict[str, float] = {}  # since when each has been missing
         self._seen: object = None
         self._saved: record.Record | None = None
@@ -92,6 +93,8 @@ class Reservations(Plugin):
             why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
             yield why, "run on every node: ocfs2_ctl fence setup scsi DEVICE, or nvme for such a disk"
         yield from self._connections.faults()
+        if self._has_key and (clash := self._clash()):
+            yield clash.why, clash.do
         if self._survey is not None:
             yield from self._returned.faults(self._cluster())
             overdue = asyncio.get_running_loop().time() - MISSING_KEY_SECONDS
@@ -124,6 +127,23 @@ class Reservations(Plugin):
         return view.cluster(
             self._state, keys, exchange.announced, exchanged=exchange.complete, positional=positional, now=now
         )
+
+    @property
+    def _has_key(self) -> bool:
+        """Whether some disk has this node's key for its present connection."""
+        return bool(self._own.disks - self._own.lost) and not self._connections.refused
+
+    def _clash(self) -> rules.Blocked | None:
+        """Whether another node has announced one of this node's initiator names.
+
+        An absent one still keeps this node from registering: it may have been fenced, and our key would let it write.
+        """
+        if self._state is None:
+            return None
+        engine, announced = self._state.engine, self._exchange.announced
+        others = (announced.keys() & engine.members if self._has_key else announced.keys()) - {engine.local}
+        members = {engine.name(number): announced[number].initiators for number in others}
+        return initiators.clash(self._initiators, members, registered=self._has_key)
 
     def _follow(self) -> None:
         """Record a change at once, even while a disk hangs, and have the task look at it."""
@@ -167,7 +187,9 @@ class Reservations(Plugin):
             for node in filter(lambda node: node.announced, known.cluster.nodes):
                 disks = tuple(sorted(node.disks))
                 announcement = Announcement(node.key, node.registering, disks, node.uncovered, node.split)
-                self._exchange.announced[node.number] = announcement
+                in_use = None if node.in_use is None else tuple(sorted(node.in_use))
+                devices = tuple(sorted(node.devices))
+                self._exchange.announced[node.number] = replace(announcement, devices=devices, in_use=in_use)
 
     # The task.
 
@@ -223,6 +245,8 @@ class Reservations(Plugin):
         cluster = self._cluster()
         if not self._own.disks:  # once it is registered, a key stays for the rest of the boot
             self._own = rules.Registration((cluster.mounted and found.noted) or found.keys[cluster.local])
+        if all(named_disks(disk.agent.options) for disk in found.disks.values()):  # otherwise LVM may merely lack one
+            self._own = dropping.forget_dropped(self._own, found.disks)
         if operator:
             self._returned.names = frozenset()
             for disk in found.disks.values():
@@ -231,6 +255,8 @@ class Reservations(Plugin):
         while True:
             readings = await self._read(found)
             step = rules.unfence_step(self._own, readings, self._cluster(), operator=operator)
+            if not isinstance(step, rules.Fenced) and not self._has_key and (clash := self._clash()):
+                return clash
             if not isinstance(step, rules.Register | rules.Reserve):
                 return step
             if step in tried:
@@ -252,6 +278,8 @@ class Reservations(Plugin):
         registering = not self._registered
         identities = tuple(sorted(disk.identity for disk in found.disks.values() if disk.identity))
         ours = Announcement(self._own.key, registering, identities, found.uncovered, any(it.split for it in readings))
+        self._initiators = await in_thread(partial(initiators.in_use_for, found.disks), "reservations")
+        ours = replace(ours, initiators=self._initiators, devices=tuple(found.disks), in_use=found.in_use)
         await self._exchange.announce(self._cluster().local, ours)
         now, missing = asyncio.get_running_loop().time(), self._missing_keys
         absent = sharing.missing_keys(readings, self._cluster(), self._exchange.present)

@@ -33,6 +33,7 @@ class Survey:
         positional: our key comes from our position in the nodelist.
         noted: the key with which fence_scsi was last switched on here; 0 if it was not.
         uncovered: a volume in use that lies on another disk; empty if there is none.
+        in_use: the disks that hold a volume in use, each by its identifier or else by its path.
     """
 
     disks: dict[str, Disk]
@@ -40,6 +41,7 @@ class Survey:
     positional: bool
     noted: int
     uncovered: str
+    in_use: tuple[str, ...] = ()
 
 
 def inputs(state: State) -> object:
@@ -64,12 +66,21 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
             keys[node.number] = derive.of(agents_of(fencing, node.name))
     disks = {disk.path: disk for disk in disks_of(agents, fencing.timeout)}
     noted = noted_by_agent() if any(disk.tool is SG_PERSIST for disk in disks.values()) else 0
-    uncovered = ""
+    uncovered, volumes = "", list(_volumes(state, fencing.timeout))
     # A disk that is missing would make its own volumes look uncovered. It is reported as unreadable.
     if topology.relied_on(fencing, local) and all(map(block.in_sysfs, disks)):
-        outside = ((name, block.uncovered(device, disks)) for name, device in _volumes(state, fencing.timeout))
+        outside = ((name, block.uncovered(device, disks)) for name, device in volumes)
         uncovered = next((f"{name} on {' '.join(below)}" for name, below in outside if below), "")
-    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered)
+    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered, _in_use(disks, volumes))
+
+
+def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[str, ...]:
+    """A disk that has gone leaves no trace under its volume. So it counts if a volume is not wholly on the others."""
+    leaves = {leaf for _, device in volumes for leaf in block.leaves(device)}
+    unexplained = any(block.uncovered(device, disks) for _, device in volumes)
+    devices = ((disk, block.in_sysfs(disk.path)) for disk in disks.values())
+    used = (disk for disk, it in devices if (not leaves.isdisjoint(block.leaves(it)) if it else unexplained))
+    return tuple(disk.identity or disk.path for disk in used)
 
 
 def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:

@@ -28,6 +28,8 @@ ACTIONS = {
     "--reserve": "reserve",
     "-A": "preempt",
     "-P": "preempt",
+    "-C": "clear",
+    "--rrela=1": "clear",
     "--preempt-abort": "preempt",
     "resv-report": "keys",
     "id-ns": "capabilities",
@@ -89,6 +91,8 @@ def change(disk, me, action, own, other):
         return False
     elif action == "reserve":
         disk["holder"] = me
+    elif action == "clear":
+        disk.update(keys={}, holder=None)
     elif other not in keys.values():
         return False
     elif not disk.get("ignores"):

@@ -1,6 +1,8 @@
 """Real daemons on the sandbox, fenced by reservations. Nobody unfences by hand unless a test says so."""
 
 import re
+import subprocess
+import sys
 from contextlib import contextmanager
 
 import pytest
@@ -74,6 +76,35 @@ def test_of_two_nodes_one_keeps_the_disks_and_the_other_resets_and_returns(tmp_p
         lab[loser].ready()
         lab[loser].mount(volume, "/vm")
         assert storage.writers(lab.nodes) == [["n1", "n2"]] * luns
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("agent", [SCSI, pytest.param(NVME, marks=pytest.mark.apart)])
+def test_disks_are_dropped_under_a_mount_and_the_last_node_releases_the_reservation(tmp_path, agent):
+    def drop(node, *disks):
+        words = ("-m", "libo2cb.ctl", "fence", "drop", "--yes", "--config", node.home.config, *disks)
+        done = subprocess.run((sys.executable, *words), capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    storage = Storage(tmp_path, agent, luns=3)
+    kept, old, gone = storage.luns
+    with cluster(storage, 2) as lab:
+        n1, n2 = lab.nodes.values()
+        volume = mounted(lab)
+        gone.path.unlink()
+        until_action(n1, f"ocfs2_ctl fence drop {gone.path}")
+        assert "no disk would be left" in drop(n1, kept.path, old.path, gone.path)
+        for node in (n1, n2):
+            assert old["keys"].keys() == {"n1", "n2"}
+            assert "stays reserved" in drop(node, old.path, gone.path)
+            restart(node)
+            until(
+                "it is released, or waits for n2",
+                lambda node=node: re.search("until n2|Released", drop(node, old.path)),
+            )
+        assert (old["keys"], old["holder"]) == ({}, None)
+        n1.group(volume, members=["n1", "n2"])
+        assert kept["keys"].keys() == {"n1", "n2"}
 
 
 @pytest.mark.long

@@ -12,7 +12,7 @@ from tests.support.stock_guests import everywhere, typed
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SETUP = "ocfs2_ctl setup volume --yes"
 UNTIL_READY = "until ocfs2_ctl status >/dev/null; do sleep 2; done"
-each_filesystem = pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
+FORGET = "systemctl stop /srv/vm; : >/etc/fstab; systemctl daemon-reload"
 
 
 def make_volume(cluster, fstype, *nodes):
@@ -37,7 +37,7 @@ def is_refused(cluster, node, command):
     return re.search(r"join of .* ENOTUNIQ: .*", cluster.run(node, "ocfs2_ctl status").out)[0]
 
 
-@each_filesystem
+@pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
 def test_a_snapshot_is_refused_until_it_is_treated_as_the_check_or_the_recipe_says(fstype):
     with site(nodes=2, luns=2) as cluster:
         original, copy = (disk.device for disk in cluster.disks)
@@ -101,17 +101,18 @@ def test_a_logical_volume_mounts_after_pvmove_and_its_snapshot_does_not():
         assert "naa." in is_refused(cluster, 2, f"vgchange {lvm} {first},{third} -ay vg; {mount}")
 
 
-@each_filesystem
-def test_a_replica_of_another_cluster_is_taken_over(fstype):
-    with site(nodes=2, luns=2) as cluster:
+def test_replicas_of_another_cluster_are_taken_over():
+    with site(nodes=1, luns=2) as cluster:
         lost, replica = (disk.device for disk in cluster.disks)
-        make_volume(cluster, fstype, 1, 2)
-        typed(cluster, 2, "echo kept | dd of=/srv/vm/file conv=fsync")
-        snapshot(cluster)
-        everywhere(cluster, "systemctl stop /srv/vm; : >/etc/fstab; systemctl daemon-reload")
-        name = f"$(head -c 66000 {replica} | grep -abo {NAME} | head -n 1 | cut -d: -f1)"
-        typed(cluster, 1, f"wipefs -a {lost}; printf east | dd of={replica} bs=1 seek={name} conv=fsync")
-        assert "Taking over a replica" in typed(cluster, 1, f"{SETUP} {replica} /srv/vm", fails=True)
-        assert "Taking over a replica" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
-        follow(cluster, "Taking over a replica", names={"REPLICA": replica}, fstype=fstype)
-        everywhere(cluster, "seq 20000 | cmp - /srv/vm/ledger; grep kept /srv/vm/file; touch /srv/vm/$HOSTNAME")
+        for fstype in ("ocfs2", "gfs2"):
+            make_volume(cluster, fstype, 1)
+            typed(cluster, 1, f"dd if={lost} of={replica} bs=4M iflag=direct conv=fsync; {FORGET}; wipefs -a {lost}")
+            name = f"$(head -c 66000 {replica} | grep -abo {NAME} | head -n 1 | cut -d: -f1)"
+            typed(cluster, 1, f"printf east | dd of={replica} bs=1 seek={name} conv=fsync")
+            for command in (f"{SETUP} {replica} /srv/vm", "ocfs2_ctl check"):
+                assert "Taking over a replica" in typed(cluster, 1, command, fails=True)
+            prose = {3: lambda node: cluster.wait(node, "ocfs2_ctl status")}
+            follow(cluster, "Taking over a replica", prose, names={"REPLICA": replica}, fstype=fstype)
+            typed(cluster, 1, f"seq 20000 | cmp - /srv/vm/ledger; touch /srv/vm/new; {FORGET}; wipefs -a {replica}")
+            if fstype == "ocfs2":
+                typed(cluster, 1, f"ocfs2_ctl fence setup scsi --yes {lost}; {UNTIL_READY}")

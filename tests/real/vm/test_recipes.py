@@ -102,9 +102,9 @@ def test_volumes_are_removed_and_a_missing_journal_is_named():
         typed(cluster, 1, re.findall(r"gfs2_jadd .*", refusal)[-1].replace("-j", "-J 32 -j"))
         typed(cluster, 2, f"{SETUP} /dev/vg/web /srv/web")
 
-        prose = {1: "sed -i /old/d /etc/fstab", 2: f"sed -i 's|,{old}||' /etc/ocfs2/controld.toml"}
+        prose = {1: "sed -i /old/d /etc/fstab"}
         prose[3] = lambda node: cluster.wait(node, "ocfs2_ctl status --strict")
-        follow(cluster, "Removing a volume", prose)
+        follow(cluster, "Removing a volume", prose, names={"OLD": old})
         assert "NO registered" in follow(cluster, "Clearing a reservation", names={"DISK": old})
         everywhere(cluster, "touch /srv/web/$HOSTNAME; sync /srv/web")
         follow(cluster, "Removing a volume on shared LVM", {1: "sed -i /web/d /etc/fstab"})

@@ -45,4 +45,8 @@ def renamed(cluster, line, names):
 def as_typed(line):
     if line.startswith("apt-get install"):
         return INSTALL if "ocfs2-controld" in line else "true"
-    return f"{line} --yes" if " setup " in line else " || ".join(f"echo y | {it}" for it in line.split(" || "))
+    return (
+        f"{line} --yes"
+        if " setup " in line or " drop " in line
+        else " || ".join(f"echo y | {it}" for it in line.split(" || "))
+    )
