@@ -136,7 +136,10 @@ def test_unexpected_os_error_gives_a_one_line_error(capsys: pytest.CaptureFixtur
 
     code = helper.main("it", "usage: it\n", lambda _: argparse.Namespace(verbose=False), run, [], interrupted=("", 1))
     assert code == helper.EXIT_FAILED
-    assert capsys.readouterr().err == "it: /proc/self/mem/nothing: ENOTDIR (Not a directory)\n"
+    assert (
+        capsys.readouterr().err
+        == "it: /proc/self/mem/nothing: ENOTDIR (Not a directory); check the name, and that it exists\n"
+    )
 
 
 def test_powered_off_node_is_reported_without_system_call_details(
