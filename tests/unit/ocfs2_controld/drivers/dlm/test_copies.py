@@ -92,10 +92,11 @@ def test_a_mount_does_not_inherit_the_comparison_of_one_that_has_timed_out():
     sim.join(2, "F")
     while sim.nodes[2].ocfs2.group(uuid("F")).phase != "stop":
         sim.do(sim.choices()[0])
-    sim.held |= {"n1 ocfs2_controld", "n2 ocfs2_controld"}
+    sim.held |= {"n1 ocfs2_controld"}
+    sim.kill_ocfs2(3)  # during the state exchange n2 cannot withdraw its join
     sim.wait(11)
     assert [each.errno for each in refusals(sim, 2)] == [ETIMEDOUT]
     mount(sim, 2)
-    sim.held -= {"n1 ocfs2_controld", "n2 ocfs2_controld"}
+    sim.held -= {"n1 ocfs2_controld"}
     sim.wait(6)
     assert (mounted(sim), sim.copies_refused) == ([1], 1)
