@@ -44,7 +44,7 @@ def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tu
             return f"the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
         case Kind.FILESYSTEM_ERROR:
             what = f"OCFS2 has found corruption on {here}, and may have become read-only there"
-            return what, f"see dmesg on {here}", f"unmount it on all nodes, then: fsck.ocfs2 -f {place}"
+            return what, f"see dmesg on {here}", f"unmount it on all nodes, then on {here}: fsck.ocfs2 -f {place}"
         case Kind.WITHDRAWN:
             why = f"it has found an I/O error or an inconsistency on {place} (dmesg), and all I/O there fails"
             do = f"unmount it on {here}, or if that hangs, {fence}; after an inconsistency, run fsck.gfs2 offline"
@@ -52,8 +52,8 @@ def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tu
         case Kind.REPLAY_FAILED:
             what = f"the journal of {engine.name(problem.peer)} cannot be replayed on {here}, and its locks wait"
             why = f"every attempt on {place} fails: {problem.detail}"
-            do = f"see dmesg on {here}, and repair its storage path; if the journal is damaged, stop all nodes, then:"
-            return what, why, f"{do} fsck.ocfs2 -f {place}"
+            do = f"see dmesg on {here}, and repair its storage path; if the journal is damaged, stop all nodes, then"
+            return what, why, f"{do} on {here}: fsck.ocfs2 -f {place}"
         case Kind.REPLAY_STUCK:
             do = f"see dmesg on all nodes that have it mounted, and check their paths to {place}"
             return f"the replay of a failed node's journal does not finish on {here}", "it has taken minutes", do
