@@ -22,6 +22,8 @@ CHANNEL: Final = "ocfs2_controld.grow"
 SECONDS: Final = 120
 """Timeout for all nodes to reply."""
 VOLUME: Final = re.compile(r"LVM-[0-9A-Za-z!#]{64}")
+MAX_IDENTIFIERS: Final = 3
+"""More would not fit a record."""
 VERSION: Final = 1
 _VERSION: Final = b"%d " % VERSION
 _TOP: Final = 2**64 - 1
@@ -68,7 +70,7 @@ class Measure:
     @property
     def words(self) -> tuple[str, ...]:
         """The message's arguments."""
-        return (self.uuid, str(self.size), self.lockspace, ",".join(self.identifiers))
+        return (self.uuid, str(self.size), self.lockspace, ",".join(self.identifiers[:MAX_IDENTIFIERS]))
 
 
 @frozen

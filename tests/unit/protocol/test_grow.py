@@ -8,12 +8,23 @@ REQUEST = grow.Refresh("LVM-" + "a" * 64, 2**64 - 1, "f" * 64, "g" * 64)
 
 
 def test_the_longest_request_fits_a_record():
+    identifiers = (f"uuid.{'0' * 32}",) * 9
+    (text,) = framing.Decoder().feed(
+        framing.encode(grow.text(grow.Measure("A" * 32, 2**64 - 1, "f" * 64, identifiers)))
+    )
+    assert grow.parse_request(text).identifiers == identifiers[: grow.MAX_IDENTIFIERS]
     (text,) = framing.Decoder().feed(framing.encode(grow.text(REQUEST)))
     assert grow.parse_request(text) == REQUEST
 
 
 @pytest.mark.parametrize(
-    "word", [grow.RefreshAsked(7, REQUEST), grow.Refreshed(1, 2, 3, ""), grow.Refreshed(1, 2, 3, "no such disk")]
+    "word",
+    [
+        grow.RefreshAsked(7, REQUEST),
+        grow.RefreshAsked(7, grow.Measure("A" * 32, 1, "vm")),
+        grow.Refreshed(1, 2, 3, ""),
+        grow.Refreshed(1, 2, 3, "no such disk"),
+    ],
 )
 def test_message_round_trips_and_another_version_is_refused(word):
     assert grow.parse(grow.text(word)) == word

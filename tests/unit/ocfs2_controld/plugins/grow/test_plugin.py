@@ -28,10 +28,10 @@ def test_the_answer_of_another_node_reaches_the_command():
                 await side.start()
                 side.update(state_of(ChannelMember(node, os.getpid()), vm=(2,)))
 
-            def ask(volume, lockspace):
+            def ask(volume, lockspace, request=None):
                 until("both are in the CPG group", lambda: len(sides[0]._members) == 2)
                 with Connection(str(hub.home / "run1" / grow.SOCKET), frozenset({os.geteuid()})) as connection:
-                    connection.send(framing.encode(grow.text(grow.Refresh(volume, 1, lockspace, "lvm_vg"))))
+                    connection.send(framing.encode(grow.text(request or grow.Refresh(volume, 1, lockspace, "lvm_vg"))))
                     answer = connection.wait("REFRESH", PATIENCE)
                 return answer.code, answer.text
 
@@ -40,5 +40,8 @@ def test_the_answer_of_another_node_reaches_the_command():
             why = "n2 cannot refresh it: it has the filesystem mounted, but not from this logical volume"
             assert await asyncio.to_thread(ask, volume, "vm") == (EIO, why)
             assert (await asyncio.to_thread(ask, "vg/lv", "vm"))[0] == EINVAL
+            assert await asyncio.to_thread(ask, "", "", grow.Measure("A" * 32, 1, "other")) == (0, "n1, n2")
+            why = "n2 cannot confirm the new size: it uses the filesystem, but the device is not known"
+            assert await asyncio.to_thread(ask, "", "", grow.Measure("A" * 32, 1, "vm")) == (EIO, why)
 
     asyncio.run(play())
