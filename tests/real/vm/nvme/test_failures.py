@@ -1,15 +1,13 @@
-"""Twenty failures on NVMe, under the workload of tests/failures: fsynced files, counters and disk images."""
+"""Twenty failures on NVMe, while both nodes write fsynced files and disk images."""
 
 import pytest
 
-from tests.failures.workload import FILES, Workload
-from tests.real.vm.images.image import RECOMMENDED
+from tests.real.vm.images.image import Image, whole_lines
 from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.writers import Writers
 from tests.real.vm.nvme.lab import NvmeCluster, cluster_on_nvme
 
 pytestmark = pytest.mark.apart
-
-SECONDS = 600
 
 
 def power_loss(cluster: NvmeCluster, victim: int) -> int:
@@ -59,46 +57,55 @@ SERIES = (
 )
 
 
+def flushes(image: Image) -> int:
+    return sum(line.startswith("F ") for line in whole_lines(image.ledger))
+
+
 @pytest.mark.parametrize("series", range(len(SERIES)))
 def test_files_and_images_survive_five_failures(series: int) -> None:
     with cluster_on_nvme() as cluster:
-        workload, jobs = Workload([cluster.disks[0].point], 1000, RECOMMENDED), {}
+        writers, images, flushed = Writers(cluster, rest=1000), {}, 0
+
+        def begin(number: int, name: str) -> None:
+            cluster.mount(number).check()
+            writers.begin(number)
+            images[number] = [Image.new(f"/mnt/0/{name}.{form}", form, 4) for form in ("raw", "qcow2")]
+            for image in images[number]:
+                image.begin(cluster.guests[number], rest=1000)
 
         def await_writes() -> None:
-            running = [job for number in cluster.on for job in jobs[number]]
-            marks = [len(job.promises()) for job in running]
+            marks = {image: flushes(image) for number in cluster.on for image in images[number]}
+            cluster.until("each image is flushed", lambda: all(flushes(it) > mark for it, mark in marks.items()))
+            writers.go_on(files=2)
 
-            def have_written() -> bool:
-                assert not [error for job in running for error in job.errors()]
-                return all(len(job.promises()) > mark for job, mark in zip(running, marks, strict=True))
+        def check_images(writer: int, reader: int) -> int:
+            """Returns how many flushed writes they have."""
+            assert not [text for image in images[writer] for text in image.damage(cluster.guests[reader])]
+            return sum(image.flushed for image in images.pop(writer))
 
-            cluster.until("every job goes on", have_written)
-
-        def check(number: int, *, again: bool = False) -> None:
-            reader = cluster.guests[number]
-            assert not workload.damaged_files(reader, SECONDS, again=again)
-            assert not workload.lost_increments(reader, SECONDS)
-            assert not workload.images.damage(reader)
-
-        cluster.mount_all()
-        workload.prepare(cluster.guests[1])
         for index, failure in enumerate(SERIES[series]):
             for number in {1, 2} - set(cluster.on):
                 cluster.power_on(number)
-                cluster.mount(number).check()
-            jobs |= {number: workload.begin(cluster.guests[number]) for number in {1, 2} - jobs.keys()}
+            for number in {1, 2} - images.keys():
+                begin(number, f"n{number}-{index}")
             await_writes()
             replays = {number: cluster.replays(number) for number in (1, 2)}
             victim = failure(cluster, 1 + (series + index) % 2)
-            del jobs[victim]
+            writers.cut_off(victim)
             cluster.replayed(victim, replays[victim] + 1)
             await_writes()
-            check(3 - victim)
+            writers.check(3 - victim)
+            flushed += check_images(victim, 3 - victim)
             print(f"{failure.__name__} of n{victim}: passed", flush=True)
+
         (survivor,) = cluster.on
-        workload.end(cluster.guests[survivor], SECONDS)
-        check(survivor, again=True)
+        writers.end()
+        for image in images[survivor]:
+            image.stop(cluster.guests[survivor])
+            assert not image.wait(cluster.guests[survivor])
+        flushed += check_images(survivor, survivor)
+        files = writers.check(survivor, again=True)
         cluster.umount_all()
         cluster.fsck()
-        assert workload.images.flushed
-        print(f"{workload.promised(FILES)} files and {workload.images.flushed} flushed writes to images are whole")
+        assert flushed
+        print(f"{files} files and {flushed} flushed writes to images are whole")
