@@ -29,6 +29,7 @@ from ocfs2_controld.plugins.plocks.peers import Peers
 from ocfs2_controld.plugins.plocks.records import (
     CANCEL,
     CLOSE,
+    ERESTARTSYS,
     GET,
     LOCK,
     REQUEST,
@@ -206,6 +207,14 @@ class LockManager:
             yield from file.unlock(r, reply)
         file.released_at = now
         yield from self._run_queue(volume, file, now)
+
+    def interrupt(self, requests: Iterable[LocalRequest], now: float) -> Steps:
+        """End the waits of processes that have a signal to take, on a kernel that does not do so itself."""
+        for r in requests:
+            volume = self.volumes.get(r.fsid)
+            if volume and (file := volume.files.get(r.number)) and r in file.queue.local and not r.twins:
+                yield from file.finish(r, r.result(-ERESTARTSYS))
+                yield from self._run_queue(volume, file, now)
 
     # Lockspace membership.
 

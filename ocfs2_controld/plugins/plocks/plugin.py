@@ -97,6 +97,7 @@ class PlockPlugin(Plugin):
         self._limit_logged_at = -inf
         self._deadlocks = DeadlockWatch(self._waiters, self._search_deadlock)
         self._watching: asyncio.Task[None] | None = None
+        self._signals: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Open the device. Loading the journal may take seconds, so it does not delay the daemon's start."""
@@ -338,6 +339,8 @@ class PlockPlugin(Plugin):
             self._log_refusals(service)
             if service.device.table.waiters and (self._watching is None or self._watching.done()):
                 self._watching = self.context.spawn(self._deadlocks.run(self._log_deadlock))
+            if service.device.table.waiters and (self._signals is None or self._signals.done()):
+                self._signals = self.context.spawn(service.watch_signals())
         threshold = self._state.settings.report_after - POLL_SECONDS
         long = {(wait.what, wait.why): wait for wait in waits if wait.seconds >= threshold}
         for key in sorted(long.keys() - self._logged_waits):

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Collection, Generator, Mapping
+from collections.abc import Collection, Generator, Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
 from time import monotonic
@@ -79,3 +79,19 @@ def is_signalled(pid: int, root: Path = Path("/")) -> bool:
             if _PENDING.search(status.read_text(errors="replace")):
                 return True
     return False
+
+
+def have_a_signal(pids: Iterable[int], root: Path = Path("/")) -> set[int]:
+    """Those of these processes that have a single thread, which sleeps although it has a signal to take.
+
+    Of several threads, nothing shows which one has made a request.
+    """
+    found = set()
+    for pid in pids:
+        with suppress(OSError, KeyError):
+            lines = (root / f"proc/{pid}/status").read_text(errors="replace").splitlines()
+            status = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
+            pending = (int(status["SigPnd"], 16) | int(status["ShdPnd"], 16)) & ~int(status["SigBlk"], 16)
+            if pending and status["Threads"] == "1" and status["State"].startswith("D"):
+                found.add(pid)
+    return found

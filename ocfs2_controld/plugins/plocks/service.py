@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from io import FileIO
+from itertools import islice
 from time import monotonic, time
 from typing import Final
 
@@ -21,7 +22,7 @@ from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.listing import ListedLock
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.questions import ListLocks, Question
-from ocfs2_controld.plugins.plocks.records import Steps
+from ocfs2_controld.plugins.plocks.records import LocalRequest, Steps
 from protocol.plocks import HEAD, BadLockMessage, LockRecord, Verb, decode
 
 LIST_SECONDS: Final = 2.0
@@ -36,6 +37,9 @@ LINGER_MS: Final = 1
 """While a lane is open: how long to wait for the next request or message before returning to the event loop."""
 MAX_STAY: Final = 0.004
 """Seconds after which the event loop gets control in any case."""
+SIGNAL_SECONDS: Final = 0.5
+MAX_WATCHED: Final = 64
+"""Waiters that are examined for a signal at a time, with SIGNAL_SECONDS in between. More of them take turns."""
 
 Groups = Mapping[int, tuple[int, ...] | None]
 """See `LockManager.set_groups`."""
@@ -49,6 +53,10 @@ class _Listing:
     silent: set[int]
     locks: dict[int, list[ListedLock]] = field(default_factory=dict)
     done: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+def _interrupt(requests: list[LocalRequest], manager: LockManager, now: float) -> Steps:
+    return manager.interrupt(requests, now)
 
 
 class LockService:
@@ -153,6 +161,20 @@ class LockService:
             finally:
                 del self._listings[serial]
         return [lock for locks in result.locks.values() for lock in locks], result.silent
+
+    async def watch_signals(self) -> None:
+        """On a kernel that ends a wait only for a fatal signal, look for the others as long as anything waits."""
+        at = 0
+        while (manager := self.manager) and manager.table.waiters and not self._failure.done():
+            if manager.interruptions.kernel_cancels:
+                return
+            at = at if at < len(manager.table.waiters) else 0
+            waiters, at = [*islice(manager.table.waiters.values(), at, at + MAX_WATCHED)], at + MAX_WATCHED
+            with suppress(OSError):
+                pids = await in_thread(partial(procfs.have_a_signal, [x.pid for x in waiters]), "plocks")
+                if signalled := [waiter for waiter in waiters if waiter.pid in pids]:
+                    self._submit(partial(_interrupt, signalled))
+            await asyncio.sleep(SIGNAL_SECONDS)
 
     # Jobs.
 

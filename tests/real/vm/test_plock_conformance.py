@@ -35,15 +35,12 @@ def on_both(cluster, program):
     return shared, local
 
 
-@pytest.mark.parametrize(
-    ("program", "expected"), [("signals", ["locked", "locked", "EINTR"]), ("close_beside_a_wait", ["locked"])]
-)
-def test_only_a_handler_without_sa_restart_ends_a_wait(cluster, program, expected):
-    if cluster.rig.suite == OLD:
-        expected_there = ["locked"] * 3 if program == "signals" else ["EINTR"]
-        assert on_both(cluster, program) == (expected_there, expected)
-    else:
-        assert on_both(cluster, program) == (expected, expected)
+def test_only_a_handler_without_sa_restart_ends_a_wait(cluster):
+    assert on_both(cluster, "signals") == (["locked", "locked", "EINTR"],) * 2
+
+
+def test_a_close_by_another_thread_ends_a_wait_only_on_an_old_kernel(cluster):
+    assert on_both(cluster, "close_beside_a_wait") == (["EINTR" if cluster.rig.suite == OLD else "locked"], ["locked"])
 
 
 def test_a_deadlock_within_a_node_is_reported_except_for_open_files(cluster):
@@ -107,5 +104,5 @@ def test_a_deadlock_between_nodes_is_shown_and_ends_no_wait(cluster):
 
 
 def test_stress_ng_ends(cluster):
-    """Its processes deadlock, and rely on EDEADLK."""
+    """Its processes deadlock and rely on EDEADLK. At the end, one waits for the other until it gets SIGALRM."""
     cluster.run(1, "stress-ng --lockf 2 --timeout 10 --verify --temp-path /mnt/0", 120).check()

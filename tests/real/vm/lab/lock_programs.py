@@ -46,7 +46,7 @@ def signals(path):
         for number in sent:
             time.sleep(1)
             os.kill(waiter, number)
-        time.sleep(1)
+        time.sleep(3)
         lock(fd, fcntl.F_SETLK, fcntl.F_UNLCK)
         os.wait()
 

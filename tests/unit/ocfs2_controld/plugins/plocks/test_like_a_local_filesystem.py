@@ -208,3 +208,25 @@ def test_on_an_nfs_server_a_cancel_counts_as_a_signal_only_if_one_is_pending(tmp
 @pytest.mark.parametrize(("release", "cancels"), [("6.1.0-40-amd64", False), ("6.12.48+deb13", True), ("7.0", True)])
 def test_which_kernels_are_known_to_cancel(release, cancels):
     assert procfs.surely_cancels(release) is cancels
+
+
+@pytest.mark.parametrize(
+    ("state", "threads", "blocked", "found"),
+    [("D", 1, 0, {7}), ("D", 2, 0, set()), ("D", 1, 0x2000, set()), ("S", 1, 0, set())],
+)
+def test_a_signal_that_an_old_kernel_ignores_is_found_if_it_must_be_the_waiters(
+    tmp_path, state, threads, blocked, found
+):
+    status = f"State:\t{state} (x)\nThreads:\t{threads}\nSigPnd:\t0\nShdPnd:\t2000\nSigBlk:\t{blocked:x}\n"
+    assert procfs.have_a_signal([7, 8], tree(tmp_path, {"proc/7/status": status})) == found
+
+
+def test_such_a_signal_ends_the_wait_unless_that_has_ended_meanwhile():
+    manager = LockManager(LockTable(), 1, 0)
+    drain(manager.set_groups({FSID: ()}, 0.0))
+    for raw in (record("w", 1), record("W", 2), record("W", 3)):
+        drain(manager.handle_request(raw, 0.0))
+    signalled = list(manager.table.waiters.values())
+    drain(manager.handle_request(record("u", 1), 0.0))
+    drain(manager.interrupt(signalled, 0.0))
+    assert [RESULT.unpack(reply)[0] for (reply,) in manager.table.writes] == [0, 0, 0, -ERESTARTSYS]
