@@ -95,6 +95,7 @@ class Family(Enum):
     POWER = "Power loss of one node"
     SEVERAL = "Power loss of several nodes"
     NETWORK = "Partitions"
+    LINKS = "Loss of one of two links"
     HANG = "Paused nodes, hung corosync or sbd"
     STORAGE = "Lost disks and paths"
     IN_FLIGHT = "Writes in flight during a fence"
@@ -485,8 +486,11 @@ def update_from_the_last_release(context: RoundContext) -> None:
     cluster.shut_down(old)
     (boot,) = cluster.boot_up([old.number])
     boot.release = cache.entry(f"release-{LAST_RELEASE}", lambda new: older.unpack(new, LAST_RELEASE))
+    config = "/etc/ocfs2/controld.toml"
+    cluster.run(boot.number, f"sed -i.new '/^detour =/d' {config}").check()  # that release does not know the key
     cluster.in_background(boot, cluster.join)
     context.checker.await_writes([boot])
+    cluster.run(boot.number, f"mv {config}.new {config}").check()
     context.add(boot)  # it may be the one that fences
     if context.plan.nodes > 2:
         _during_a_failure(context)

@@ -6,11 +6,12 @@ from dataclasses import replace
 from tests.real.vm.lab.stock import Rig, StockCluster
 from tests.real.vm.lab.uml import FASTEST
 
+NETWORKS = ("10.9.0.", "10.9.1.")
+
 
 def rig(nodes, **changes):
     """With corosync's default token."""
-    networks = ("10.9.0.", "10.9.1.")
-    return replace(Rig(nodes, kind="uml", suite=FASTEST, transport="knet", networks=networks, token=3000), **changes)
+    return replace(Rig(nodes, kind="uml", suite=FASTEST, transport="knet", networks=NETWORKS, token=3000), **changes)
 
 
 class TwoSwitches(StockCluster):
