@@ -51,6 +51,7 @@ def _options() -> argparse.Namespace:
     add("--quotas", action="store_true", help=f"end once the release's quotas are met; first play that of {uml.STABLE}")
     add("--no-panic", action="store_true", help="mount GFS2 without errors=panic, also with reservations")
     add("--barriers", action="store_true", help="mount GFS2 with barriers, also on multipath")
+    add("--unsafe-images", action="store_true", help="use append-dio and cache=none, which must fail; not recorded")
     add("--rounds", type=int, default=ROUNDS, help=f"of each series ({ROUNDS})")
     add("--ledger", type=Path, default=ledger.LEDGER)
     add("--publish", action="store_true", help="run nothing, but put the results into the manual and the README")
@@ -59,6 +60,7 @@ def _options() -> argparse.Namespace:
 
 def _repeat_command(plan: Plan, names: list[str]) -> str:
     words = ["--repeat", plan.seed, "--suite", plan.suite, "--nodes", plan.nodes, "--methods", plan.method]
+    words += ["--unsafe-images"] * plan.unsafe_images
     words += ["--barriers"] * (plan.paths > 1 and plan.barriers)
     words += [*["--no-panic"] * (plan.reservations and not plan.panics), "--play", *names]
     return f"python -m tests.failures {shlex.join(map(str, words))}"
@@ -83,7 +85,7 @@ def _play(plan: Plan, names: list[str], options: argparse.Namespace, ending: Eve
     if logs.exists():
         (logs / "repeat").write_text(f"{_repeat_command(plan, names)}\n")
         log(f"is repeated by: {_repeat_command(plan, names)}")
-    if options.repeat is None and plan.method != LIAR:
+    if options.repeat is None and plan.method != LIAR and not plan.unsafe_images:
         ledger.append(options.ledger, record)
         log(f"has ended. {tables.summary(ledger.present(options.ledger))}")
     sys.exit(bool(record.count("failed")))
@@ -96,6 +98,7 @@ def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tu
     suite = uml.STABLE if options.quotas and not quotas[coverage.STABLE_KERNEL].met else options.suite
     plan = draw(seed, suite, options.nodes, options.methods)
     plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=plan.barriers or options.barriers)
+    plan = replace(plan, unsafe_images=options.unsafe_images)
     if options.play:
         return plan, [name for name in options.play if rounds.ROUNDS[name].fits(plan)]
     before, lacking = coverage.played(records) + Counter(begun), not quotas[coverage.RUNNING].met

@@ -18,7 +18,7 @@ STATUS_SECONDS: Final = 15
 """How long after corosync's detection status may still say OK while I/O hangs."""
 TIMING: Final = frozenset({"healthy node lost", "no recovery", "status OK"})
 """The findings that a fault of the lab can cause. It excuses no other."""
-_DAMAGE: Final = frozenset({"files lost", "increments lost", "fsck"})
+_DAMAGE: Final = frozenset({"files lost", "increments lost", "images damaged", "fsck"})
 _STATUS_PAUSE: Final = 15
 _STARVED: Final = 0.75
 _WINDOW: Final = 10
@@ -163,12 +163,14 @@ class Checker:
         return self._pauses.take(job for job in self._cluster.workload.jobs if job.guest in healthy)
 
     def check_data(self, reader: Boot, *, again: bool = False) -> None:
-        """Every fsynced file is whole, and no increment is lost."""
+        """Every fsynced file is whole, no increment is lost, and each closed image has all that was flushed."""
         workload = self._cluster.workload
         if damaged := set(workload.damaged_files(reader.guest, PATIENCE, again=again)) - self.lost_files:
             self.lost_files |= damaged
             self.find("files lost", f"{len(damaged)}, such as {min(damaged)}")
         self._count_increments(workload.lost_increments(reader.guest, PATIENCE))
+        for text in workload.images.damage(reader.guest):
+            self.find("images damaged", text)
 
     def stop_at_damage(self) -> None:
         """A cluster with two writers of one counter may never settle, so do not wait for it.

@@ -15,6 +15,8 @@ from tests.failures import fencing, volumes
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
 from tests.real.corosync.cluster import Settings
+from tests.real.vm.images.image import Qemu
+from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.guest import Done, Guest, GuestDied
@@ -113,7 +115,8 @@ class Cluster(StockCluster):
         self.volumes = volumes.Volumes(plan, [disk.device for disk in self.disks[:data]])
         # The same load on the host, whatever the size of the cluster.
         rest = min(400 * plan.nodes * len(plan.filesystems), 5000)
-        self.workload = Workload([volume.point for volume in self.volumes.all], rest)
+        qemu = Qemu(cache="none") if plan.unsafe_images else Qemu()
+        self.workload = Workload([volume.point for volume in self.volumes.all], rest, qemu)
 
     def node(self, number: int) -> Boot:
         """A node's latest boot."""
@@ -176,11 +179,18 @@ class Cluster(StockCluster):
         first = min(self.members)
         self.each(lambda number: self._start_daemons(self.node(number)), self.members)
         self._be_admitted(first)
-        self.run(first, self.volumes.make()).check()
+        self._make_volumes(first)
         self._mount(first)
         self.workload.prepare(self.guests[first])
         for boot in boots:
             self.in_background(boot, self.begin_work)
+
+    def _make_volumes(self, number: int) -> None:
+        """`setup volume` formats them. The lab mounts them itself, with the options that its plan names."""
+        self.run(number, self.volumes.make_devices()).check()
+        for volume in self.volumes.all:
+            set_up_volume(self, number, volume.device, volume.point, "--format", "--type", volume.filesystem)
+        self.run(number, f"set -e; {self.volumes.unmount()}; : >/etc/fstab\n{self.volumes.adjust()}").check()
 
     def boot_up(self, numbers: Iterable[int]) -> list[Boot]:
         """Boot nodes as far as they get without the cluster. A fence of their last boot may end them meanwhile."""

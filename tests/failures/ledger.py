@@ -41,7 +41,7 @@ class RoundRecord(NamedTuple):
 
     @property
     def lost_data(self) -> bool:
-        return any(text.startswith(("files lost", "increments lost")) for text in self.findings)
+        return any(text.startswith(("files lost", "increments lost", "images damaged")) for text in self.findings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +51,7 @@ class SeriesRecord:
     Attributes:
         release: the product's version; empty before 0.3.0, and with `.dev` if fencing changed again before the release.
         fence: the seconds that a fence is configured to wait: sbd's msgwait, and with two nodes the delay.
+        image_writes: those that were flushed, and then looked for; 0 before 0.4.0.
     """
 
     seed: int
@@ -72,6 +73,8 @@ class SeriesRecord:
     fence: float = 0.0
     panics: bool = False
     barriers: bool = True
+    image_writes: int = 0
+    lost_image_writes: int = 0
 
     @property
     def played(self) -> list[RoundRecord]:

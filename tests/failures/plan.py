@@ -37,6 +37,7 @@ class Plan:
         agents: the release of Debian whose fence_scsi and fence_mpath run.
         panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
         barriers: GFS2 uses them. On multipath they are off, as the manual advises: the lab's target loses no cache.
+        unsafe_images: OCFS2 has the layout and options of release 0.3.0, and images have cache=none.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
         timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
@@ -53,6 +54,7 @@ class Plan:
     agents: int = 13
     panics: bool = False
     barriers: bool = True
+    unsafe_images: bool = False
     token: int = TOKEN
     fencing: str = ""
     timeouts: str = ""

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from libo2cb.daemon.cli import VERSION
-from tests.failures import absent_nodes, rounds, stuck  # noqa: F401 (these add their rounds)
+from tests.failures import absent_nodes, image_rounds, rounds, stuck  # noqa: F401 (these add their rounds)
 from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
@@ -232,4 +232,6 @@ def run(
             fence=series.fence_seconds,
             panics=plan.panics,
             barriers=plan.barriers,
+            image_writes=cluster.workload.images.flushed,
+            lost_image_writes=cluster.workload.images.lost,
         )

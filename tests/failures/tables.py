@@ -91,6 +91,8 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     files = f"{sum(it.lost_files for it in records):,} of {sum(it.files for it in records):,} fsynced files"
     increments = f"{sum(it.lost_increments for it in records):,} of {sum(it.increments for it in records):,} increments"
     played = f"Release {VERSION} went through {rounds:,} rounds with {deaths(records):,} node deaths"
+    if writes := sum(it.image_writes for it in records):
+        files = f"{sum(it.lost_image_writes for it in records):,} of {writes:,} flushed writes to images, {files}"
     return f"{played}: {failed:,} failed, and {files} and {increments} were lost."
 
 

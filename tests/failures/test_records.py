@@ -149,5 +149,10 @@ def test_an_agent_explains_a_pause_only_by_its_time_beyond_msgwait(agent, why):
     assert why in tables.tables([replace(SERIES, rounds=[ROUNDS[1]._replace(agent=agent)])])
 
 
+def test_the_summary_counts_writes_to_images_once_there_are_any():
+    assert "image" not in tables.summary([SERIES])
+    assert "2 of 5,000 flushed writes" in tables.summary([replace(SERIES, image_writes=5000, lost_image_writes=2)])
+
+
 def test_the_committed_ledger_can_be_read():
     assert all(record.method in METHODS for record in ledger.read(ledger.LEDGER))

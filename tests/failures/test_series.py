@@ -1,11 +1,13 @@
 """One short round for CI, and a proof that the checks detect damage."""
 
+import re
+
 import pytest
 
 from tests.failures import series
 from tests.failures.plan import LIAR, Plan
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.uml import STABLE
+from tests.real.vm.lab.uml import FASTEST, STABLE
 
 pytestmark = pytest.mark.slow
 
@@ -35,6 +37,7 @@ def test_one_of_two_nodes_that_fence_each_other_at_once_keeps_writing(tmp_path):
     assert record.rounds[1].pause > 0
     assert record.files
     assert record.increments
+    assert record.image_writes
 
 
 @pytest.mark.apart
@@ -45,3 +48,20 @@ def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
     assert record.lost_increments
     assert any(finding.startswith("fsck") for each in record.rounds for finding in each.findings)
     assert list(tmp_path.glob("*-n1/ocfs2_controld.jsonl"))
+
+
+@pytest.mark.apart
+def test_checks_report_both_faults_of_direct_writes_with_the_old_settings(tmp_path):
+    """A growing qcow2 image loses writes only in a race, which not every round meets."""
+    plan, lines = Plan(0, FASTEST, 2, "power", ("ocfs2",), unsafe_images=True, fencing="delay = 0", **PATIENT), []
+
+    def unreported():
+        return {"qcow2", "raw"} - set(re.findall(r"images damaged: \S*busy\d+\.(\w+)", "\n".join(lines)))
+
+    try:
+        record = series.run(plan, ["failure-while-filling-images"] * 15, tmp_path, unreported, lines.append)
+    except Unavailable as why:
+        pytest.skip(str(why))
+    assert not unreported(), lines
+    assert record.lost_image_writes
+    assert not record.lost_files

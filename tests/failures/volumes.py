@@ -7,16 +7,19 @@ from dataclasses import dataclass
 from typing import Final
 
 from libo2cb.check import barriers
+from libo2cb.kernel.superblock import relabel_offline_command
 from tests.failures.plan import Plan
 from tests.real.vm.lab.corosync import NAME
 
-MEGABYTES: Final = 500
+MEGABYTES: Final = 1000
 """Of a volume."""
 GROUP: Final = "shared"
 PACKAGES: Final = (
     *("gfs2-utils", "lvm2", "lvm2-lockd", "libdlm3", "libdlmcontrol3", "libsanlock-client1"),
     *("libaio1", "libedit2", "libdevmapper1.02.1", "libdevmapper-event1.02.1"),
 )
+_OLD_LAYOUT: Final = "-b 4096 -C 128K --fs-features=append-dio"
+"""What release 0.3.0 gave a disk of 20 GiB."""
 _GFS2_PROGRESS: Final = re.compile(
     r"|Initializing fsck|Validating resource group index\.|Level 1 resource group check: .*|\(level 1 passed\)"
     r"|Starting \w+|Reconciling bitmaps\.|\s*\d+ percent complete\.|\w+ completed in \S+"
@@ -47,7 +50,7 @@ until lvmlockctl --info; do sleep 0.5; done
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A filesystem, its device and its mount point; for GFS2 also whether it has errors=panic, and barriers."""
+    """A filesystem, its device and its mount point, whether GFS2 has errors=panic, and whether it has barriers."""
 
     filesystem: str
     device: str
@@ -59,7 +62,8 @@ class Volume:
     def options(self) -> str:
         """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
         of_gfs2 = ",errors=panic" * self.panics + f",{barriers.TURN_OFF}" * (not self.barriers)
-        own = ",localalloc=4" if self.filesystem == "ocfs2" else of_gfs2
+        of_ocfs2 = ",localalloc=4" + f",{barriers.FOR_OCFS2}" * self.barriers
+        own = of_ocfs2 if self.filesystem == "ocfs2" else of_gfs2
         return f"noatime,X-mount.mkdir{own}"
 
     @property
@@ -109,25 +113,28 @@ class Volumes:
                 f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index],
                 f"/mnt/{index}",
                 plan.panics,
-                plan.barriers,
+                plan.barriers if filesystem == "gfs2" else not plan.unsafe_images,
             )
             for index, filesystem in enumerate(plan.filesystems)
         ]
 
-    def make(self) -> str:
-        """Format them."""
+    def make_devices(self) -> str:
+        """Create the logical volumes, if the plan has any."""
         lines = ["set -e", self._lvmlockd]
         if self._plan.lvm:
             lines.append(f"vgcreate --shared {GROUP} {self.disks[0]}")
-        for index, volume in enumerate(self.all):
-            if self._plan.lvm:
-                lines.append(f"lvcreate -asy -L {MEGABYTES - 20}M -n v{index} {GROUP}")
-            nodes = self._plan.nodes
-            if volume.filesystem == "gfs2":
-                lines.append(f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:v{index} -j {nodes} -J 8 -r 32 {volume.device}")
-            else:
-                stack = f"--cluster-stack={self._plan.label} --cluster-name={NAME}"
-                lines.append(f"mkfs.ocfs2 -F -q -b 4096 -C 4096 -N {nodes} -J size=8M {stack} {volume.device}")
+            lines += [f"lvcreate -asy -L {MEGABYTES - 20}M -n v{index} {GROUP}" for index in range(len(self.all))]
+        return "\n".join(lines)
+
+    def adjust(self) -> str:
+        """Give the unmounted OCFS2 volumes what `setup volume` does not offer: the cluster stack, or the old layout."""
+        plan, lines = self._plan, []
+        for device in (it.device for it in self.all if it.filesystem == "ocfs2"):
+            if plan.unsafe_images:
+                stack = f"--cluster-stack=cman --cluster-name={NAME}"
+                lines.append(f"dd if=/dev/zero of={device} bs=1M count=1 conv=fsync")
+                lines.append(f"mkfs.ocfs2 -F -q {_OLD_LAYOUT} -N {plan.nodes} {stack} {device}")
+            lines.append(f"echo y | {relabel_offline_command(device, plan.label, NAME)}")
         return "\n".join(lines)
 
     def activate(self) -> str:

@@ -1,4 +1,4 @@
-"""What runs on every volume of every node: a writer of fsynced files, and a counter for each kind of lock.
+"""What runs on every volume of every node: a writer of fsynced files, a counter for each kind of lock, and two images.
 
 Their output is on the host, so the record of what was fsynced outlives their node.
 """
@@ -10,11 +10,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from tests.failures.images import Images
+from tests.real.vm.images.expected import LEDGER_WORDS
+from tests.real.vm.images.image import Qemu
 from tests.real.vm.lab import cache, writers
 from tests.real.vm.lab.guest import Guest
 
 LOCKS: Final = ("posix", "flock")
 FILES: Final = "files"
+IMAGE: Final = "image"
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,9 +28,9 @@ class Job:
     Attributes:
         guest: where it runs.
         point: its volume's mount point.
-        kind: FILES, or one of LOCKS.
+        kind: FILES, IMAGE, or one of LOCKS.
         log: its output.
-        file: the path of its counter; empty for FILES.
+        file: the path of its counter; empty for the other kinds.
     """
 
     guest: Guest
@@ -40,12 +44,12 @@ class Job:
         return self.log.read_text().split("\n")[:-1] if self.log.exists() else []
 
     def promises(self) -> list[str]:
-        """The names of the files, or the values of the counter, that it has fsynced."""
+        """The files' names or the counter's values that it has fsynced; for an image, a word for each flush."""
         return [line.split()[1] for line in self.lines() if line.startswith(("F ", "C "))]
 
     def errors(self) -> list[str]:
         """What has ended it."""
-        return [line for line in self.lines() if not line.startswith(("F ", "C ", "END"))]
+        return [line for line in self.lines() if not line.startswith(("C ", *LEDGER_WORDS))]
 
     def progress(self) -> int:
         """Grows with each line."""
@@ -64,10 +68,12 @@ class Workload:
     Args:
         points: the mount points.
         rest: milliseconds between two steps of a job.
+        qemu: how images are opened.
     """
 
-    def __init__(self, points: Sequence[str], rest: int) -> None:
+    def __init__(self, points: Sequence[str], rest: int, qemu: Qemu) -> None:
         self.jobs: list[Job] = []
+        self.images = Images(qemu)
         self._points = points
         self.rest = rest
         self._tags = itertools.count()
@@ -78,6 +84,7 @@ class Workload:
     def prepare(self, guest: Guest) -> None:
         """Create the shared files. If two nodes did that at once, OCFS2 could give one of them EEXIST."""
         self._create(guest, (*LOCKS, "common"))
+        self.images.prepare(guest, self._points)
 
     def _create(self, guest: Guest, names: Sequence[str]) -> None:
         files = (f"{point}/{name}" for point in self._points for name in names)
@@ -85,7 +92,20 @@ class Workload:
 
     def begin(self, guest: Guest) -> list[Job]:
         """Start a node's jobs."""
-        return self._begin(guest, [(kind, kind) for kind in (FILES, *LOCKS)], self.rest)
+        jobs = self._begin(guest, [(kind, kind) for kind in (FILES, *LOCKS)], self.rest)
+        for point in self._points:
+            jobs += self._of_images(guest, point, self.images.begin(guest, point, self.rest))
+        return jobs
+
+    def begin_busy_image(self, guest: Guest, form: str) -> Job:
+        """Start to fill a new image on the first volume, without a rest."""
+        point = self._points[0]
+        return self._of_images(guest, point, [self.images.begin_busy(guest, point, form)])[0]
+
+    def _of_images(self, guest: Guest, point: str, ledgers: Iterable[Path]) -> list[Job]:
+        jobs = [Job(guest, point, IMAGE, ledger) for ledger in ledgers]
+        self.jobs += jobs
+        return jobs
 
     def begin_busy_counters(self, guest: Guest, count: int) -> list[Job]:
         """Start counters that no other node uses. They never rest, so a failure finds some in each of their calls."""
@@ -104,11 +124,11 @@ class Workload:
         guest.run(script).check()
         return jobs
 
-    @staticmethod
-    def end(guest: Guest, seconds: float) -> None:
+    def end(self, guest: Guest, seconds: float) -> None:
         """Let a node's jobs finish their step, and end."""
         names = "-x 'writer|counter'"
         guest.run(f"pkill {names}; while pgrep -r R,S,D {names}; do sleep 0.2; done", seconds=seconds).check()
+        self.images.end(guest)
 
     def promised(self, *kinds: str) -> int:
         """How many files or increments have been fsynced."""

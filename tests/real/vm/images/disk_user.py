@@ -5,7 +5,7 @@
 
 SERVER is a command line of qemu-nbd, without a socket. The writer numbers its requests from FIRST, and keeps eight in
 flight beside a flush. It pauses for REST milliseconds after every sixteen.
-Its output is the ledger that expected.py describes.
+Its output is the ledger that expected.py describes. With DISCARDS=no in its environment, it sends only writes.
 """
 
 import os
@@ -24,6 +24,7 @@ GARBAGE = -1
 _IN_FLIGHT, _BURST = 8, 16
 _READ, _DISCONNECT, _FLUSH = 0, 2, 3
 _ZEROES = bytes(BLOCK)
+_DISCARDS = os.environ.get("DISCARDS") != "no"
 _COMMANDS = {"W": 1, "D": 4, "Z": 6}
 
 
@@ -85,7 +86,7 @@ def _choose(chance, slots, busy):
     """The kind, first block and length of a request."""
     while (slot := chance.randrange(slots)) in busy:
         pass
-    [kind] = chance.choices("WDZ", (18, 1, 1))
+    [kind] = chance.choices("WDZ", (18, 1, 1) if _DISCARDS else (1, 0, 0))
     count = SLOT if kind == "D" else chance.choice((1, 1, 4, SLOT))
     return kind, slot * SLOT + chance.randrange(0, SLOT, count), count
 

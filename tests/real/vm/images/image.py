@@ -110,13 +110,13 @@ class Image:
         """How many flushed writes `damage` has looked for so far."""
         return self._expected.flushed
 
-    def begin(self, guest: Guest, requests: int = _MOST_REQUESTS, rest: int = 0) -> None:
+    def begin(self, guest: Guest, requests: int = _MOST_REQUESTS, rest: int = 0, *, discards: bool = True) -> None:
         """Start a writer. See disk_user.py for the arguments."""
         session = next(_SESSIONS)
         self.add_ledger(guest.out / f"ledger{session}")
         server = self._server(f"--cache={self.qemu.cache} --aio={self.qemu.aio} --discard=unmap")
         writer = f"{_USER} write {session * _MOST_REQUESTS} {requests} {rest} /run/{self.ledger.name}.stop {server}"
-        script, self._commands = " && ".join((*self._commands, writer)), []
+        script, self._commands = " && ".join((*self._commands, "DISCARDS=no " * (not discards) + writer)), []
         guest.run(f"{{ {script} || echo E exit $?; }} >>/out/{self.ledger.name} 2>&1 </dev/null &").check()
 
     def stop(self, guest: Guest) -> None:
