@@ -15,6 +15,7 @@ from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
+from tests.failures.second_link import TwoLinkCluster, has_two_links
 from tests.failures.workload import FILES, LOCKS
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.corosync import OCFS2
@@ -208,7 +209,7 @@ def run(
     source = commit()
     with (
         VmLab.up("uml", plan.suite) as lab,
-        closing(Cluster(lab, plan)) as cluster,
+        closing((TwoLinkCluster if has_two_links(plan) else Cluster)(lab, plan)) as cluster,
         closing(Series(cluster, logs, log)) as series,
     ):
         series.run(names, go_on)
