@@ -84,16 +84,21 @@ def _long_pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
 
 
 def summary(records: Sequence[SeriesRecord]) -> str:
-    """The totals in one sentence."""
+    """The totals in a few sentences."""
     if not records:
         return f"No round has been recorded for release {VERSION} yet."
-    rounds, failed = sum(len(it.played) for it in records), sum(it.count("failed") for it in records)
+    rounds = sum(len(it.played) for it in records)
+    failed = [each for it in records for each in it.rounds if each.outcome == "failed"]
     files = f"{sum(it.lost_files for it in records):,} of {sum(it.files for it in records):,} fsynced files"
     increments = f"{sum(it.lost_increments for it in records):,} of {sum(it.increments for it in records):,} increments"
     played = f"Release {VERSION} went through {rounds:,} rounds with {deaths(records):,} node deaths"
     if writes := sum(it.image_writes for it in records):
         files = f"{sum(it.lost_image_writes for it in records):,} of {writes:,} flushed writes to images, {files}"
-    return f"{played}: {failed:,} failed, and {files} and {increments} were lost."
+    text = f"{played}: {sum(it.is_round for it in failed):,} failed, and {files} and {increments} were lost."
+    for name, what in (("start", "did not start"), ("fsck", "failed their closing fsck")):
+        if count := sum(it.name == name for it in failed):
+            text += f" {count:,} of {len(records):,} series {what}."
+    return text
 
 
 def tables(records: Sequence[SeriesRecord]) -> str:

@@ -149,6 +149,13 @@ def test_an_agent_explains_a_pause_only_by_its_time_beyond_msgwait(agent, why):
     assert why in tables.tables([replace(SERIES, rounds=[ROUNDS[1]._replace(agent=agent)])])
 
 
+def test_a_failed_fsck_is_not_counted_as_a_failed_round():
+    rounds = [ROUNDS[1], ROUNDS[1]._replace(name="fsck", outcome="failed")]
+    text = tables.summary([replace(SERIES, rounds=rounds)])
+    assert ": 0 failed" in text
+    assert text.endswith("1 of 1 series failed their closing fsck.")
+
+
 def test_the_summary_counts_writes_to_images_once_there_are_any():
     assert "image" not in tables.summary([SERIES])
     assert "2 of 5,000 flushed writes" in tables.summary([replace(SERIES, image_writes=5000, lost_image_writes=2)])
