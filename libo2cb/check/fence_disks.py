@@ -113,6 +113,10 @@ def _check_namespace(disk: Disk) -> Iterator[CheckLine]:
         nvme.require_one_host_id(disk.path)
     except DeviceError as trouble:
         yield failed("fencing", str(trouble), trouble.do)
+    if expiring := nvme.expiring_controllers(disk.path):
+        what = f"the kernel deletes a path to {disk.path} that stays down, and a fence on the other paths can then hang"
+        files = " ".join(f"/sys/class/nvme/{name}/ctrl_loss_tmo" for name in expiring)
+        yield note("fencing", what, f"echo -1 | tee {files}; for later boots, connect with --ctrl-loss-tmo=-1")
     if (kept := disk.persistence()) and not kept.active and disk.read().keys:
         yield _forgetful(disk, "reboot a node, whose registration turns that on" if kept.capable else "")
 

@@ -38,13 +38,29 @@ def identity(disk: str) -> str:
     return block.attribute(block.leaves(device)[0], "wwid") if device else ""
 
 
-def host_ids(disk: str) -> set[str]:
-    """Those under which this node's controllers reach a namespace, spelt as in a report."""
+def _controllers(disk: str) -> list[Path]:
+    """The directories in sysfs of those that reach a namespace over a fabric. Others have no host id."""
     device = block.in_sysfs(disk)
     # With native multipath, `device` is the subsystem, which has a link to each controller.
     parents = [leaf / "device" for leaf in block.leaves(device)] if device else []
-    controllers = (each for parent in parents for each in (parent, *parent.glob("nvme*")))
-    return {block.attribute(each, "hostid").replace("-", "") for each in controllers} - {""}
+    found = (each.resolve() for parent in parents for each in (parent, *parent.glob("nvme*")))
+    return sorted(each for each in found if block.attribute(each, "hostid"))
+
+
+def host_ids(disk: str) -> set[str]:
+    """Those under which this node's controllers reach a namespace, spelt as in a report."""
+    return {block.attribute(each, "hostid").replace("-", "") for each in _controllers(disk)}
+
+
+def expiring_controllers(disk: str) -> list[str]:
+    """The names of those that the kernel deletes if their path stays down; empty with a single path.
+
+    A namespace keeps a pointer into the controller that found it first (nvme_alloc_ns_head in Linux 7.2). Once that
+    one is deleted, each command of nvme-cli on the other paths acts on freed memory, and can hang for good.
+    """
+    controllers = _controllers(disk)
+    expiring = (each.name for each in controllers if block.attribute(each, "ctrl_loss_tmo") not in {"", "off"})
+    return list(expiring) if len(controllers) > 1 else []
 
 
 def require_one_host_id(disk: str) -> None:

@@ -6,6 +6,7 @@ from tests.real.vm.images.image import Image, whole_lines
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.writers import Writers
 from tests.real.vm.nvme.lab import NvmeCluster, cluster_on_nvme
+from tests.real.vm.nvme.target import ADDRESSES
 
 pytestmark = pytest.mark.apart
 
@@ -44,8 +45,10 @@ def power_loss_after_a_restart_of_the_target(cluster: NvmeCluster, victim: int) 
 
 
 def power_loss_with_one_path(cluster: NvmeCluster, victim: int) -> int:
-    """The survivor has lost the controller that it has used so far."""
-    cluster.run(3 - victim, "set -- /sys/class/nvme/*; [ $# = 1 ] || echo 1 >$1/delete_controller").check()
+    """The survivor's first path is down. Its controller is not deleted, as docs/storage.md demands."""
+    controller = "/sys/class/nvme/nvme0"
+    cut = f"ip route add unreachable {ADDRESSES[0]}; echo 1 >{controller}/reset_controller"  # noticed at once
+    cluster.run(3 - victim, f"{cut}; grep -x connecting {controller}/state").check()
     return power_loss(cluster, victim)
 
 

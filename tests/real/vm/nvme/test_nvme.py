@@ -35,6 +35,10 @@ def test_the_setup_refuses_a_disk_without_reservations_and_a_clone_does_not_regi
         assert "only a real fence" not in cluster.run(1, "ours ocfs2_ctl fence test").check()
         found = cluster.run(1, "ours ocfs2_ctl check").out
         assert "it cannot keep them" in " ".join(found.split()), found
+        assert "ctrl_loss_tmo" not in found
+        setting = "/sys/class/nvme/nvme1/ctrl_loss_tmo"
+        assert setting in cluster.run(1, f"echo 600 >{setting}; ours ocfs2_ctl check").out
+        assert setting not in cluster.run(1, f"echo -1 | tee {setting}; ours ocfs2_ctl check").out
 
         cluster.power_off(2)
         cluster.boot(2)

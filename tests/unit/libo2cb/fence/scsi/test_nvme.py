@@ -2,8 +2,9 @@
 
 import pytest
 
-from libo2cb.fence.scsi.nvme import parse
+from libo2cb.fence.scsi.nvme import expiring_controllers, parse
 from libo2cb.fence.scsi.rules import Reading
+from libo2cb.kernel import block
 
 HOST = "00000001000040008000000000000000"
 REPORT = f"""{{"gen":11,"rtype":5,"regctl":2,"ptpls":0,"regctlext":[
@@ -31,3 +32,16 @@ def test_a_report_gives_the_keys_and_that_of_this_host():
 )
 def test_a_doubtful_report_is_never_taken_for_a_missing_key(output, error):
     assert error in parse("d", output).error
+
+
+@pytest.mark.parametrize(
+    ("timeouts", "expiring"), [(["600", "off"], ["nvme0"]), (["off", "off"], []), (["600"], []), ([], [])]
+)
+def test_a_path_that_would_be_deleted_is_named_if_there_are_others(tmp_path, monkeypatch, timeouts, expiring):
+    (tmp_path / "device/nvme0n1").mkdir(parents=True)
+    for number, timeout in enumerate(timeouts):
+        (controller := tmp_path / f"device/nvme{number}").mkdir()
+        (controller / "hostid").write_text(f"{HOST}\n")
+        (controller / "ctrl_loss_tmo").write_text(f"{timeout}\n")
+    monkeypatch.setattr(block, "in_sysfs", lambda _: tmp_path)
+    assert expiring_controllers("d") == expiring
