@@ -8,12 +8,13 @@ from errno import EBUSY, EINVAL, ENOENT, ENOTCONN, EOPNOTSUPP, EPERM
 
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import Answer
+from ocfs2_controld.core.fence_conditions import busy_nodes
 from ocfs2_controld.core.machines import is_displaced, is_replaced
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
-from ocfs2_controld.fence import coordinator, guards
+from ocfs2_controld.fence import coordinator
 from protocol.identity import UNKNOWN_BOOT, Life
 
 
@@ -58,7 +59,7 @@ def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | Non
         return ENOTCONN, f"This node has no quorum, so {name} may be running with the majority"
     if (obstacle := state.fencing.fence_obstacle) is not None:
         return EPERM, f"This node cannot fence: {obstacle.why}"
-    if node in guards.busy_nodes(state):
+    if node in busy_nodes(state):
         return EBUSY, f"{name} is being fenced already; see ocfs2_ctl status"
     return None
 

@@ -62,7 +62,7 @@ def _rule_out_writers(members: Sequence[Statement], evidence: Evidence) -> bool:
     """
     if not (evidence.members_know_writers and evidence.features.members_know_writers):
         return False
-    return not (evidence.features.self_check and any(member.opaque for member in members))
+    return not any(member.opaque for member in members)
 
 
 def _vouches_for(statement: Statement, life: Life) -> bool:

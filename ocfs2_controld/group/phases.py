@@ -12,9 +12,10 @@ from ocfs2_controld.core import answers
 from ocfs2_controld.core.events import Call as KernelCall
 from ocfs2_controld.core.fencing import CALL
 from ocfs2_controld.core.filesystem import Details, Local, MountEvent, Usage
+from ocfs2_controld.core.start_conditions import may_run, start_obstacles
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.group import echo, quorum
+from ocfs2_controld.group import echo
 from ocfs2_controld.group.eviction import expel
 from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
@@ -72,7 +73,7 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
         not local.found_running
         or g.phase not in (Phase.RUN, Phase.LOCK)
         or state.me not in g.members
-        or not quorum.may_run(state, g)
+        or not may_run(state, g)
     ):
         return
     wanted = {x.node: x for x in g.members}
@@ -170,28 +171,15 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
                 s.send(Stopped(fs, g.start))
             elif _may_start(state, g):
                 _start(s, fs, g)
-        case Phase.RUN if local.region and not local.running and me in g.members and quorum.may_run(state, g):
+        case Phase.RUN if local.region and not local.running and me in g.members and may_run(state, g):
             s.send(Stopped(fs, g.start))
         case _:
             pass
 
 
 def _may_start(state: State, g: Group) -> bool:
-    """May this volume start? These are the conditions that concern the cluster (invariant 6).
-
-    `_start` then brings this node's kernel into line, and waits for what only that needs.
-    """
-    if not quorum.may_run(state, g) or state.table is None:
-        return False  # another partition may be running it, or the quorum that we know is that of another ring
-    if (awaited := state.fencing.self_check.awaited) and any(x.node in awaited for x in g.members):
-        return False  # a member may have been fenced and recovered, and has yet to ask its devices
-    if g.phase is Phase.START:
-        return True  # a join or a leave: nobody is lost, and all members have answered the STOP
-    if g.away:
-        return False  # a member's daemon is down, so its kernel may still be running
-    if g.unstopped:
-        return False  # a member was running when it sent its Statement, and has not sent Stopped
-    return set(g.lost) <= set(state.table.fenced)  # a lost node writes until it is fenced
+    """Whether the cluster allows this START. `_start` then updates this node's kernel, which has its own waits."""
+    return next(start_obstacles(state, g), None) is None
 
 
 def _identities(state: State, lives: tuple[Life, ...]) -> frozenset[NodeIdentity]:

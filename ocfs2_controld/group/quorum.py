@@ -6,21 +6,11 @@ back knowing nothing, and treat A as unfenced. So F runs on, and may START to dr
 and the recovery from a lost member still need quorum.
 """
 
-from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.votes import excused_by
 from ocfs2_controld.fence import storage
 from ocfs2_controld.group.stop import reset_node, stop_all, stop_group
 from protocol.frozen import replace
-from protocol.group import Group
-
-
-def may_run(state: State, g: Group) -> bool:
-    """Whether ring and quorum allow this group to START."""
-    if state.has_quorum:
-        return True
-    same_ring = state.engine.ring == state.channel.ring is not None
-    return same_ring and not g.lost and g.joiner is None and bool(excused_by(state))
 
 
 def stop_without_quorum(s: Step) -> None:

@@ -10,12 +10,13 @@ the new rules apply from the first change without an old daemon.
 """
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.core.machines import returned_after_fence
 from ocfs2_controld.core.table import advance, pruned
 from ocfs2_controld.group.absent_nodes import Evidence, may_be_writing
+from ocfs2_controld.group.older_statements import as_version
 from ocfs2_controld.group.reconcile_group import (
     Facts,
     as_member,
@@ -25,10 +26,10 @@ from ocfs2_controld.group.reconcile_group import (
 )
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
-from protocol.group import NO_START, NOBODY, Claim, Group, GroupTable, Phase, StartName, Statement, View, ViewMember
+from protocol.group import NO_START, NOBODY, Claim, Group, GroupTable, StartName, Statement, View, ViewMember
 from protocol.group.features import Features, features_of
 from protocol.handshake import Handshake
-from protocol.identity import UNKNOWN_BOOT, Life
+from protocol.identity import UNKNOWN_BOOT, Life, Ring
 
 
 @frozen
@@ -62,6 +63,35 @@ class Outcome:
     table: GroupTable
     stale: tuple[Life, ...]
     minor: int = 0
+
+
+@frozen
+class _Exchange:
+    """The Statements of a view, sorted by node.
+
+    Attributes:
+        statements: all of them.
+        returned: the senders that still have a mount although they were fenced.
+        current: the Statements of the other senders. Only their tables count.
+        tables: those of `current` that have a table, each with that table.
+        distinct: the same, with each table only once.
+    """
+
+    statements: Sequence[Statement]
+    returned: set[Life]
+    current: Sequence[Statement]
+    tables: Sequence[tuple[Statement, GroupTable]]
+    distinct: Sequence[tuple[Statement, GroupTable]]
+
+
+@frozen
+class _Absent:
+    """The absent nodes that may be writing. `unseen` goes into the new table; Facts describes the other fields."""
+
+    evidence: Evidence
+    unseen: set[Life]
+    doubted: set[Life]
+    before_first_mount: set[Life]
 
 
 def name_of(statements: Iterable[Statement]) -> str:
@@ -122,19 +152,17 @@ def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tup
     return list({id(t): (s, t) for s, t in reversed(tables)}.values())
 
 
-def _evidence(
-    statements: Sequence[Statement], current: Sequence[Statement], features: Features, rules: Rules
-) -> Evidence:
-    """Collect what is known of the absent nodes. `current` leaves out the senders that have returned after a fence."""
-    present = {s.life.node for s in statements}
-    knows = [(s, _newest(s)) for s in current if s.table is not None]
+def _evidence(exchange: _Exchange, features: Features, rules: Rules) -> Evidence:
+    """Collect what the members know of the absent nodes."""
+    present = {s.life.node for s in exchange.statements}
+    knows = [(s, _newest(s)) for s, _ in exchange.tables]
     newest = max((start for _, start in knows), default=NO_START)
     return Evidence(
         features,
-        absent=frozenset(n for s in statements for n in s.configured) - present,
+        absent=frozenset(n for s in exchange.statements for n in s.configured) - present,
         newest=tuple(s for s, start in knows if start == newest),
-        settled=frozenset(n for s in current if features.inheritance for n in s.inheritance.settled or ()) - present,
-        minority=features.members_know_writers and any(s.minority for s, _ in knows),
+        settled=frozenset(n for s in exchange.current for n in s.inheritance.settled or ()) - present,
+        minority=any(s.minority for s, _ in knows),
         members_know_writers=rules.members_know_writers,
     )
 
@@ -175,28 +203,18 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
     return {x for x in owed - known.fenced if x not in known.statements and not known.has_rebooted(x)}
 
 
-def _begun(view: View, statements: Sequence[Statement], features: Features) -> FrozenMap[Life, ViewMember]:
+def _begun(view: View, statements: Sequence[Statement]) -> FrozenMap[Life, ViewMember]:
     """Return the fences in progress on any side, each with the lowest daemon that began it and is in the view.
 
     A fence is left out if its target reports that it has its reservation key and the fencer has none.
     """
     by: dict[Life, set[ViewMember]] = {}
-    keyless = {s.life.node: s.keyless for s in statements if features.storage_fences}
+    keyless = {s.life.node: s.keyless for s in statements}
     for s in statements:
         for life, member in s.table.begun.items() if s.table else ():
             if member.node not in keyless.get(life.node, ()):
                 by.setdefault(life, set()).add(member)
     return FrozenMap({x: min(found & {*view.members}, default=NOBODY) for x, found in by.items()})
-
-
-def _as_version_1_0(table: GroupTable) -> GroupTable:
-    """Return the table as a daemon of version 1.0 reads it. If one is present, all must compute the same result."""
-    newer = {
-        fs: replace(g, away=g.away if g.phase is Phase.RECOVER else (), unstopped=())
-        for fs, g in table.groups.items()
-        if g.unstopped or (g.away and g.phase is not Phase.RECOVER)
-    }
-    return replace(table, groups=table.groups.merge(newer)) if newer else table
 
 
 def lowest_minor(statements: Iterable[Statement]) -> int:
@@ -219,66 +237,97 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     Returns:
         The same on every node, whatever the order of the statements.
     """
-    statements = sorted(statements, key=lambda s: s.life)
-    at = {s.life.node: s.life for s in statements}
-    claims = _claims(statements)
     minor = lowest_minor(statements)
-    features = features_of(minor)
-    returned = returned_after_fence(statements, features)
+    exchange = _read(statements, minor)
+    absent = _who_is_absent(exchange, features_of(minor), rules)
+    begun = _begun(view, exchange.statements) if exchange.tables else EMPTY
+    known = _who_is_fenced(exchange, absent, begun, rules)
+    winners = _which_tables_win(exchange, known)
+    known = replace(known, fenced=known.fenced | _rebooted((entry for _, entry in winners.values()), known))
+    named = max((t.named for _, t in exchange.distinct), default=NO_START)
+    groups, stale, named = _what_groups_become(winners, known, alone, named, view.ring)
+    table = GroupTable(
+        groups=FrozenMap(groups),
+        fenced=tuple(sorted(known.fenced)),
+        unseen=tuple(sorted(absent.unseen | _owed(exchange.current, known))),
+        newest=max((t.newest for _, t in exchange.distinct), default=NO_START),
+        named=named,
+        begun=begun,
+    )
+    return Outcome(name_of(statements), pruned(_advanced(table, view)), tuple(sorted(stale)), minor)
+
+
+def _read(statements: Sequence[Statement], minor: int) -> _Exchange:
+    """Read the Statements as the oldest daemon does, and set aside those of nodes that were fenced."""
+    statements = as_version(sorted(statements, key=lambda s: s.life), minor)
+    returned = returned_after_fence(statements, features_of(minor))
     current = [s for s in statements if s.life not in returned] or statements
     tables = [(s, s.table) for s in current if s.table is not None]
-    if not features.runs_without_daemon:
-        read = {id(t): _as_version_1_0(t) for _, t in tables}
-        tables = [(s, read[id(t)]) for s, t in tables]
-    with_table = {s.life: (s, t) for s, t in tables}
-    distinct = _distinct_tables(tables)
-    inherited = [s.inheritance for s in current if features.inheritance]
-    evidence = _evidence(statements, current, features, rules)
+    return _Exchange(statements, returned, current, tables, _distinct_tables(tables))
+
+
+def _who_is_absent(exchange: _Exchange, features: Features, rules: Rules) -> _Absent:
+    """Find the absent nodes that may have mounted something without the members' knowledge."""
+    evidence = _evidence(exchange, features, rules)
     unseen = _unseen(evidence)
-    if tables:
-        base = with_table[evidence.newest[0].life]
-        fenced = {x for _, t in distinct for x in t.fenced}
-        begun = _begun(view, statements, features)
-        doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], evidence)
-        away = frozenset(base[0].away)
-        named = max(t.named for _, t in distinct)
-    else:
-        doubted = unseen
-        fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
-        begun = EMPTY
-    known = Facts(
-        {s.life: s for s in statements},
-        claims,
-        at,
-        (fenced | {x for each in inherited for x in each.fenced}) - doubted - before_first_mount,
-        frozenset({*begun, *returned}),
-        doubted,
-        before_first_mount,
-        away,
-        features,
-        rules,
-        evidence,
+    if not evidence.newest or (before := evidence.newest[0].table) is None:
+        return _Absent(evidence, unseen, doubted=unseen, before_first_mount=set())
+    return _Absent(evidence, unseen, *_doubts([s for s, _ in exchange.tables], unseen, before, evidence))
+
+
+def _who_is_fenced(exchange: _Exchange, absent: _Absent, begun: Iterable[Life], rules: Rules) -> Facts:
+    """Merge the fences that the members know of. That of a node which may have booted since no longer counts."""
+    fenced = {x for _, t in exchange.distinct for x in t.fenced}
+    fenced.update(x for s in exchange.current for x in s.inheritance.fenced)
+    return Facts(
+        statements={s.life: s for s in exchange.statements},
+        claims=_claims(exchange.statements),
+        boots={s.life.node: s.life for s in exchange.statements},
+        fenced=frozenset(fenced - absent.doubted - absent.before_first_mount),
+        begun=frozenset({*begun, *exchange.returned}),
+        doubted=absent.doubted,
+        before_first_mount=absent.before_first_mount,
+        away=frozenset(),
+        features=absent.evidence.features,
+        rules=rules,
+        evidence=absent.evidence,
     )
-    unseen = unseen | _owed(current, known)
-    names = sorted({*claims, *(fs for _, t in distinct for fs in t.groups)})
-    groups: dict[str, Group] = {}
-    stale: set[Life] = set()
-    newest = max([t.newest for _, t in distinct], default=NO_START)
+
+
+def _which_tables_win(exchange: _Exchange, known: Facts) -> dict[str, tuple[Statement, Group]]:
+    """Return for each group the Statement that knows its newest START, and its entry there; nothing without tables."""
+    with_table = {s.life: (s, t) for s, t in exchange.tables}
+    names = {*known.claims, *(fs for _, t in exchange.distinct for fs in t.groups)} if with_table else ()
+    winners = {}
     for fs in names:
-        if tables:
-            asked = [*distinct, *(with_table[x] for x in claims.get(fs, ()) if x in with_table)]
-            winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _involvement(x[0], fs), -x[0].life.node))
-            old = winner[1].groups.get(fs) or missing_group(winner[1], fs, known)
-            members = () if alone.contested else as_member(winner[0], old, fs)
-            seen = replace(known, away=frozenset(winner[0].away), doubted=known.doubted_despite(members))
-            g, out = reconcile_group(old, fs, seen, named.following(view.ring))
+        asked = [*exchange.distinct, *(with_table[x] for x in known.claims.get(fs, ()) if x in with_table)]
+        winner, table = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _involvement(x[0], fs), -x[0].life.node))
+        winners[fs] = winner, table.groups.get(fs) or missing_group(table, fs, known)
+    return winners
+
+
+def _rebooted(entries: Iterable[Group], known: Facts) -> set[Life]:
+    """Return the boots in these groups whose machine has booted again. That is as good as a fence."""
+    listed = {x for g in entries for x in (*g.members, *g.lost)}
+    return {x for x in listed if not x.unknown and known.has_rebooted(x)}
+
+
+def _what_groups_become(
+    winners: Mapping[str, tuple[Statement, Group]], known: Facts, alone: Alone, named: StartName, ring: Ring
+) -> tuple[dict[str, Group], set[Life], StartName]:
+    """Return the groups, the boots that have to reset, and the newest name of a START. `named` was the newest."""
+    groups, stale = {}, set[Life]()
+    for fs in sorted({*winners, *known.claims}):
+        if fs in winners:
+            winner, old = winners[fs]
+            members = () if alone.contested else as_member(winner, old, fs)
+            seen = replace(known, away=frozenset(winner.away), doubted=known.doubted_despite(members))
+            groups[fs], out = reconcile_group(old, fs, seen, named.following(ring))
         else:
-            g, out = without_tables(fs, known, named.following(view.ring), sole=fs in alone.sole)
-        named = max(named, g.start)
-        groups[fs] = g
+            groups[fs], out = without_tables(fs, known, named.following(ring), sole=fs in alone.sole)
+        named = max(named, groups[fs].start)
         stale.update(out)
-    table = GroupTable(FrozenMap(groups), tuple(sorted(known.fenced)), tuple(sorted(unseen)), newest, named, begun)
-    return Outcome(name_of(statements), pruned(_advanced(table, view)), tuple(sorted(stale)), minor)
+    return groups, stale, named
 
 
 def _advanced(table: GroupTable, view: View) -> GroupTable:

@@ -21,7 +21,7 @@ class Facts:
     statements: Mapping[Life, Statement]
     claims: Mapping[str, Mapping[Life, Claim]]
     boots: Mapping[int, Life]
-    fenced: set[Life]
+    fenced: frozenset[Life]
     begun: frozenset[Life]
     doubted: set[Life]
     before_first_mount: set[Life]
@@ -51,7 +51,7 @@ class Facts:
             return False
         now = self.statements[newer].machines.get(newer)
         records = [s.machines[life] for s in self.statements.values() if life in s.machines]
-        if not self.features.machines or now is None or not records:
+        if now is None or not records:
             return True
         same_id = all(x.id == now.id for x in records if x.id and now.id)
         return same_id and any(x.name == now.name for x in records)
@@ -63,7 +63,7 @@ class Facts:
         A node that is in the ring is only unseen so far: its daemon is probably being replaced as well.
         """
         found: set[Life] = set()
-        for claimant in claimants if self.features.inheritance else ():
+        for claimant in claimants:
             if not (nodes := set(self.claims[fs][claimant].links)):
                 continue
             found |= {Life(n, UNKNOWN_BOOT) for n in nodes - self.boots.keys() - self.evidence.settled}
@@ -115,7 +115,6 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
                 members.append(x)
         elif here is not None:
             lost.add(x)
-            known.fenced.update(filter(known.has_rebooted, (x,)))
         elif x.node in known.away and x in g.members:
             members.append(x)
             away.append(x)
@@ -284,7 +283,7 @@ def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tup
     claimants = sorted(known.claims.get(fs, ()))
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))
     same_ring = any(known.statements[x].inheritance.settled is not None for x in members)
-    sure = sole or (same_ring and known.features.inheritance)
+    sure = sole or same_ring
     doubted = known.doubted_despite([known.statements[x] for x in members or claimants] if sure else ())
     lost = tuple(sorted({*out, *known.linked_by(members, fs), *doubted}))
     unstopped = members if known.features.runs_without_daemon else ()

@@ -2,9 +2,9 @@
 
 import shlex
 
-from libo2cb.status.reason import FENCE_HELD, Reason, action, waiting
-from ocfs2_controld.core import votes
+from libo2cb.status.reason import FENCE_HELD, JOINS_BLOCKED, Reason, action, waiting
 from ocfs2_controld.core.events import FencingReadiness
+from ocfs2_controld.core.fence_conditions import FenceObstacle, fence_obstacles
 from ocfs2_controld.core.fencing import CALL, Hold, HoldCause
 from ocfs2_controld.core.machines import is_displaced, name_of
 from ocfs2_controld.core.settings import FencingKind
@@ -14,6 +14,8 @@ from protocol.group import Group
 from protocol.identity import Life
 
 _JOIN_DELAYS = (HoldCause.QUORUM_REGAINED, HoldCause.UNOBSERVED)
+_SHOWN_FIRST = (FenceObstacle.NAME_TAKEN, FenceObstacle.NOT_DUE, FenceObstacle.VOTES_LOWERED)
+"""Their order matters to the operator: nobody should be asked to power off a node that is about to come back."""
 
 
 def join_obstacle(state: State) -> Reason | None:
@@ -52,33 +54,57 @@ def self_check_wait(state: State, g: Group, now: float) -> Reason | None:
 
 def fence_delay(state: State, life: Life, now: float) -> Reason | None:
     """Return what holds back the fence of this boot; None if it is in progress or only awaits its normal turn."""
-    name, obstacle = name_of(state, life), state.fencing.fence_obstacle
-    if obstacle is not None and state.fencing.self_fenced:
+    unmet = tuple(fence_obstacles(state, life, now))
+    if state.fencing.self_fenced and (obstacle := state.fencing.fence_obstacle):
         return _unready(state, obstacle, obstacle.why)
-    if not state.has_quorum or _under_way(state, life):
+    if FenceObstacle.NO_QUORUM in unmet or _under_way(state, life):
         return None
-    if is_displaced(state, life):
-        why = f"another machine has taken the name or address of {name}, and the one that failed may still write"
-        return action(
-            "node_replaced", why, f"power the former {name} off, then: ocfs2_ctl fence ack {shlex.quote(name)}"
-        )
-    manual = state.settings.fencing is FencingKind.MANUAL
-    hold = state.hold_on(life.node)
+    if state.settings.fencing is not FencingKind.COMMAND and is_displaced(state, life):
+        return _name_taken(state, life)  # an operator would switch the wrong machine off, as a device would
+    reasons = (_worded(state, life, each, now) for each in dict.fromkeys((*_SHOWN_FIRST, *unmet)) if each in unmet)
+    return next(filter(None, reasons), None)
+
+
+def _worded(state: State, life: Life, obstacle: FenceObstacle, now: float) -> Reason | None:
+    """Return the reason for an obstacle; None if it is no delay of this fence, for example because a peer will act."""
+    name, manual = name_of(state, life), state.settings.fencing is FencingKind.MANUAL
+    nobody_else = not manual and state.fencer in (0, state.engine.local)
+    match obstacle:
+        case FenceObstacle.NAME_TAKEN:
+            return _name_taken(state, life)
+        case FenceObstacle.NOT_DUE:
+            return _not_due(state, life, now)
+        case FenceObstacle.VOTES_LOWERED:
+            why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
+            do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
+            if state.settings.fencing is FencingKind.COMMAND:
+                do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
+            return action("votes_lowered", why, do)
+        case FenceObstacle.UNABLE:
+            own = state.fencing.fence_obstacle
+            return _unready(state, own, f"this node cannot fence {name}: {own.why}") if own and nobody_else else None
+        case FenceObstacle.JOINS_BLOCKED:
+            why = f"{name} has not been seen since startup, and is not fenced while this node may join no lockspace"
+            return waiting(JOINS_BLOCKED, why) if nobody_else else None
+        case FenceObstacle.NO_QUORUM | FenceObstacle.OTHER_FENCER | FenceObstacle.NODE_BUSY:
+            return None
+
+
+def _name_taken(state: State, life: Life) -> Reason:
+    name = name_of(state, life)
+    why = f"another machine has taken the name or address of {name}, and the one that failed may still write"
+    return action("node_replaced", why, f"power the former {name} off, then: ocfs2_ctl fence ack {shlex.quote(name)}")
+
+
+def _not_due(state: State, life: Life, now: float) -> Reason | None:
+    hold, manual = state.hold_on(life.node), state.settings.fencing is FencingKind.MANUAL
     # The join delay has its own messages, and never delays the request for an acknowledgement.
     join_delay = hold is not None and hold.cause in _JOIN_DELAYS and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
         return waiting(FENCE_HELD, _hold_reason(state, life, hold, now))
     if life.node in state.last_ring and (until := state.grace_ends(life.node, now)) > now:
-        deadline = _deadline(state, life, until, now)
+        name, deadline = name_of(state, life), _deadline(state, life, until, now)
         return waiting(FENCE_HELD, f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
-    if votes.votes_lowered(state):
-        why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
-        do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
-        if state.settings.fencing is FencingKind.COMMAND:
-            do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
-        return action("votes_lowered", why, do)
-    if obstacle is not None and not manual and state.fencer in (0, state.engine.local):
-        return _unready(state, obstacle, f"this node cannot fence {name}: {obstacle.why}")
     return None
 
 

@@ -70,7 +70,11 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
         "if False:",
     ),
     Mutation(
-        "a-member-starts-without-asking", "invariant 11", PHASES, "any(x.node in awaited for x in g.members)", "False"
+        "a-member-starts-without-asking",
+        "invariant 11",
+        "ocfs2_controld/core/start_conditions.py",
+        "any(x.node in awaited for x in g.members)",
+        "False",
     ),
     Mutation(
         "a-silent-device-permits-a-start",
@@ -146,8 +150,8 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
     Mutation(
         "an-updated-survivor-loses-its-head-start",
         "invariant 23",
-        TIMING,
-        " and not (engine.two_node and _left_a_quorum(state, life.node))",
+        "ocfs2_controld/core/fence_time.py",
+        " and not (engine.two_node and left_a_quorum(state, life.node))",
         "",
     ),
     Mutation(

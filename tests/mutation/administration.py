@@ -41,8 +41,8 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "owed-fences-are-forgotten-with-the-table",
         "invariant 11",
         RECONCILE,
-        "unseen | _owed(current, known)",
-        "set(unseen)",
+        " | _owed(exchange.current, known)",
+        "",
     ),
     Mutation(
         "the-fence-goes-to-the-name-in-the-nodelist",
@@ -54,7 +54,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
     Mutation(
         "a-machine-that-took-the-name-is-fenced",
         "invariant 24",
-        "ocfs2_controld/fence/guards.py",
+        "ocfs2_controld/core/fence_conditions.py",
         "and is_displaced(state, life):",
         "and False:",
     ),
@@ -210,8 +210,8 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-restart-makes-a-mounted-volume-wait-for-the-unseen",
         "invariant 24",
         RECONCILE_GROUP,
-        "(same_ring and known.features.inheritance)",
-        "False",
+        "sole or same_ring",
+        "sole",
     ),
     Mutation(
         "lowered-votes-are-forgotten-in-a-restart",
@@ -237,7 +237,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "return node in users and is_majority",
         "return False and is_majority",
     ),
-    Mutation("a-recovered-boot-is-a-member-again", "invariant 9", RECONCILE, "{*begun, *returned}", "begun"),
+    Mutation("a-recovered-boot-is-a-member-again", "invariant 9", RECONCILE, "{*begun, *exchange.returned}", "begun"),
     Mutation(
         "the-table-of-a-recovered-boot-counts",
         "invariant 24",

@@ -151,9 +151,9 @@ OF_DLM = (
     Mutation(
         "control-1-before-all-have-stopped",
         "invariant 19, rule all",
-        GROUPWORK,
-        "    if g.unstopped:\n",
-        "    if False:\n",
+        "ocfs2_controld/core/start_conditions.py",
+        "if g.unstopped or ",
+        "if ",
     ),
     Mutation(
         "start-on-the-old-entry",

@@ -40,7 +40,7 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "lowered-votes-start-a-fence",
         "invariant 23",
-        "ocfs2_controld/fence/guards.py",
+        "ocfs2_controld/core/fence_conditions.py",
         "if votes.votes_lowered(state):",
         "if False:",
     ),
@@ -57,7 +57,7 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "a-fenced-node-fences",
         "invariant 23",
-        "ocfs2_controld/fence/guards.py",
+        "ocfs2_controld/core/fence_conditions.py",
         "if state.fencing.fence_obstacle is not None:",
         "if False:",
     ),
@@ -153,11 +153,17 @@ OF_FENCING: tuple[Mutation, ...] = (
     ),
     Mutation("a-new-corosync-fences-its-peers", "invariant 24", TIMING, "(s, peers, seconds,", "(s, peers, 0,"),
     Mutation("a-restarted-survivor-keeps-its-head-start", "invariant 23", TIMING, "seconds += 2 *", "seconds += 0 *"),
-    Mutation("a-hold-uses-up-the-head-start", "invariant 23", TIMING, "begins = max(begins, hold.until)", "pass"),
+    Mutation(
+        "a-hold-uses-up-the-head-start",
+        "invariant 23",
+        "ocfs2_controld/core/fence_time.py",
+        "begins = max(begins, hold.until)",
+        "pass",
+    ),
     Mutation(
         "a-new-daemon-forgets-the-hold-of-its-peer",
         "invariant 23",
-        TIMING,
+        "ocfs2_controld/core/fence_time.py",
         "begins = max(begins, engine.quorate_since + settings.restart_seconds)",
         "pass",
     ),
@@ -170,7 +176,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "Hold(s.now + seconds, HoldCause.QUORUM",
         "Hold(s.now, HoldCause.QUORUM",
     ),
-    Mutation("a-node-lost-before-gets-more-time", "invariant 3", TIMING, " if not _left_a_quorum(state, node))", ")"),
+    Mutation("a-node-lost-before-gets-more-time", "invariant 3", TIMING, " if not left_a_quorum(state, node))", ")"),
     Mutation("a-stale-mount-passes-for-unseen", "invariant 9", RECONCILE_GROUP, " and made_here", " and False"),
     Mutation(
         "the-loser-of-two-is-forgotten",

@@ -182,7 +182,7 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 def test_every_rule_of_fencing_names_a_function_that_exists():
     text = section((DOCS / "design.md").read_text(), "## The rules of fencing")
     named = re.findall(r"\[`(\w+)`\]\(([^)]+)\)", text)
-    assert {"may_be_writing", "may_begin", "_may_start"} < {name for name, _ in named}
+    assert {"may_be_writing", "fence_obstacles", "start_obstacles"} < {name for name, _ in named}
     assert [name for name, path in named if f"def {name}(" not in (DOCS / path).read_text()] == []
 
 

@@ -86,6 +86,15 @@ def test_a_node_that_runs_dlm_controld_is_not_fenced_for_being_unseen():
     assert not sim.nodes[1].ocfs2.table.unseen
 
 
+def test_no_node_reports_a_running_fence_while_blocked_joins_prevent_it():
+    sim = cluster(1, 2)
+    sim.ocfs2(1, JoinBlock("it runs on n3", confirmed=True))
+    client(sim, 2)
+    sim.wait(3000)
+    codes = [{it.reason.code for it in waits(sim.nodes[n].ocfs2, sim.now) if it.node == 3} for n in (1, 2)]
+    assert codes == [{"joins_blocked"}, {"fence_held"}]
+
+
 def test_a_join_waits_for_the_port_test_and_fails_with_its_reason():
     sim = cluster(1, 2, 3)
     sim.ocfs2(1, PortTestsOffered(offered=True))
