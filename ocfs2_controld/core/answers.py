@@ -1,11 +1,11 @@
 """How long the members may take to answer, and whether one that is overdue may be expelled. Pure.
 
-A member is expelled from the view if it owes an answer for the grace time, or sends a message that cannot be parsed.
-One that reports a slow call to its kernel gets 150 s more. One whose vote is needed for quorum is not expelled for
-silence.
+A member is expelled from the view if it has not answered within the grace time, or sends a message that cannot be
+parsed. One that reports a slow call to its kernel gets 150 s more. One whose vote is needed for quorum is not expelled
+for silence.
 
-Members with a table accept an expulsion only from one of themselves. If none of them answers, a daemon without a table
-continues alone, and starts over when one does; with a mount it fences or expels that one instead.
+A daemon that has just started, and has no table yet, cannot expel those that have one. If none of them answers, it
+continues alone. Should one answer after all, it exits and starts over; if it has a mount, it fences or expels that one.
 
 A node that has to leave is evicted from corosync after two seconds, so that nobody waits for its state, provided that a
 majority of the configured nodes remains.
@@ -40,10 +40,11 @@ def missing_answers(g: Group) -> tuple[Life, ...]:
 
 
 def waits_for_other_fence(state: State, g: Group) -> bool:
-    """Whether a member that owes its START may be waiting for a fence that only another of its groups needs.
+    """Whether a member that has not made its START may be waiting for a fence that another of its groups needs.
 
-    A has F and G mounted, and C is lost in F. A's daemon is replaced during a START of G, so G may have lost C too.
-    It starts only once C's entry has been removed, and F's link keeps that entry until C is fenced.
+    It is not expelled for that delay. A has F and G mounted, and C is lost in F. A's daemon is replaced during a START
+    of G, so G may have lost C too. G starts only once C's node entry has been removed, and F keeps that entry in use
+    until C is fenced.
     """
     table = state.table
     if table is None or not state.driver.rules.replays_fenced:
@@ -54,13 +55,13 @@ def waits_for_other_fence(state: State, g: Group) -> bool:
 
 @cached_for_last
 def _members_awaiting_a_fence(table: GroupTable) -> frozenset[Life]:
-    """Each group of a recovery asks this in each step, and the answer takes a pass over all groups."""
+    """The members of the groups that wait for a fence. Cached, because each group of a recovery asks in each step."""
     unfenced = set(needs_fence(table))
     return frozenset(x for g in table.groups.values() if not unfenced.isdisjoint(g.lost) for x in g.members)
 
 
 def slow_report(state: State, fs: str, node: int) -> Slow | None:
-    """What a member has said about its answer to the group's current START."""
+    """The member's report that a slow kernel call delays its answer to this START; None if it has sent none."""
     report = state.local(fs).slow.get(node)
     return report if report is not None and report.start == state.group(fs).start else None
 

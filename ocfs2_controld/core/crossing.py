@@ -1,14 +1,14 @@
 """Two nodes fence each other, and the partition heals. Pure.
 
-A node whose fence has begun does not continue when the partition heals, because a call cannot be cancelled. With
+A node whose fence has begun resets when the partition heals, because a call to a fence device cannot be cancelled. With
 two_node that would reset both, even if neither call has any effect: one switch carries corosync and the power
 controllers, and reboots. So the state exchange waits for the calls, and the volumes stay stopped meanwhile:
 
 - A node whose call is running delays its Statement to the target until the call has ended. That also keeps a
   rebooted target from registering a SCSI key that the call would remove again.
 - A Statement lists only those of its sender's fences that are running or have succeeded.
-- A node that may be such a target is *patient*: it does not expel its peer for that delay. Older releases do, so beside
-  them only a SCSI fence delays the Statement, for half of the grace time.
+- A node that may be such a target sets `patient` in its Statement, and does not expel its peer for that delay. Older
+  releases do, so beside them only a SCSI fence delays the Statement, for half of the grace time.
 """
 
 from ocfs2_controld.core.answers import FENCE_CALL_SECONDS
@@ -22,11 +22,11 @@ from protocol.identity import Life
 
 
 def is_patient(state: State) -> bool:
-    """Whether this node has lost its only peer, and the peer may be fencing this one."""
+    """Whether this node gives the other of two nodes time to finish a fence call, because it has lost that node."""
     if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
         return False
     if len(state.present) == 1 and state.fencing.effect.askable and state.fencing.keyless is None:
-        return True  # behind closed ports the peer keeps trying, and only the call itself finds them closed
+        return True  # a peer whose switch ports are closed goes on trying to fence this node
     seen = {*state.last_ring, *(life.node for life in state.fencing.machines)}  # by this daemon or its predecessor
     return any(x.node in seen for x in (*needs_fence(state.table), *state.table.unseen))
 

@@ -1,4 +1,4 @@
-"""Which machine a fence is owed to. Pure queries; fence/machines.py keeps the records."""
+"""Finds the machine that a fence has to hit. Pure queries; fence/machines.py keeps the records."""
 
 from collections.abc import Sequence
 
@@ -37,13 +37,13 @@ def name_of(state: State, life: Life) -> str:
 
 
 def common_disks(announcements: list[tuple[str, ...] | None]) -> tuple[str, ...] | None:
-    """The disks in all of these announcements, because it is not known which one is the latest."""
+    """The sbd disks that are in all of a node's announcements, because it is not known which one is the latest."""
     made = [disks for disks in announcements if disks is not None]
     return tuple(disk for disk in made[0] if all(disk in other for other in made)) if made else None
 
 
 def is_displaced(state: State, life: Life) -> bool:
-    """Whether a fence of this boot would hit another machine, so that only an operator can end it."""
+    """Whether another machine has taken this boot's name or address. Only an operator can confirm its fence then."""
     machine = state.fencing.machines.get(life)
     return machine is not None and machine.displaced
 
@@ -55,10 +55,11 @@ def is_replaced(state: State, life: Life) -> bool:
 
 
 def returned_after_fence(statements: Sequence[Statement], features: Features) -> set[Life]:
-    """The members that still have a mount although another member knows that they were fenced.
+    """Return the members that still have a mount although another member knows that they were fenced.
 
-    A is fenced at its switch port and recovered. The daemons of B and C are replaced while they have no quorum, so A's
-    is the newest table when the network heals. If two nodes have declared each other fenced, the tables decide.
+    Their tables must not count. A is fenced at its switch port and recovered. The daemons of B and C are replaced while
+    they have no quorum, so A's is the newest table when the network heals. If two nodes have each recorded the other's
+    fence, neither is returned, and the newer table wins.
     """
     if not features.inheritance:
         return set()

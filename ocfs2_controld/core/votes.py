@@ -10,7 +10,7 @@ from protocol.identity import Life
 
 
 def excused_by(state: State) -> list[int]:
-    """The nodes that have shut down cleanly, if only their votes are missing for quorum; else none."""
+    """Return the nodes that have shut down cleanly, if the others would have quorum with their votes; else none."""
     engine = state.engine
     if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or not state.features.clean_shutdowns:
         return []
@@ -79,7 +79,7 @@ def in_doubt(
 
     With two_node either node has quorum alone. A and B have nothing mounted and are partitioned: each would mount F as
     its first member, without knowing of the other. A quorum device does not help: it may vote for B, which mounts F,
-    and later for A. With a single partition, a daemon misses nothing for as long as it stays on its channel.
+    and later for A. O2CB never has a second partition, so there the answer is always no.
     """
     if votes.single_partition:
         return False
@@ -91,14 +91,14 @@ def in_doubt(
 
 
 def never_acknowledge(state: State) -> frozenset[int]:
-    """The members that do not acknowledge a join (group/echo.py): before protocol 1.3, only the dlm driver did."""
+    """Return the members whose release does not confirm a join (group/echo.py): before protocol 1.3, only dlm did."""
     if state.driver.rules.always_acknowledges:
         return frozenset()
     return state.fencing.older_peers.intersection(state.present)
 
 
 def unacknowledged(state: State, fs: str) -> tuple[Life, ...]:
-    """Who has not acknowledged, as long as there could be a quorum without any node that knows of the join."""
+    """Return the members that have not confirmed this node's join; none once every possible quorum knows of it."""
     echo, g, engine = state.local(fs).echo, state.group(fs), state.engine
     if echo is None or (g.phase, g.start, g.joiner) != (Phase.START, echo.start, state.me):
         return ()

@@ -1,8 +1,8 @@
-"""A fence is owed to a boot of a machine, not to a node id. This module keeps the records of the machines. Pure.
+"""Records which machine each boot belongs to, because a node id can be given to another machine. Pure.
 
 C is cut off with a mount, and is deleted from the nodelist. A new machine gets its node id. The fence must still go to
 C's name, and the new machine's boot proves nothing about C (group/reconcile_group.py). If the new machine has taken the
-name as well, no device can be asked.
+name as well, a device would hit the wrong machine, so an operator has to confirm that C is off.
 
 Each daemon records the members of its changes, under the names in its own nodelist. Statements pass the records on.
 """
@@ -99,7 +99,7 @@ def disks_announced(s: Step, life: Life, disks: tuple[str, ...]) -> None:
 
 
 def fence_delivered(s: Step, message: Fenced) -> None:
-    """Remember which boot was fenced. What its machine has announced says nothing of its next boot."""
+    """Remember which boot was fenced, and forget its sbd disks: its next boot may not watch them."""
     state, fenced = s.state, message.life
     boots = {*state.fencing.fenced_boots, fenced}
     # An unseen node that no kernel links may have been acknowledged only as having no mount.
@@ -114,10 +114,11 @@ def fence_delivered(s: Step, message: Fenced) -> None:
 
 
 def _peer_may_run_on(state: State) -> bool:
-    """Whether the other of two nodes may keep a mount of which this one knows nothing, without noticing its fence.
+    """Whether the other of two nodes may have a mount that this one does not know of, and not notice its fence.
 
-    The network fails while A's daemon restarts, and B mounts alone. A closes B's ports, and mounts too. At the heal
-    B's table may win, and both would reset. A node that loses its reservation key finds that out by itself.
+    Its fence is then remembered, so that it resets when it returns. The network fails while A's daemon restarts, and B
+    mounts alone. A closes B's ports, and mounts too. When the network heals, B's table could otherwise win, and both
+    would reset. A node that loses its reservation key finds that out by itself.
     """
     return state.engine.two_node and state.fencing.effect != STOPS and state.fencing.keyless is None
 

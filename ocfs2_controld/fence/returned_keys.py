@@ -25,7 +25,7 @@ ROUND_TRIP: Final = CanFence(able=True)
 
 
 def keys_returned(s: Step, nodes: Collection[int]) -> None:
-    """Begin with one of these nodes. Each reading reports them again, so a failed attempt is repeated."""
+    """Prepare the fence of one of these nodes. Each read of the disks reports them again, so a failure is retried."""
     state = s.state
     if not (absent := frozenset(nodes) - state.engine.members):
         return
@@ -36,7 +36,7 @@ def keys_returned(s: Step, nodes: Collection[int]) -> None:
 
 
 def settle(s: Step) -> None:
-    """Forget the nodes that are back, since a new boot registers by right; and act once the message has returned."""
+    """Forget the nodes that are back, since a new boot may register. Fence once the test message has been delivered."""
     state, fencing = s.state, s.state.fencing
     if not fencing.locked_out.isdisjoint(state.engine.members):
         state.fencing = replace(fencing, locked_out=fencing.locked_out - state.engine.members)

@@ -1,14 +1,15 @@
-"""A node with a mount that may have been fenced asks its own ports and keys before any START. Pure.
+"""A node with a mount that may have been fenced asks its switch ports and reservation keys before any START. Pure.
 
 Only A has F mounted. It is cut off, and its switch port is closed. C mounts F, and is cut off in turn. B reboots and
 meets A. Neither knows of the fence, so A would restart F, and B would join it beside C.
 
-So a daemon that cannot vouch (core/vouching.py) is *unsure*, and says so in its Statements. Its groups wait on all
-members until it sends NotFenced. If the devices say that it is fenced, it resets. If they do not answer, it waits.
+So a daemon that may have missed a quorate partition (core/vouching.py) sets `unsure` in its Statements. Its groups wait
+on all members until it sends NotFenced. If the devices say that it is fenced, it resets. If they do not answer, it
+waits.
 
 A restart of corosync must not depend on those devices. Every fence is reported to some daemon, so nothing is asked if
-all other configured nodes are present and *attest*: each once knew this boot to be unfenced, and has heard of no fence
-since. A node that has rebooted or lost its handover attests for nobody.
+all other configured nodes are present and *attest* to this boot: each once knew it to be unfenced, and has heard of no
+fence since. A node that has rebooted or lost its handover cannot attest.
 """
 
 from collections.abc import Sequence
@@ -28,7 +29,7 @@ from protocol.identity import Life
 
 
 def is_unsure(state: State, *, vouches: bool) -> bool:
-    """Whether this daemon's next Statement has to say that it is unsure."""
+    """Whether this daemon's next Statement has to say that it may have been fenced, and will ask its devices."""
     return (state.fencing.self_check.unsure or not vouches) and _has_to_know(state)
 
 
@@ -38,7 +39,7 @@ def _has_to_know(state: State) -> bool:
 
 
 def change_completed(s: Step, statements: Sequence[Statement]) -> None:
-    """Find out whose answer is awaited, and attest for the other members from now on."""
+    """Find the members that have to ask their fence devices, and remember the others as unfenced."""
     state, me = s.state, s.state.engine.local
     awaited = frozenset(x.life.node for x in statements if x.unsure and not _is_attested(state, x.life, statements))
     # Only a node with fence agents ever needs an attestation.
@@ -54,7 +55,10 @@ def _has_agents(statement: Statement) -> bool:
 
 
 def _is_attested(state: State, life: Life, statements: Sequence[Statement]) -> bool:
-    """An older daemon cannot attest. It is taken at its presence, so that an update needs no device."""
+    """Whether all other configured nodes are present, and know of no fence of this boot.
+
+    An older daemon cannot say so. Its presence is taken as enough, so that an update needs no fence device.
+    """
     if any(node not in state.present for x in statements for node in x.configured):
         return False
     others = (x for x in statements if x.life != life and features_of(state.present[x.life.node].minor).self_check)
@@ -105,7 +109,7 @@ def answer_delivered(s: Step, life: Life) -> None:
 
 
 def fence_delivered(s: Step, node: int) -> None:
-    """Attest no more for any boot of this node, since a device acts on all of them."""
+    """Stop counting any boot of this node as unfenced, since a device acts on all of them."""
     check = s.state.fencing.self_check
     _store(s, replace(check, since=s.now, unfenced=frozenset(x for x in check.unfenced if x.node != node)))
 

@@ -31,7 +31,7 @@ def readiness_reported(s: Step, report: FencingReadiness) -> None:
 
 
 def keys_read(s: Step, keys: KeysRead) -> None:
-    """Note whose key is gone."""
+    """Note which nodes have lost their reservation key."""
     keyless = keys.removed if s.state.engine.local in keys.registered else frozenset()
     if (keyless, keys.own_lost) != (s.state.fencing.keyless, s.state.fencing.key_lost):
         s.state.fencing = replace(s.state.fencing, keyless=keyless, key_lost=keys.own_lost)
@@ -45,7 +45,7 @@ def _lock_out(s: Step, nodes: frozenset[int]) -> None:
 
 
 def disks_tested(s: Step, join: float) -> None:
-    """Let the joins go ahead that have waited for the test of the connections."""
+    """Let the joins go ahead that have waited for the test of this node's connections to the shared disks."""
     tested = s.state.fencing.disks_tested
     if tested is None or tested < join:
         s.state.fencing = replace(s.state.fencing, disks_tested=join)
@@ -53,7 +53,7 @@ def disks_tested(s: Step, join: float) -> None:
 
 
 def fence_begins(s: Step, node: int) -> None:
-    """Forget what an earlier read has shown of the target: it may have registered since."""
+    """Forget that the target's key was missing at an earlier read: it may have registered since."""
     if keyless := s.state.fencing.keyless:
         s.state.fencing = replace(s.state.fencing, keyless=keyless - {node})
 
@@ -65,7 +65,7 @@ def key_removed(s: Step, node: int) -> None:
 
 
 def switched_off(s: Step, node: int) -> None:
-    """A power device leaves the key on the disks, which is then no reason for another fence."""
+    """Note a power fence. It leaves the node's key on the disks, which is then no reason for another fence."""
     if node in s.state.fencing.locked_out:
         s.state.fencing = replace(s.state.fencing, locked_out=s.state.fencing.locked_out - {node})
 

@@ -1,6 +1,7 @@
 """The fence of a member that hangs the others, which plugins/stuck asks for. Pure.
 
-It runs like `fence now`: one attempt, on this node. But no operator vouches for it, so the cluster must be at rest.
+It runs like `fence now`: one attempt, on this node. But no operator has judged the situation, so it begins only while
+no other membership change, fence or recovery is in progress.
 """
 
 from ocfs2_controld.core import votes
@@ -13,7 +14,7 @@ from ocfs2_controld.fence import calls, coordinator
 
 
 def unrest(state: State, now: float) -> str:
-    """Return what has to end before a member may be fenced; empty if the cluster is at rest."""
+    """Return what has to end before a member may be fenced; empty if nothing else is in progress."""
     if not state.complete or state.table is None or not state.has_quorum:
         return "the membership is changing, or there is no quorum"
     if state.fences or calls.targets(state) or state.evictions or lost_lives(state.table):

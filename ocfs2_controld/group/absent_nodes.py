@@ -1,7 +1,7 @@
 """May this absent node be writing? Decided from the Statements of a view. Pure, and the same on every node.
 
-This concerns mounts that nobody here knows of. A boot that a table lists as a member, or that a kernel links, needs its
-fence in any case (reconcile_group.py).
+This is the question of startup fencing: it concerns mounts that nobody here knows of. A boot that a table or a kernel
+lists as a member needs its fence in any case (reconcile_group.py).
 
 A, B and C have nothing mounted. A is partitioned; B and C have quorum and mount. B loses power and returns, while C is
 partitioned and keeps writing. A and B now have quorum and a table without that group, yet no START may be made before
@@ -23,7 +23,7 @@ class Evidence:
     Attributes:
         absent: the configured nodes that have sent no Statement.
         newest: the Statements whose table knows the newest START; empty if no daemon has a table.
-        settled: the absent nodes that needed no fence when the predecessor of a new daemon left this very ring.
+        settled: the absent nodes that needed no fence when a daemon was restarted, if the ring is still the same.
         minority: a daemon of an earlier release reports a ring without a majority.
         members_know_writers: with this driver, nobody starts a volume without each member's STOP or fence.
     """
@@ -37,13 +37,13 @@ class Evidence:
 
 
 def may_be_writing(life: Life, evidence: Evidence, members: Sequence[Statement] | None = None) -> bool:
-    """Whether this boot has to be fenced. It has, unless one of the guards disproves that it writes.
+    """Whether this boot has to be fenced. It is assumed to be writing unless the members can rule that out.
 
     Args:
-        members: None for a first mount. For a mounted volume, those of its members that know who else has joined it.
+        members: None for a first mount. For a mounted volume, those of its members whose table has every join of it.
     """
     if life.node not in evidence.absent:
-        return False  # it has stated its own mounts
+        return False  # it is here, and has reported its own mounts
     if members and _rule_out_writers(members, evidence):
         return False  # it would have had to fence those members first
     if not evidence.newest:
@@ -54,11 +54,11 @@ def may_be_writing(life: Life, evidence: Evidence, members: Sequence[Statement] 
 
 
 def _rule_out_writers(members: Sequence[Statement], evidence: Evidence) -> bool:
-    """Whether it is enough that these members are alive.
+    """Whether no absent node can have joined the volume, because it would have had to fence these members first.
 
     F runs on A, B and C. D is off, and was fenced long ago. The switch restarts, so each of the three could have missed
-    a quorate partition. But nobody starts F without A's STOP or A's fence, so F needs no second fence of D. That takes
-    a fence that stops A, or one that A can ask about before its START (fence/self_check.py).
+    a quorate partition. But nobody starts F without A's STOP or A's fence, so F needs no second fence of D. This holds
+    only if A would know of its fence: the fence stops it, or A can ask the device (fence/self_check.py).
     """
     if not (evidence.members_know_writers and evidence.features.members_know_writers):
         return False
@@ -66,6 +66,6 @@ def _rule_out_writers(members: Sequence[Statement], evidence: Evidence) -> bool:
 
 
 def _vouches_for(statement: Statement, life: Life) -> bool:
-    """Whether the sender's table takes this boot for harmless, and is proved to be current (core/vouching.py)."""
+    """Whether the sender's table says that this boot needs no fence, and is up to date (core/vouching.py)."""
     listed = statement.table is None or life in statement.table.unseen
     return not listed and not (statement.doubt and life.unknown)

@@ -66,7 +66,7 @@ def _forget_idle(s: Step, fs: str) -> None:
 def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
     """Take over, unchanged, a group that kept running while this daemon was down.
 
-    The kernel must have the links of the last START. Otherwise the group is stopped, and this node announces that.
+    The kernel must list the members of the last START. Otherwise the group is stopped, and this node announces that.
     """
     state = s.state
     if (

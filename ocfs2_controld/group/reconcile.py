@@ -1,9 +1,11 @@
 """Merges the Statements of all members of a view into one table. Pure, and the same on every node.
 
-The table after a membership change is a function of its Statements alone. This also merges the sides of a healed
-partition: for each group, the Statement with the newest START wins. A node that claims membership of a group, but is
-neither a member nor awaiting recovery in the winning table, has been recovered by others. Its claim is stale,
-and it resets. reconcile_group.py has the rules for one group.
+The table after a membership change is a function of its Statements alone. `reconcile` finds out, in this order, which
+absent nodes may be writing, which nodes are fenced, whose table is the newest for each group, and what each group
+becomes. reconcile_group.py has the rules for that last stage.
+
+This also merges the sides of a healed partition. A node that reports a mount, but that the newest table lists neither
+as a member nor as awaiting recovery, has been recovered by the others. Its locks are stale, so it resets.
 
 The rules that apply are those of the lowest minor version of the group protocol among the members. In a rolling update,
 the new rules apply from the first change without an old daemon.
@@ -37,7 +39,7 @@ class Alone:
     """What a daemon that is alone in its view knows besides its Statement.
 
     Attributes:
-        sole: its groups that link no other node.
+        sole: the groups of which, according to its kernel, this node is the only member.
         contested: with two_node, it has just lost the other node, which has quorum too and will try to fence it.
     """
 
@@ -135,7 +137,7 @@ def _unknown(nodes: Iterable[int]) -> set[Life]:
 
 
 def _claims(statements: Iterable[Statement]) -> dict[str, dict[Life, Claim]]:
-    """Return each group's claims, in the order of the Statements."""
+    """Return for each group what the members' kernels report of it, in the order of the Statements."""
     found: dict[str, dict[Life, Claim]] = {}
     for s in statements:
         for fs, claim in s.claims.items():
@@ -146,8 +148,8 @@ def _claims(statements: Iterable[Statement]) -> dict[str, dict[Life, Claim]]:
 def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tuple[Statement, GroupTable]]:
     """Keep one Statement per distinct table, that of the lowest node. After a failure nearly all send the same table.
 
-    For a group that a Statement does not claim, only its table matters. If the lowest node does claim the group, its
-    information is at least as recent, and it has the greater stake.
+    This cannot change which table wins. For a group that its sender has not mounted, a Statement counts only by its
+    table, and those of the nodes that have mounted it are considered in any case.
     """
     return list({id(t): (s, t) for s, t in reversed(tables)}.values())
 
@@ -168,7 +170,7 @@ def _evidence(exchange: _Exchange, features: Features, rules: Rules) -> Evidence
 
 
 def _unseen(evidence: Evidence) -> set[Life]:
-    """Return the boots that a first mount waits for, apart from those of `_owed`."""
+    """Return the boots of absent nodes that have to be fenced before a first mount. `_owed` adds further ones."""
     candidates = _unknown(evidence.absent)
     if not evidence.features.inheritance:  # such a version treats an owed boot in a newer table like an unknown one
         candidates.update(x for s in evidence.newest if s.table for x in s.table.unseen)
@@ -178,9 +180,10 @@ def _unseen(evidence: Evidence) -> set[Life]:
 def _doubts(
     statements: Sequence[Statement], unseen: set[Life], before: GroupTable, evidence: Evidence
 ) -> tuple[set[Life], set[Life]]:
-    """Return the unseen boots that this change adds to existing groups, and to first mounts that are under way.
+    """Return the absent nodes that existing groups wait for, and those that a first mount in progress waits for.
 
-    A group with a member may not be waiting for a node that is already unseen, so a new doubt lists them all again.
+    Usually a group waits only for the nodes that have become unseen in this change. But if a member may have missed a
+    quorate partition, a node that was unseen before may have joined the group since, so all of them count again.
     """
     unseen = {x for x in unseen if may_be_writing(x, evidence, members=())}
     if not evidence.features.members_know_writers:
@@ -190,10 +193,10 @@ def _doubts(
 
 
 def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
-    """Return the lost boots whose groups no table knows any more, and that every first mount waits for.
+    """Return the failed boots that still need a fence although no table has their groups. First mounts wait for them.
 
-    Only C has F mounted. It is cut off and removed from the nodelist, and the daemons of A and B are replaced. Tables
-    that have made a START since then know better than the notes of a predecessor.
+    Only C has F mounted. It is cut off and removed from the nodelist, and the daemons of A and B are restarted. Only
+    their handovers still name C. A handover is ignored if another member's table has a later START.
     """
     if not known.features.inheritance:
         return set()
@@ -206,7 +209,8 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
 def _begun(view: View, statements: Sequence[Statement]) -> FrozenMap[Life, ViewMember]:
     """Return the fences in progress on any side, each with the lowest daemon that began it and is in the view.
 
-    A fence is left out if its target reports that it has its reservation key and the fencer has none.
+    A fence is left out if its target reports that it has its reservation key and the fencer has none. The disk refuses
+    such a fence.
     """
     by: dict[Life, set[ViewMember]] = {}
     keyless = {s.life.node: s.keyless for s in statements}

@@ -1,7 +1,8 @@
 """Decides one group's members and phase after a membership change. Pure, and the same on every node.
 
 reconcile.py picks the table with the newest information about the group. This module checks that entry against the
-Statements: who is still a member, who is lost, whose claim is stale, and whether the group must STOP and START.
+Statements: who is still a member, who has failed, who reports a mount that others have recovered, and whether the group
+must STOP and START.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +17,21 @@ from protocol.identity import UNKNOWN_BOOT, Life
 
 @frozen
 class Facts:
-    """The facts that the reconciliation of all groups shares."""
+    """What the merge has found out before it decides on the groups.
+
+    Attributes:
+        statements: by the boot of their sender.
+        claims: for each group, what the members' kernels report of it.
+        boots: the present boot of each member of the view, by node.
+        fenced: the boots that are known to have ended.
+        begun: the boots that are being fenced, and those that have returned with a mount after their fence.
+        doubted: the absent boots that may have joined an existing group without the members' knowledge.
+        before_first_mount: those that a first mount has to wait for, if it is already in progress.
+        away: the nodes whose daemon is down, according to the Statement that has won for this group.
+        features: of the oldest daemon in the view.
+        rules: the driver's.
+        evidence: what is known of the absent nodes.
+    """
 
     statements: Mapping[Life, Statement]
     claims: Mapping[str, Mapping[Life, Claim]]
@@ -31,7 +46,12 @@ class Facts:
     evidence: Evidence
 
     def doubted_despite(self, members: Sequence[Statement]) -> set[Life]:
-        """The doubted boots that a volume waits for, if these of its members know who else has joined it."""
+        """Return the absent boots that have to be fenced before a volume starts.
+
+        Args:
+            members: those of its members whose table has every join of the volume. Usually nobody can have joined
+                without first fencing them, so their presence spares these fences.
+        """
         return {x for x in self.doubted if may_be_writing(x, self.evidence, members)}
 
     def runs(self, life: Life, fs: str) -> bool:
@@ -42,9 +62,9 @@ class Facts:
         return statement.claims[fs].running or (self.features.runs_without_daemon and statement.table is None)
 
     def has_rebooted(self, life: Life) -> bool:
-        """Whether a member is a newer boot of this boot's machine.
+        """Whether this boot has ended, because a later boot of the same machine is a member.
 
-        If nobody knows that machine, as beside an earlier release, its node id has to do.
+        If nobody knows which machine the boot belonged to, as beside an earlier release, the same node id is enough.
         """
         newer = self.boots.get(life.node)
         if newer is None or newer == life:
@@ -57,10 +77,10 @@ class Facts:
         return same_id and any(x.name == now.name for x in records)
 
     def linked_by(self, claimants: Iterable[Life], fs: str) -> set[Life]:
-        """The absent boots that the kernels of these restarted daemons still link.
+        """Return the absent boots that these nodes' kernels list as members, after their daemons have restarted.
 
-        C is cut off and removed from the nodelist, and the daemons of A and B restart. Only their kernels know of C.
-        A node that is in the ring is only unseen so far: its daemon is probably being replaced as well.
+        C is cut off and removed from the nodelist, and the daemons of A and B restart. Only their kernels know of C. A
+        node that is still in the ring gets the delays of an unseen node: its daemon is probably restarting as well.
         """
         found: set[Life] = set()
         for claimant in claimants:
@@ -76,15 +96,14 @@ class Facts:
         return found
 
     def is_out(self, life: Life) -> bool:
-        """Whether a boot must not be a member, whatever it claims: its fence has begun or has succeeded."""
+        """Whether a boot must not be a member even if it has a mount, because its fence has begun or has succeeded."""
         return self.doomed(life) or (self.features.inheritance and life in self.fenced)
 
     def doomed(self, life: Life) -> bool:
-        """Whether a fence of this boot is in progress, and cannot be cancelled, or it has returned after one.
+        """Whether this boot has to reset: its fence is in progress, or it has returned with a mount after one.
 
-        A is partitioned, B begins to fence it, and the network heals at once. If A continued, it would answer its
-        clients and then be powered off mid-work. So a fence that has begun is completed: A resets, and nobody waits for
-        it.
+        A is partitioned, B begins to fence it, and the network heals at once. A fence cannot be cancelled. If A
+        continued, it would answer its clients and then be powered off in the middle of its work. So A resets.
         """
         return life in self.begun or Life(life.node, UNKNOWN_BOOT) in self.begun
 
@@ -100,7 +119,7 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
             continue
         here = known.boots.get(x.node)
         if x.unknown:
-            # An unseen node that has now sent a Statement is no longer unknown: its claim, if any, counts.
+            # An unseen node that has now sent a Statement is no longer unknown: the mounts that it reports count.
             if here is None:
                 lost.add(x)
         elif known.rules.replays_fenced and x in known.fenced:
@@ -124,10 +143,11 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
 
 
 def _knows_its_members(g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: Facts) -> bool:
-    """Whether the entry goes back to a START that one of these members made, so that no unseen node can be a member.
+    """Whether the group's list of members is complete, because one of them has made its newest START.
 
-    B has F mounted, and is cut off. A has never seen it, fences it off the storage, and mounts. Later A doubts all
-    absent nodes again, so F waits for an unseen B. When B returns, its mount is stale all the same.
+    An unseen node is then no member, even if the group waits for it. B has F mounted, and is cut off. A has never seen
+    it, fences it off the storage, and mounts. Later A loses and regains quorum, so F waits for B as an unseen node
+    again. When B returns, its mount is stale all the same.
     """
     made_here = any(x in claims and claims[x].started >= g.made for x in members)
     return known.features.starts_exclude_unseen and g.made != NO_START and made_here
@@ -136,11 +156,13 @@ def _knows_its_members(g: Group, claims: Mapping[Life, Claim], members: Sequence
 def _stale_claims(
     g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: Facts
 ) -> tuple[tuple[Life, ...], list[Life]]:
-    """Split the claimants that are not members into those with a stale claim and those that were merely unseen.
+    """Sort the nodes that report a mount but are not in the group: those that must reset, and those that may stay.
 
-    A node that is still joining has answered no client and has nothing mounted, so it just drops its links and asks
-    again. A's corosync stalls while a client on A asks for F, and only A receives its own Join. The others never heard
-    of that join, and A would otherwise be reset for it, with everything else that it has mounted.
+    One may stay if the group was waiting for it as an unseen node, because nobody has recovered it then.
+
+    A node that is still joining is in neither list. It has answered no client and has nothing mounted, so it just drops
+    its links and asks again. A's corosync stalls while a client on A asks for F, and only A receives its own Join. The
+    others never heard of that join, and A would otherwise be reset for it, with everything else that it has mounted.
     """
     out: list[Life] = []
     unseen: list[Life] = []
@@ -156,10 +178,10 @@ def _stale_claims(
 
 
 def _still_writing(g: Group, stale: Sequence[Life], known: Facts) -> set[Life]:
-    """Return the boots with a stale claim whose node the group awaited as unseen. It now waits for these boots.
+    """Return the boots that must reset, and that the group has to go on waiting for until they have.
 
-    F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen
-    node. A returns and must reset. Until then it still writes, so B must not start without it.
+    F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen node. A returns
+    and must reset. Until then it still writes, so B must not start without it.
     """
     if not known.features.unseen_members:
         return set()
@@ -228,9 +250,8 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
         queue = after.queue if joiner is None else (joiner, *after.queue)
         return replace(after, phase=Phase.RUN, joiner=None, answers=(), queue=queue), out
     if changed:
-        # A is admitting C when B dies. The failure is handled first, and C, whose mount was not
-        # answered, asks again. C's own claim tells that, since a table in which C was lost meanwhile no longer has it
-        # as joiner.
+        # A is admitting C when B dies. The failure is handled first, and C, whose mount was not answered, asks
+        # again. C's own Statement has to show that: a table in which C was lost meanwhile no longer has it as joiner.
         unanswered = [x for x in after.members if x in claims and claims[x].inside is Inside.JOINING]
         after = replace(after, members=tuple(x for x in after.members if x not in unanswered))
         joiner = joiner if joiner in after.members else None
@@ -256,10 +277,11 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
 
 
 def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
-    """Return what a table implies about a group that it does not contain.
+    """Return the entry to assume for a group that a node has mounted, and that the winning table does not contain.
 
-    Only A has F mounted. Both daemons are updated at once, and B's is back first: its table has no F,
-    and lists A as unseen. Nobody has recovered A, so A continues. Older releases reset it, unless the driver is dlm.
+    If that table lists the node as unseen, the group is taken to have waited for it. Only A has F mounted. Both daemons
+    are updated at once, and B's is back first: its table has no F, and lists A as unseen. Nobody has recovered A, so A
+    continues. Older releases reset it, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
     holds = known.rules.keeps_unseen_members or known.features.unseen_members
@@ -267,18 +289,20 @@ def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
 
 
 def as_member(winner: Statement, g: Group, fs: str) -> tuple[Statement, ...]:
-    """Return a group's winning Statement if it is a member's own. A non-member's table can have missed a join."""
+    """Return the winning Statement if its sender is a member of the group. Another node's table can lack a join."""
     claim = winner.claims.get(fs)
     member = claim is not None and claim.inside is Inside.MEMBER and winner.life in g.members
     return (winner,) if member else ()
 
 
 def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tuple[Group, tuple[Life, ...]]:
-    """Build a group when no daemon has a table: its claimants are its members, and every absent node may be one too.
+    """Build a group when all daemons have restarted, so that none has a table.
 
-    The exception is `sole`: the only claimant is alone and links no other node. A link is removed only after a
-    fence or a leave, and a joiner writes only once every member has linked it. For the same reason the links are
-    enough if a claimant's predecessor was a member in this very ring.
+    The nodes that report a mount are its members, and every absent node may be one too and has to be fenced. There are
+    two exceptions, in which the members that their kernels list are all there can be. One is `sole`: this node is alone,
+    and its kernel lists no other. The other is that the ring has not changed since a member's last daemon ran. Both
+    hold because a member entry is removed only after a fence or a leave, and a joiner writes only once all have
+    its entry.
     """
     claimants = sorted(known.claims.get(fs, ()))
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))
