@@ -4,7 +4,7 @@ A member is expelled from the view if it has not answered within the grace time,
 parsed. One that reports a slow call to its kernel gets 150 s more. One whose vote is needed for quorum is not expelled
 for silence.
 
-A daemon that has just started, and has no table yet, cannot expel those that have one. If none of them answers, it
+Daemons with a table ignore an expulsion by one that has just started and has none. If none of them answers, the new one
 continues alone. Should one answer after all, it exits and starts over; if it has a mount, it fences or expels that one.
 
 A node that has to leave is evicted from corosync after two seconds, so that nobody waits for its state, provided that a

@@ -22,11 +22,11 @@ from protocol.identity import Life
 
 
 def is_patient(state: State) -> bool:
-    """Whether this node gives the other of two nodes time to finish a fence call, because it has lost that node."""
+    """Whether the other of two nodes may be fencing this one, and so gets time to finish its call."""
     if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
         return False
     if len(state.present) == 1 and state.fencing.effect.askable and state.fencing.keyless is None:
-        return True  # a peer whose switch ports are closed goes on trying to fence this node
+        return True  # a peer behind closed ports keeps trying, since only its own call tells it that they are closed
     seen = {*state.last_ring, *(life.node for life in state.fencing.machines)}  # by this daemon or its predecessor
     return any(x.node in seen for x in (*needs_fence(state.table), *state.table.unseen))
 

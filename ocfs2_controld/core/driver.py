@@ -30,7 +30,7 @@ class Rules:
     Attributes:
         stop_freezes: the kernel itself has a running and a stopped state, which outlive the daemon.
         replays_fenced: a fenced member stays lost even if it reappears, because its journal must be replayed.
-        keeps_unseen_members: `missing_group` (group/reconcile_group.py) also holds beside daemons before protocol 1.2.
+        keeps_unseen_members: an unseen node that returns keeps its mount, even beside daemons before protocol 1.2.
         locks_per_boot: a node-entry lock is valid for one boot of the node, not for as long as it keeps its address.
         members_know_writers: no node can write unless each member's kernel has admitted it, or that member is fenced.
         always_acknowledges: joins are acknowledged (group/echo.py) even beside daemons older than protocol 1.3.

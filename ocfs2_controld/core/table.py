@@ -364,7 +364,7 @@ def _prune_fences(table: GroupTable) -> GroupTable:
 
 
 def _fences_still_needed(before: GroupTable, after: GroupTable, fs: str) -> bool:
-    """Whether every lost boot that this group has just dropped is still lost in another group.
+    """Whether no fence record can be dropped, because each lost boot that this group has dropped is lost in another.
 
     If a node was in a thousand groups, each ends its recovery with its own message, and a full scan per message would
     take a million steps. Groups finish in order, so a scan from the end finds a match at once.

@@ -75,7 +75,7 @@ class FenceMonitor(Plugin):
         self._wakeup.set()
 
     def _postpone(self, targets: set[int]) -> None:
-        """Do not test a member that may just have been fenced: a correct "off" would cost its device all trust."""
+        """Skip a member that may just have been fenced: a correct "off" would count as a fault of its device."""
         later = asyncio.get_running_loop().time() + AFTER_A_CALL
         for node in targets | self._targets:
             self._postponed[self._engine.name(node)] = float("inf") if node in targets else later
@@ -106,7 +106,7 @@ class FenceMonitor(Plugin):
                 yield outcome(local, agent, why, "give both nodes the same [[fencing.device]] tables in controld.toml")
 
     def _other_disks(self, state: State) -> Iterator[str]:
-        """Compare the sbd disks that the daemons announce. A slot on our disk does not show that its node reads it."""
+        """Check that each node watches our sbd disks. That it has a slot on them does not prove it."""
 
         def configured(node: str) -> list[str | None]:
             tables = self.context.config.fencing.devices_of(node)

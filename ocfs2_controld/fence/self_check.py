@@ -55,7 +55,7 @@ def _has_agents(statement: Statement) -> bool:
 
 
 def _is_attested(state: State, life: Life, statements: Sequence[Statement]) -> bool:
-    """Whether all other configured nodes are present, and know of no fence of this boot.
+    """Whether all other configured nodes are present, and each has known this boot to be unfenced all along.
 
     An older daemon cannot say so. Its presence is taken as enough, so that an update needs no fence device.
     """

@@ -74,7 +74,8 @@ def keyless_deadline(state: State) -> float | None:
     """Return when a node that has lost its key and its quorum resets, if it has a mount.
 
     C loses network and storage, and is fenced and recovered. The storage restarts without its keys, and lets C write
-    again. C cannot tell whether that has happened, so it gives up once this is more than a restart of corosync.
+    again. C cannot tell whether that has happened, so it resets once quorum has been gone for longer than a restart of
+    corosync takes.
     """
     since, settings = state.fencing.without_quorum_since, state.settings
     if since is None or not state.fencing.key_lost:

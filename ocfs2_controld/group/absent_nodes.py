@@ -40,7 +40,7 @@ def may_be_writing(life: Life, evidence: Evidence, members: Sequence[Statement] 
     """Whether this boot has to be fenced. It is assumed to be writing unless the members can rule that out.
 
     Args:
-        members: None for a first mount. For a mounted volume, those of its members whose table has every join of it.
+        members: None for a first mount. For a mounted volume, those of its members that know of every join.
     """
     if life.node not in evidence.absent:
         return False  # it is here, and has reported its own mounts

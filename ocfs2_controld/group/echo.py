@@ -17,7 +17,10 @@ from protocol.identity import Life
 
 
 def must_wait(s: Step, fs: str) -> bool:
-    """Whether this node's START waits for an acknowledgement. It asks again after a membership change or a leave."""
+    """Whether this node's START waits for an acknowledgement.
+
+    It asks again after a membership change or a leave, since either may have cost it an answer.
+    """
     state, local, g = s.state, s.state.local(fs), s.state.group(fs)
     joining = local.usage in (Usage.JOINING, Usage.WITHDRAWING) and not local.running
     if not joining or state.engine.members <= {x.node for x in g.members}:

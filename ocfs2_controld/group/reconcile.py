@@ -149,7 +149,8 @@ def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tup
     """Keep one Statement per distinct table, that of the lowest node. After a failure nearly all send the same table.
 
     This cannot change which table wins. For a group that its sender has not mounted, a Statement counts only by its
-    table, and those of the nodes that have mounted it are considered in any case.
+    table, and those of the nodes that have mounted it are considered in any case. If the lowest node has
+    mounted it, that only makes its Statement rank higher.
     """
     return list({id(t): (s, t) for s, t in reversed(tables)}.values())
 
@@ -196,7 +197,7 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
     """Return the failed boots that still need a fence although no table has their groups. First mounts wait for them.
 
     Only C has F mounted. It is cut off and removed from the nodelist, and the daemons of A and B are restarted. Only
-    their handovers still name C. A handover is ignored if another member's table has a later START.
+    their handovers still name C. A handover is ignored if another member knows of a later START.
     """
     if not known.features.inheritance:
         return set()
@@ -280,7 +281,7 @@ def _who_is_absent(exchange: _Exchange, features: Features, rules: Rules) -> _Ab
 
 
 def _who_is_fenced(exchange: _Exchange, absent: _Absent, begun: Iterable[Life], rules: Rules) -> Facts:
-    """Merge the fences that the members know of. That of a node which may have booted since no longer counts."""
+    """Merge the fences that the members know of, except those of unseen nodes that may have booted again since."""
     fenced = {x for _, t in exchange.distinct for x in t.fenced}
     fenced.update(x for s in exchange.current for x in s.inheritance.fenced)
     return Facts(

@@ -46,11 +46,11 @@ class Facts:
     evidence: Evidence
 
     def doubted_despite(self, members: Sequence[Statement]) -> set[Life]:
-        """Return the absent boots that have to be fenced before a volume starts.
+        """Return those of the absent boots in `doubted` that this volume has to wait for.
 
         Args:
-            members: those of its members whose table has every join of the volume. Usually nobody can have joined
-                without first fencing them, so their presence spares these fences.
+            members: those of its members that know of every join, from their table or their kernel. Usually nobody
+                can have joined without first fencing them, so their presence spares these fences.
         """
         return {x for x in self.doubted if may_be_writing(x, self.evidence, members)}
 
@@ -158,11 +158,12 @@ def _stale_claims(
 ) -> tuple[tuple[Life, ...], list[Life]]:
     """Sort the nodes that report a mount but are not in the group: those that must reset, and those that may stay.
 
-    One may stay if the group was waiting for it as an unseen node, because nobody has recovered it then.
+    A node whose fence has begun or succeeded must reset. Any other may stay if the group was waiting for it as an
+    unseen node, and no member has started the volume without it.
 
-    A node that is still joining is in neither list. It has answered no client and has nothing mounted, so it just drops
-    its links and asks again. A's corosync stalls while a client on A asks for F, and only A receives its own Join. The
-    others never heard of that join, and A would otherwise be reset for it, with everything else that it has mounted.
+    A node that is still joining is otherwise in neither list. It has answered no client and has nothing mounted, so it
+    just drops its links and asks again. A's corosync stalls while a client on A asks for F, and only A receives its own
+    Join. The others never heard of that join, and A would otherwise be reset for it, with all else that it has mounted.
     """
     out: list[Life] = []
     unseen: list[Life] = []
@@ -178,7 +179,7 @@ def _stale_claims(
 
 
 def _still_writing(g: Group, stale: Sequence[Life], known: Facts) -> set[Life]:
-    """Return the boots that must reset, and that the group has to go on waiting for until they have.
+    """Return the boots that must reset, and that the group was waiting for as unseen. It now waits for these boots.
 
     F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen node. A returns
     and must reset. Until then it still writes, so B must not start without it.
@@ -216,7 +217,7 @@ def _stopping(g: Group, after: Group, fs: str, known: Facts) -> Group:
 
 
 def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[Group, tuple[Life, ...]]:
-    """Return the group after the change, and the boots whose claim to it is stale. A new START gets this name."""
+    """Return the group after the change, and the boots that must reset. If it needs a START, that is called `name`."""
     claims = known.claims.get(fs, {})
     members, lost, away = _classify_members(g, fs, known)
     out, unseen = _stale_claims(g, claims, members, known)
@@ -298,11 +299,13 @@ def as_member(winner: Statement, g: Group, fs: str) -> tuple[Statement, ...]:
 def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tuple[Group, tuple[Life, ...]]:
     """Build a group when all daemons have restarted, so that none has a table.
 
-    The nodes that report a mount are its members, and every absent node may be one too and has to be fenced. There are
-    two exceptions, in which the members that their kernels list are all there can be. One is `sole`: this node is alone,
-    and its kernel lists no other. The other is that the ring has not changed since a member's last daemon ran. Both
-    hold because a member entry is removed only after a fence or a leave, and a joiner writes only once all have
-    its entry.
+    The nodes that report a mount are its members. Those that their kernels list have to be fenced if they are absent,
+    and so has every other absent node, since it may be a member too.
+
+    Those other fences are spared in two cases, provided that the members would know of their own fence. One is `sole`:
+    this node is alone, and its kernel lists no other. The other is that the ring has not changed since a member's last
+    daemon ran. The kernels' lists are then complete, because an entry is removed only after a fence or a leave, and a
+    joiner writes only once every member lists it.
     """
     claimants = sorted(known.claims.get(fs, ()))
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))

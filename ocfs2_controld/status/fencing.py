@@ -84,7 +84,7 @@ def _worded(state: State, life: Life, obstacle: FenceObstacle, now: float) -> Re
             own = state.fencing.fence_obstacle
             return _unready(state, own, f"this node cannot fence {name}: {own.why}") if own and nobody_else else None
         case FenceObstacle.JOINS_BLOCKED:
-            why = f"{name} has not been seen since startup, and is not fenced while this node may join no lockspace"
+            why = f"{name} is absent, and is not fenced while this node may join no lockspace"
             return waiting(JOINS_BLOCKED, why) if nobody_else else None
         case FenceObstacle.NO_QUORUM | FenceObstacle.OTHER_FENCER | FenceObstacle.NODE_BUSY:
             return None
