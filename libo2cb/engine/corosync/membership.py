@@ -317,8 +317,8 @@ class _MembershipLink(Connection):
 
     def _watch_cuts(self) -> None:
         """Start or stop the link watch; a reload can add or remove a link."""
-        has_dlm_addr = any(node.ring_address for node in self._configuration.nodes)
-        wanted = self._attached and (self._configuration.redundant or has_dlm_addr)
+        now = self._configuration if self._attached else None  # a connection that failed to open has read none
+        wanted = now is not None and (now.redundant or any(node.ring_address for node in now.nodes))
         if self._attached and not wanted:
             self._tell_links([PeerLinks(node.number, node.address, ()) for node in self._peers()])
         if wanted and self._watch is None and self.of_cuts is not None:
