@@ -4,6 +4,7 @@ Each file's result goes into the record as soon as it is known. The exit code is
 """
 
 import argparse
+import ast
 import subprocess
 import sys
 import tempfile
@@ -24,7 +25,7 @@ def _options(argv: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("paths", nargs="*", metavar="PATH", help="only these files and folders")
     add("--minutes", type=float, default=60, help="after which no further file begins (60)")
-    add("--list", action="store_true", help="run nothing, but print the files in their order, with their last runs")
+    add("--list", action="store_true", help="run nothing, but print the files in their order, and what each tests")
     add("--record", type=Path, default=record.RECORD)
     return parser.parse_args(argv)
 
@@ -55,9 +56,11 @@ def _run(last: LastRun) -> LastRun:
     return LastRun(last.file, f"{began:%FT%TZ}", f"{time.monotonic() - start:.0f}", outcome, passed)
 
 
-def _print(runs: Sequence[LastRun]) -> None:
+def _print(runs: Sequence[LastRun], *, subjects: bool = False) -> None:
     for run in runs:
         print(f"{run.outcome:8} {run.began:21} last passed: {run.last_passed:10} {run.file}")
+        if subjects and (text := ast.get_docstring(ast.parse(Path(run.file).read_text()))):
+            print(f"    {text.splitlines()[0]}")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -66,7 +69,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     end = time.monotonic() + 60 * options.minutes
     due, done = record.longest_unrun_first(_files(options.paths), record.read(options.record)), []
     if options.list:
-        _print(due)
+        _print(due, subjects=True)
         return 0
     for last in due:
         done.append(_run(last))

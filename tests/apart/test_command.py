@@ -33,3 +33,12 @@ def test_the_longest_unrun_file_goes_first_and_only_a_whole_pass_moves_its_commi
         "test_good.py": ("passed", commit),
         "test_unable.py": ("skipped", "never"),
     }
+
+
+def test_the_list_says_what_each_file_tests(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    text = '"""Its subject.\n\nDetails."""\nimport pytest\n@pytest.mark.apart\ndef test(): assert False\n'
+    (tmp_path / "test_one.py").write_text(text)
+    assert main(["--record", str(tmp_path / "record.tsv"), "--list"]) == 0
+    assert capsys.readouterr().out.endswith(" test_one.py\n    Its subject.\n")

@@ -3,10 +3,10 @@
 The counts are those of /sys/block in a guest, from a mount to its unmount, less those of opening and closing the image.
 """
 
+import argparse
 import random
 import re
 import shlex
-import sys
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -88,8 +88,10 @@ def rows(cluster: StockCluster) -> Iterator[tuple[str, ...]]:
 
 def main() -> None:
     """Print a row as soon as it is measured."""
+    parser = argparse.ArgumentParser(prog="python -m tests.real.vm.images.layouts", description=__doc__)
+    parser.add_argument("suite", nargs="?", default=uml.FASTEST, help="of Debian, whose kernel runs (%(default)s)")
+    suite = parser.parse_args().suite
     print("| Volume | qcow2, first | qcow2, again | raw, first | raw, again | Linked clone |\n" + "|---" * 6 + "|")
-    suite = sys.argv[1] if sys.argv[1:] else uml.FASTEST
     with stock(Rig(1, 0, 1, DISK_MEGABYTES, kind="uml", suite=suite, packages=PACKAGES)) as cluster:
         for row in rows(cluster):
             print(f"| {' | '.join(row)} |", flush=True)

@@ -1,4 +1,4 @@
-"""The three commands of docs/install.md, on two machines with systemd, our package and Debian's fence agents.
+"""The three commands of docs/install.md, on two machines with systemd and our package.
 
 The tests share one boot and run in order. The first command runs in a chroot, whose result both machines boot with:
 an emulated processor would take minutes for it.
