@@ -163,8 +163,9 @@ def _run(copy: Path, trial: Trial, controller: str, hints: Sequence[str], *, eve
         command.append("--without-transcripts")
     if hints:
         command += ["--first", *hints]
-    # Without the copy's bytecode, each trial would spend most of its time compiling.
-    environ = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    # Without the copy's bytecode, each trial would spend most of its time compiling. And the copy has no history,
+    # so its tests beside earlier releases have to skip, which they do not in CI.
+    environ = {name: value for name, value in os.environ.items() if name not in {"PYTHONDONTWRITEBYTECODE", "CI"}}
     try:
         done = subprocess.run(
             command, cwd=copy, env=environ, capture_output=True, text=True, timeout=limit * PATIENCE, check=False
