@@ -62,8 +62,7 @@ class DetourRunner:
         """For status; None if the key is off and no peer has a second link."""
         if self._enabled:
             return Detours(enabled=True, peers=tuple(map(self._describe, self._peers)))
-        has_links = any(link.address != peer.address for peer in self._peers for link in peer.links)
-        return Detours(enabled=False) if has_links else None
+        return Detours(enabled=False) if self._hops() else None
 
     async def close(self, *, for_good: bool) -> None:
         """Stop. The routes stay for a successor, unless there is none to come."""

@@ -16,7 +16,7 @@ from ocfs2_controld.core.machines import is_displaced
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
-from ocfs2_controld.fence import calls, coordinator, stuck, timing
+from ocfs2_controld.fence import calls, coordinator, storage, stuck, timing
 from protocol.frozen import replace
 from protocol.group import CanFence
 from protocol.identity import UNKNOWN_BOOT, Life
@@ -29,7 +29,7 @@ def keys_returned(s: Step, nodes: Collection[int]) -> None:
     state = s.state
     if not (absent := frozenset(nodes) - state.engine.members):
         return
-    state.fencing = replace(state.fencing, locked_out=state.fencing.locked_out | absent)
+    storage.lock_out(s, absent)
     due = [node for node in sorted(absent) if _may_begin(state, node, s.now)]
     if due and state.fencing.refence is None and s.send(ROUND_TRIP):
         state.fencing = replace(state.fencing, refence=Refence(due[0], state.channel.change, s.now))

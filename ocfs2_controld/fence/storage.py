@@ -35,10 +35,11 @@ def keys_read(s: Step, keys: KeysRead) -> None:
     keyless = keys.removed if s.state.engine.local in keys.registered else frozenset()
     if (keyless, keys.own_lost) != (s.state.fencing.keyless, s.state.fencing.key_lost):
         s.state.fencing = replace(s.state.fencing, keyless=keyless, key_lost=keys.own_lost)
-    _lock_out(s, keyless)
+    lock_out(s, keyless)
 
 
-def _lock_out(s: Step, nodes: frozenset[int]) -> None:
+def lock_out(s: Step, nodes: frozenset[int]) -> None:
+    """Note that those of these nodes that are absent must not have a key."""
     fencing = s.state.fencing
     if new := nodes - s.state.engine.members - fencing.locked_out:
         s.state.fencing = replace(fencing, locked_out=fencing.locked_out | new)
@@ -61,7 +62,7 @@ def fence_begins(s: Step, node: int) -> None:
 def key_removed(s: Step, node: int) -> None:
     """Note a fence that has succeeded, without waiting for the next read."""
     s.state.fencing = replace(s.state.fencing, keyless=(s.state.fencing.keyless or frozenset()) | {node})
-    _lock_out(s, frozenset({node}))
+    lock_out(s, frozenset({node}))
 
 
 def switched_off(s: Step, node: int) -> None:
