@@ -11,6 +11,7 @@ from libo2cb.status.human import listed, moment_before, since, until
 from libo2cb.status.older_daemons import held_reason, wait_reason, wait_summary
 from libo2cb.status.reason import (
     FENCE_FAILED,
+    FENCE_HELD,
     FENCE_MANUAL,
     FENCE_RUNNING,
     GROUP_CHANGING,
@@ -164,9 +165,14 @@ def _fence_reason(facts: Facts, lost: Lost, *, unseen: bool = False) -> Reason:
     if facts.ocfs2 is None or not facts.ocfs2.fencing.alone:
         return action(FENCE_MANUAL, f"fencing is manual: an operator must confirm that {lost.name} is off", off)
     attempt = f"{facts.ocfs2.fencing.attempt} for {lost.name}" + (f" on {lost.by}" if lost.by else "")
+    if not lost.attempts:
+        # What keeps another node from beginning is known only there.
+        elsewhere = lost.by and lost.by != facts.ocfs2.local_name
+        do = f"nothing yet; if this lasts, see ocfs2_ctl status on {lost.by}" if elsewhere else "nothing yet"
+        return waiting(FENCE_HELD, f"{attempt}: no attempt has begun yet", do)
     if lost.last_error is None:
-        state = f"attempt {lost.attempts} is in progress" if lost.attempts else "the first attempt is due"
-        return waiting(FENCE_RUNNING, f"{attempt}: {state}", "nothing yet: fencing is in progress")
+        why = f"{attempt}: attempt {lost.attempts} is in progress"
+        return waiting(FENCE_RUNNING, why, "nothing yet: fencing is in progress")
     coming = "" if lost.next_try is None else f"; next attempt in {until(lost.next_try)}"
     why = f'{attempt}: attempt {lost.attempts} failed, "{lost.last_error}"{coming}'
     return action(FENCE_FAILED, why, off)

@@ -8,6 +8,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import findings
+from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.runtime.queries import FirstSeen
 from tests.cluster.simulated import SimulatedCluster
 from tests.support.reports import report
@@ -19,6 +20,7 @@ from tests.unit.group_scenarios import (
     engine_unavailable,
     fence_fails,
     fence_runs,
+    mounted,
     no_o2cb,
     no_quorum,
     used_after_its_unmount,
@@ -87,3 +89,19 @@ def test_a_failing_fence_asks_for_action_on_all_nodes() -> None:
     cluster.settle()
     assert not found()
     assert seen.failures == {}
+
+
+def test_a_peer_is_said_to_be_fencing_only_once_the_table_shows_it() -> None:
+    """n2 fails. n3 looks after every event, from the state exchange until n1's announcement has arrived."""
+    cluster, shown = mounted(), {}
+    cluster.power_off(2)
+    while choices := cluster.choices():
+        cluster.do(choices[0])
+        state = cluster.nodes[3].ocfs2
+        if state.has_quorum and needs_fence(state.table):
+            headline = findings(Facts(ocfs2=report(cluster, 3)))[0]
+            shown.setdefault(bool(state.table.begun), set()).add((headline.code, headline.lines[0][1]))
+    assert shown == {
+        False: {("fence_held", "fence command for n2 on n1: no attempt has begun yet")},
+        True: {("fence_running", "fence command for n2 on n1: attempt 1 is in progress")},
+    }
