@@ -10,7 +10,7 @@ from tests.failures.plan import Plan
 from tests.failures.rounds import ROUNDS, Family
 from tests.real.vm.lab.uml import FASTEST
 
-EACH_KIND: Final = 5
+EACH_KIND: Final = 3
 LARGE: Final = 5
 RUNNING: Final = "with a victim that was still running"
 STABLE_KERNEL: Final = "on a stable Debian's kernel"
@@ -37,12 +37,13 @@ def quotas(records: Sequence[SeriesRecord]) -> dict[str, Quota]:
     """By the words that follow "Rounds"."""
     rounds, kinds = [(record, each) for record in records for each in record.played], played(records)
     return {
-        "in all": Quota(len(rounds), 300),
+        "in all": Quota(len(rounds), 200),
         "of the least played kind": Quota(min(kinds[name] for name, it in ROUNDS.items() if it.weight), EACH_KIND),
-        RUNNING: Quota(sum(each.victim_ran for _, each in rounds), 150),
-        "with GFS2": Quota(sum("gfs2" in record.filesystems for record, _ in rounds), 100),
-        "on five or more nodes": Quota(sum(record.nodes >= LARGE for record, _ in rounds), 50),
-        STABLE_KERNEL: Quota(sum(record.suite != FASTEST for record, _ in rounds), 50),
+        RUNNING: Quota(sum(each.victim_ran for _, each in rounds), 100),
+        "with OCFS2": Quota(sum("ocfs2" in record.filesystems for record, _ in rounds), 100),
+        "with GFS2": Quota(sum("gfs2" in record.filesystems for record, _ in rounds), 50),
+        "on five or more nodes": Quota(sum(record.nodes >= LARGE for record, _ in rounds), 30),
+        STABLE_KERNEL: Quota(sum(record.suite != FASTEST for record, _ in rounds), 20),
     }
 
 

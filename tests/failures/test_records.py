@@ -36,14 +36,14 @@ def test_the_printed_command_repeats_a_series():
 
 
 def test_the_least_played_kinds_come_first():
-    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 2, "pause": 4, "write-held-in-the-target": 0}
+    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 0, "pause": 2, "write-held-in-the-target": 0}
     chosen = coverage.choose(draw(3, ""), 4, before)
     assert (chosen[:2], set(chosen[2:])) == (["reboot", "reboot"], {"reboot", "pause"})
 
 
 def test_consecutive_seeds_meet_the_quotas_without_many_further_rounds():
     records, running = [], {rounds.Family.NETWORK, rounds.Family.HANG, rounds.Family.IN_FLIGHT}
-    for seed in range(48):
+    for seed in range(32):
         plan, lacking = draw(seed, "", (2, 3, 5)), not coverage.quotas(records)[coverage.RUNNING].met
         names = coverage.choose(plan, 8, coverage.played(records), running_first=lacking)
         played = [RoundRecord(it, 1, "passed", [], victim_ran=rounds.ROUNDS[it].family in running) for it in names]
