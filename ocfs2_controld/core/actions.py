@@ -12,7 +12,7 @@ from protocol.ordering import OrderingMessage
 
 @frozen
 class Multicast:
-    """Multicast an envelope to the CPG group."""
+    """Send one or more messages to all daemons, this one included, through the CPG group."""
 
     envelope: Envelope
 
@@ -24,7 +24,7 @@ class LeaveChannel:
 
 @frozen
 class CallKernel:
-    """Make a kernel call; answered by KernelDone.
+    """Make a call to configfs or sysfs for one filesystem. Its result comes back as the event KernelDone.
 
     Attributes:
         number: the nodeid for LINK and UNLINK; for ANSWER the errno, 0 for success.
@@ -39,7 +39,7 @@ class CallKernel:
 
 @frozen
 class Answer:
-    """Send STATUS to a client."""
+    """Answer a client's request with an errno (0 for success) and a text, in the protocol's STATUS message."""
 
     connection: int
     code: int
@@ -48,26 +48,26 @@ class Answer:
 
 @frozen
 class SendOrdering:
-    """Send to o2cb_controld."""
+    """Send a message to o2cb_controld on this node, such as a request for a node-entry lock."""
 
     message: OrderingMessage
 
 
 @frozen
 class KeepLock:
-    """Keep the descriptor that came with the current message, as the node-entry lock of this identity."""
+    """Keep the descriptor that o2cb_controld has just passed: the node-entry lock for this id, address and port."""
 
     key: tuple[int, str, int]
 
 
 @frozen
 class DropLock:
-    """Close the descriptor that came with the current message, because that lock is no longer needed."""
+    """Close the descriptor that o2cb_controld has just passed, because that node-entry lock is no longer needed."""
 
 
 @frozen
 class CloseLock:
-    """Close a kept descriptor."""
+    """Release a node-entry lock, by closing the descriptor that KeepLock has kept."""
 
     key: tuple[int, str, int]
 
@@ -98,7 +98,7 @@ class CheckDevice:
 
 @frozen
 class KeepRefs:
-    """Store the number of manual references to a region in the kernel, for a later run of the daemon.
+    """Store in the kernel how often a heartbeat region was started by hand, so that the count survives a restart.
 
     Attributes:
         fs: the region.
@@ -125,8 +125,9 @@ class RunFence:
         name: its machine's name; empty if that is not known. Nothing is powered off then, because a made-up name could
             belong to another machine.
         address: its machine's address, or empty in the same case.
-        watches: the sbd disks that it last said it watches; None if it runs a release that does not say.
-        agents: the fence agents in its configuration; None if it is not known to fence back.
+        watches: the sbd disks that the target last announced that it watches; None if its release does not announce
+            them.
+        agents: the fence agents in the target's configuration; None if it is not known to fence other nodes by itself.
     """
 
     life: Life

@@ -4,11 +4,13 @@ A member is expelled from the view if it has not answered within the grace time,
 parsed. One that reports a slow call to its kernel gets 150 s more. One whose vote is needed for quorum is not expelled
 for silence.
 
-Daemons with a table ignore an expulsion by one that has just started and has none. If none of them answers, the new one
-continues alone. Should one answer after all, it exits and starts over; if it has a mount, it fences or expels that one.
+A daemon that has just started, and has no table yet, cannot expel those that have one: they ignore it. If none of them
+answers, the new daemon still continues alone. Should one of them answer later, the two disagree about the view. The new
+daemon then exits, so that its successor starts afresh. If its node has a mount, it stays, and the late node is fenced
+or expelled again (group/views.py).
 
-A node that has to leave is evicted from corosync after two seconds, so that nobody waits for its state, provided that a
-majority of the configured nodes remains.
+An expelled node, or one that has to reset, is evicted from corosync after two seconds, so that no state exchange waits
+for it. That is done only if a majority of the configured nodes remains.
 """
 
 from collections.abc import Iterator
@@ -28,23 +30,23 @@ FENCE_CALL_SECONDS: Final = 300.0
 
 
 def statement_deadline(state: State) -> float:
-    """When a member whose Statement is missing is expelled."""
+    """Return the time at which a member is expelled if it has not sent its Statement for the current view."""
     own = state.channel.statements.get(state.member)
     extra = FENCE_CALL_SECONDS if own is not None and own.patient else 0.0
     return state.channel.since + state.settings.grace_seconds + extra
 
 
 def missing_answers(g: Group) -> tuple[Life, ...]:
-    """The members that a group's STOP or START waits for."""
+    """Return the members that have not yet confirmed the group's current STOP or START."""
     return g.unstopped or tuple(x for x in g.members if x not in g.answers)
 
 
 def waits_for_other_fence(state: State, g: Group) -> bool:
-    """Whether a member that has not made its START may be waiting for a fence that another of its groups needs.
+    """Whether a member that is late with this group's START must not be expelled, since it may be waiting for a fence.
 
-    It is not expelled for that delay. A has F and G mounted, and C is lost in F. A's daemon is replaced during a START
-    of G, so G may have lost C too. G starts only once C's node entry has been removed, and F keeps that entry in use
-    until C is fenced.
+    That is assumed if it is also a member of a group that has an unfenced lost node. A has F and G mounted, and C is
+    lost in F. A's daemon is replaced during a START of G, and the new daemon cannot tell whether G has lost C too. So
+    it starts G only once C's node entry has been removed, and F keeps that entry in use until C is fenced.
     """
     table = state.table
     if table is None or not state.driver.rules.replays_fenced:
@@ -67,17 +69,17 @@ def slow_report(state: State, fs: str, node: int) -> Slow | None:
 
 
 def answer_deadline(state: State, fs: str, node: int, since: float) -> float:
-    """When a member is expelled that could have answered since this time."""
+    """Return the time at which a member is expelled for not confirming a STOP or START, which it could have `since`."""
     return since + state.settings.grace_seconds + (KERNEL_SECONDS if slow_report(state, fs, node) else 0.0)
 
 
 def slow_after(state: State) -> float:
-    """After how many seconds this node reports a slow call: well before anybody would expel it."""
+    """Return after how many seconds this node tells the others that its kernel is slow: well before they expel it."""
     return min(state.settings.report_after, state.settings.grace_seconds / 4)
 
 
 def overdue(state: State, now: float) -> Iterator[tuple[int, float]]:
-    """The other members that have missed a deadline, each with that deadline."""
+    """Yield each other node whose Statement, or confirmation of a STOP or START, is overdue, and when it was due."""
     if state.channel.change is None:
         view, due = state.view, statement_deadline(state)
         if view is not None and state.member in state.channel.statements and due <= now:

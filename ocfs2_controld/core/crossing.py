@@ -1,14 +1,16 @@
-"""Two nodes fence each other, and the partition heals. Pure.
+"""Keeps a two-node cluster from losing both nodes when a partition heals while each is fencing the other. Pure.
 
-A node whose fence has begun resets when the partition heals, because a call to a fence device cannot be cancelled. With
-two_node that would reset both, even if neither call has any effect: one switch carries corosync and the power
-controllers, and reboots. So the state exchange waits for the calls, and the volumes stay stopped meanwhile:
+Normally a node resets if it finds, when a partition heals, that its fence has begun, because a call to a fence device
+cannot be cancelled. With two_node both sides have begun one, so both would reset, even if neither call has any effect.
+That happens when one switch carries both corosync and the power controllers, and reboots. So the state exchange waits
+for the outcome of the calls, and the volumes stay stopped meanwhile:
 
-- A node whose call is running delays its Statement to the target until the call has ended. That also keeps a
-  rebooted target from registering a SCSI key that the call would remove again.
-- A Statement lists only those of its sender's fences that are running or have succeeded.
-- A node that may be such a target sets `patient` in its Statement, and does not expel its peer for that delay. Older
-  releases do, so beside them only a SCSI fence delays the Statement, for half of the grace time.
+- A node whose call is running delays its Statement until the call has ended. That also keeps a rebooted target from
+  registering a SCSI key that the call would remove again.
+- A Statement lists only those of its sender's fences that are running or have succeeded. A failed one resets nobody.
+- A node that may be the target of such a call sets `patient` in its Statement. It promises not to expel its peer for
+  the delay. Older releases make no such promise, so beside them only a SCSI fence delays the Statement, and only for
+  half of the grace time.
 """
 
 from ocfs2_controld.core.answers import FENCE_CALL_SECONDS
@@ -22,7 +24,10 @@ from protocol.identity import Life
 
 
 def is_patient(state: State) -> bool:
-    """Whether the other of two nodes may be fencing this one, and so gets time to finish its call."""
+    """Whether this node gives the other of two extra time for its Statement, because that one may be fencing it.
+
+    The other node sends its Statement only when its fence call has ended, and must not be expelled for that.
+    """
     if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
         return False
     if len(state.present) == 1 and state.fencing.effect.askable and state.fencing.keyless is None:
@@ -32,7 +37,10 @@ def is_patient(state: State) -> bool:
 
 
 def statement_due(state: State) -> float | None:
-    """Return until when this daemon delays its Statement; None if it does not."""
+    """Return until when this daemon holds back its Statement, because it is fencing a node that has rejoined.
+
+    None means that it does not. The wait ends earlier if the call to the fence device does.
+    """
     channel, keyless = state.channel, state.fencing.keyless
     if channel.statement_sent or not state.fences:
         return None
@@ -46,13 +54,14 @@ def statement_due(state: State) -> float | None:
 
 
 def table_for_statement(state: State) -> GroupTable | None:
-    """Return the table for this daemon's Statement, without the fences that it has announced but is not running.
+    """Return the table for this daemon's Statement. Of its own fences, it lists only those that run or have succeeded.
 
-    Both nodes' calls fail, and the network is back before their FenceFailed has been delivered. The same
-    goes for an announcement that only its sender has received, and too late (fence/timing.py).
+    A node resets if a Statement lists its fence as begun, so a fence that can have no effect is left out. One case is a
+    call that has failed, if the network is back before the message FenceFailed has been delivered. Another is an
+    announcement that reached only its sender, and too late for a call to follow (fence/timing.py).
 
-    The fence of a stuck member has no announcement. It is added once its target is gone, or the lowest node would begin
-    a second one.
+    The fence of a member that hangs the others (fence/stuck.py) starts without an announcement. It is added here once
+    its target has left the view. Otherwise the lowest node would begin a second fence of that target.
     """
     table = state.table
     if table is None or not (table.begun or state.fences):

@@ -28,12 +28,16 @@ class Rules:
     """The differences between drivers that shared code acts on. The handshake ensures that all nodes have the same.
 
     Attributes:
-        stop_freezes: the kernel itself has a running and a stopped state, which outlive the daemon.
+        stop_freezes: a STOP is a call to the kernel that blocks new locks. A group stays running or stopped when the
+            daemon exits.
         replays_fenced: a fenced member stays lost even if it reappears, because its journal must be replayed.
-        keeps_unseen_members: an unseen node that returns keeps its mount, even beside daemons before protocol 1.2.
+        keeps_unseen_members: an unseen node that returns with a mount need not reset, even if some daemons predate
+            version 1.2 of the group protocol, which made that the rule for all drivers.
         locks_per_boot: a node-entry lock is valid for one boot of the node, not for as long as it keeps its address.
-        members_know_writers: no node can write unless each member's kernel has admitted it, or that member is fenced.
-        always_acknowledges: joins are acknowledged (group/echo.py) even beside daemons older than protocol 1.3.
+        members_know_writers: a node can write only after each member of the volume has admitted it, or has been fenced.
+            So a member that is not fenced knows all nodes that may be writing.
+        always_acknowledges: daemons confirm to a joiner that they know of its join (group/echo.py), even if some
+            predate version 1.3 of the group protocol, which made that the rule for all drivers.
         extended_nodes: nodes may have ids above 254, IPv6 addresses and a dlm_addr (group/compatibility.py).
     """
 
@@ -53,7 +57,7 @@ class Rules:
 
 @frozen
 class Condition:
-    """One condition of a START.
+    """One condition of a START, as status shows it.
 
     Attributes:
         name: ring, quorum, fencing, stopped, forgotten, locks or kernel.
@@ -66,7 +70,7 @@ class Condition:
 
 @frozen
 class PendingMount:
-    """A MOUNT that is waiting before its join has begun: its label, arrival time and deadline."""
+    """A client's mount request that waits until this node may join: the volume's label, arrival time and deadline."""
 
     fs: str
     label: str
@@ -82,7 +86,7 @@ class Driver(ABC):
     # Events.
 
     def begin(self, state: "State") -> None:
-        """Complete the state of a daemon that has just started."""
+        """Set up the driver's part of the state, when the daemon starts."""
 
     @abstractmethod
     def adopt(self, s: "Step", found: KernelFound) -> None:
@@ -102,7 +106,7 @@ class Driver(ABC):
 
     @abstractmethod
     def give_up_join_by(self, s: "Step", fs: str, deadline: float) -> None:
-        """Bring the timeout of this node's join forward, if it is later than this."""
+        """Make this node's join of a mount group fail at `deadline` at the latest, if it has not finished by then."""
 
     def engine_connected(self, s: "Step") -> None:
         """The membership layer has connected, and has reported the cluster's name."""
@@ -111,22 +115,22 @@ class Driver(ABC):
         """The connection to o2cb_controld was made or lost, so no earlier request will be answered."""
 
     def table_replaced(self, s: "Step", old: GroupTable) -> None:
-        """A membership change is complete, and its table has taken the place of this one."""
+        """Called when a state exchange has produced a new table. `old` is the table that it has replaced."""
 
     # The end of each step, in this order.
 
     def before_groups(self, s: "Step") -> None:
-        """Called before the changed groups are settled."""
+        """Called at the end of each step, before this node does its part in the mount groups that have changed."""
 
     def after_locks(self, s: "Step") -> None:
-        """Called each time node-entry locks have been requested or released for those groups."""
+        """Called next, each time node-entry locks have been requested or released for those mount groups."""
 
     @abstractmethod
     def settle(self, s: "Step") -> None:
-        """Called when groups and fences are settled."""
+        """Called last in each step, when all work on mount groups and fences has been done."""
 
     def deadlines(self, state: "State") -> Iterable[float]:
-        """The times at which the driver needs a Tick."""
+        """Return the times at which the driver needs a step even if no event arrives."""
         return ()
 
     # STOP and START.
@@ -135,25 +139,25 @@ class Driver(ABC):
         """Stop a running group in the kernel."""
 
     def prepare(self, s: "Step", fs: str, g: Group) -> None:
-        """Do what can be done for a START whose conditions may not be met yet."""
+        """Do the work for a START that need not wait for all its conditions, such as removing a fenced member."""
 
     def may_start(self, s: "Step", fs: str, g: Group) -> bool:
-        """Whether to update the kernel's member entries for a START whose conditions are met."""
+        """Whether this node goes ahead with a START that the cluster allows. If not, its kernel is left as it is."""
         return True
 
     def delays_join(self, s: "Step", fs: str, g: Group) -> bool:
-        """Whether this node, which holds all locks for the group's joiner, must not say so yet."""
+        """Whether this node puts off its consent to a join, although it holds the node-entry locks that it needs."""
         return False
 
     def lock_answer(self, s: "Step", fs: str, g: Group, joiner: Life) -> HaveLock | None:
-        """The message with which this node admits the group's joiner; None while it cannot."""
+        """Return the message with which this node consents to a join; None if it cannot consent yet."""
         return HaveLock(fs, joiner)
 
     def lock_answered(self, s: "Step", node: int, message: HaveLock) -> None:
-        """Note that a node has admitted the group's joiner."""
+        """Called when a node's consent to a join (HaveLock) has been delivered."""
 
     def link_blocked_by(self, state: "State", life: Life) -> str:
-        """The filesystem that has to recover before this boot of a node may be locked or linked; empty if none."""
+        """Return the filesystem whose recovery must end before this boot is added to any group; empty if none."""
         return ""
 
     @abstractmethod
@@ -161,11 +165,11 @@ class Driver(ABC):
         """Start a group whose members are all linked."""
 
     def untested_join(self, state: "State") -> tuple[str, float] | None:
-        """The filesystem and the deadline of the join that waits for a PortTested."""
+        """Return the filesystem and deadline of a join that waits for the test of the DLM's TCP port, or None."""
         return None
 
     def unread_backings(self, state: "State") -> frozenset[tuple[str, float]]:
-        """The filesystem and the time of each request that waits for a BackingsRead."""
+        """Return the filesystems whose underlying disks a plugin has to identify, each with the time of the request."""
         return frozenset()
 
     # Leaves.
@@ -178,7 +182,7 @@ class Driver(ABC):
         """Note that a node has left a group or withdrawn its join."""
 
     def needs_recovery(self, state: "State", fs: str, node: int) -> bool:
-        """Whether the kernel has to be told to replay the journal of a node that is being unlinked."""
+        """Whether the kernel has to be told to replay the journal of a node that is being removed from a group."""
         return False
 
     # Status.
@@ -200,11 +204,11 @@ class Driver(ABC):
         return False
 
     def services(self, state: "State", fs: str) -> FrozenMap[str, Service]:
-        """The references to a filesystem, by service name, if the driver counts them."""
+        """Return who uses a filesystem here (mounts, tools such as fsck), by name, if the driver keeps track of it."""
         return EMPTY
 
     def device_user(self, state: "State", fs: str) -> str:
-        """What still uses the device of a filesystem in RELEASING; empty while that is not known."""
+        """Return what still uses the device of a filesystem that has been unmounted; empty while that is not known."""
         return ""
 
     def mount_deadline(self, state: "State", fs: str) -> float | None:
@@ -212,7 +216,7 @@ class Driver(ABC):
         return None
 
     def pending_mounts(self, state: "State") -> Iterable[PendingMount]:
-        """The MOUNTs that wait for admission, oldest first."""
+        """Return the clients' mount requests that wait until this node may join, oldest first."""
         return ()
 
     def refused_joins(self, state: "State") -> tuple[RefusedJoin, ...]:

@@ -30,7 +30,7 @@ class FenceObstacle(Enum):
 
 
 def fence_obstacles(state: State, life: Life, now: float) -> Iterator[FenceObstacle]:
-    """Yield all that keeps this node from fencing a boot that some group waits for, the most serious first."""
+    """Yield each reason why this node may not begin to fence a lost boot now, the most serious first."""
     if state.fencing.fence_obstacle is not None:
         yield FenceObstacle.UNABLE  # this node is fenced itself, or may be (invariant 23)
     if votes.votes_lowered(state):
@@ -50,7 +50,7 @@ def fence_obstacles(state: State, life: Life, now: float) -> Iterator[FenceObsta
 
 
 def _is_own_turn(state: State, life: Life) -> bool:
-    """The lowest able node acts, unless another has announced this fence already."""
+    """Whether this node is the one to fence this boot: the lowest that can, unless another has announced it first."""
     if begun_elsewhere(state, life):
         return False
     announced = life in state.fences and state.fences[life].phase is FencePhase.ANNOUNCED
@@ -58,7 +58,10 @@ def _is_own_turn(state: State, life: Life) -> bool:
 
 
 def announced_here(state: State, life: Life) -> bool:
-    """Whether this daemon has announced the fence. An announcement that was dropped with its change does not count."""
+    """Whether this daemon has announced the fence, and that message has been delivered or is still on its way.
+
+    A message that was dropped because the membership changed does not count.
+    """
     by = state.table.begun.get(life) if state.table is not None else None
     return by == state.member or FenceBegun(life, state.member) in state.in_flight
 
@@ -70,7 +73,7 @@ def begun_elsewhere(state: State, life: Life) -> bool:
 
 
 def busy_nodes(state: State, besides: Life | None = None) -> set[int]:
-    """Nodes that some member is fencing, or that this one has fenced and is about to announce."""
+    """Return the nodes that some member is fencing, or that this one has fenced without having told the others yet."""
     here = {x.node for x, f in state.fences.items() if f.is_acting and x != besides}
     begun = state.table.begun if state.table is not None else {}
     return here | {x.node for x in begun if begun_elsewhere(state, x)}

@@ -28,13 +28,16 @@ def due_at(state: State, life: Life, now: float) -> float:
 
 
 def left_a_quorum(state: State, node: int) -> bool:
-    """Whether this node has seen the other one leave a partition that kept its quorum, and has not seen it since."""
+    """Whether this node had quorum when it saw the other one leave, and has exchanged no Statement with it since.
+
+    In that case it is the other node that has failed. Without quorum, it may be this one that was cut off.
+    """
     left, spoke = state.engine.left_at.get(node), state.last_ring.get(node)
     return left is not None and spoke is not None and left > spoke
 
 
 def has_head_start(state: State, node: int) -> bool:
-    """Whether this is the one of two nodes that is meant to win a fence race."""
+    """Whether this is the one of two nodes that is meant to win a fence race, because the other delays its fence."""
     engine, settings = state.engine, state.settings
     if not (settings.fence_delay_seconds and engine.two_node):
         return False
@@ -42,10 +45,12 @@ def has_head_start(state: State, node: int) -> bool:
 
 
 def _after_delay(state: State, life: Life, now: float) -> float:
-    """Return when the survivor's head start ends, or `now` if the target is any other node.
+    """Return when the delay for fencing the preferred survivor of two nodes ends; `now` for any other target.
 
-    The link between A and B fails. With two_node each has quorum and powers the other off, and both are off. So B
-    waits. If A is alive, B is off before the wait ends. The wait counts from the latest moment at which A may begin.
+    This is what pcmk_delay_base does in Pacemaker. The link between A and B fails. With two_node each has quorum and
+    would power the other off. So B waits, and if A is alive, B is off before the wait ends. A may have to wait too
+    before it fences B, for example for a restart of corosync, so B's delay counts from the latest moment at which A may
+    begin.
     """
     engine, settings = state.engine, state.settings
     if life.node in engine.members or not has_head_start(state, life.node):

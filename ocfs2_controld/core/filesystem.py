@@ -53,7 +53,10 @@ class Service:
 
 @frozen
 class Echo:
-    """The START, change and members for which a joiner has asked for an acknowledgement, and who has given it."""
+    """A joiner's request that other nodes confirm that they know of its join (group/echo.py).
+
+    It is valid for one START, one membership change and one list of members. `by` has the nodes that have confirmed.
+    """
 
     start: StartName
     change: str | None
@@ -70,7 +73,8 @@ class Local:
         region: its region exists in the kernel.
         links: by linked nodeid, the boot that the link is for; None for a link found at startup.
         running: the group runs here; false from STOP to START.
-        held: the kernel is kept stopped until this node is reset, even while the group counts as running.
+        held: the lockspace is kept stopped until this node is reset, because GFS2 would skip a journal if it started.
+            The other nodes are told that it has started.
         found_running: it was running in the kernel when this daemon started, and has not been stopped since.
         started: the newest START made here.
         mount_points: where the mount table shows it.
@@ -83,11 +87,12 @@ class Local:
         since: when the usage last changed.
         stopped_at: when the group stopped here; None while it runs.
         stop_cause: why.
-        awaited: the phase, START and answers that `awaited_since` applies to.
-        awaited_since: since when every member could have answered, and one has not.
+        awaited: the group's phase, START and confirmations when `awaited_since` was set. If they change, the wait
+            begins anew.
+        awaited_since: since when the group has waited only for members to confirm its STOP or START.
         slow: by member, the START for which it has reported a slow call to its kernel.
-        needs: identities whose lock this filesystem needs now.
-        echo: the acknowledgements that this node's join waits for.
+        needs: the nodes (id, address and port) whose node-entry lock this filesystem needs now.
+        echo: the confirmations that this node's join waits for (group/echo.py).
         driver_state: what only the driver reads; an immutable value.
     """
 
@@ -121,7 +126,7 @@ IDLE = Local()
 
 
 class Role(Enum):
-    """The state of a client connection."""
+    """What a client connection is waiting for."""
 
     FREE = auto()  # no request in progress
     WAITING = auto()  # its MOUNT waits for an answer

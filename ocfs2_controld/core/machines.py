@@ -10,10 +10,11 @@ from protocol.identity import Life
 
 
 def machine_of(state: State, life: Life) -> Machine | None:
-    """The machine to fence for this boot; None if not even its name is known.
+    """Return the machine (name, address, sbd disks) that a fence of this boot must hit; None if its name is unknown.
 
-    An unknown boot belongs to whichever machine has the node id, or had it last. It is taken to watch the sbd disks
-    that this machine's last boot announced, until that boot is known to have ended.
+    A boot that a daemon has met has its own record. For an unseen node there is none, so the target is the machine that
+    has the node id in the nodelist, or had it last. Its sbd is assumed to watch the disks that the machine's last known
+    boot announced, unless that boot is known to have ended.
     """
     machines = state.fencing.machines
     if life in machines:
@@ -37,7 +38,7 @@ def name_of(state: State, life: Life) -> str:
 
 
 def common_disks(announcements: list[tuple[str, ...] | None]) -> tuple[str, ...] | None:
-    """The sbd disks that are in all of a node's announcements, because it is not known which one is the latest."""
+    """Return the sbd disks that a node certainly watches: those in all its announcements, whose order is unknown."""
     made = [disks for disks in announcements if disks is not None]
     return tuple(disk for disk in made[0] if all(disk in other for other in made)) if made else None
 
@@ -55,11 +56,13 @@ def is_replaced(state: State, life: Life) -> bool:
 
 
 def returned_after_fence(statements: Sequence[Statement], features: Features) -> set[Life]:
-    """Return the members that still have a mount although another member knows that they were fenced.
+    """Return the nodes that have rejoined with a mount, although another member knows that they were fenced.
 
-    Their tables must not count. A is fenced at its switch port and recovered. The daemons of B and C are replaced while
-    they have no quorum, so A's is the newest table when the network heals. If two nodes have each recorded the other's
-    fence, neither is returned, and the newer table wins.
+    The merge must ignore their tables, which may look newer than the right one. A is fenced at its switch port, keeps
+    running, and is recovered. The daemons of B and C are replaced while they have no quorum, and so lose their tables.
+    When the network heals, A has the newest table, in which it is still a member.
+
+    If two nodes have each recorded the other's fence, the result has neither, and the newer table wins.
     """
     if not features.inheritance:
         return set()

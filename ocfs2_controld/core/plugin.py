@@ -30,7 +30,7 @@ class PluginContext(Protocol):
     logger: Logger
 
     def now(self) -> float:
-        """Return the controller's clock, by which the deadlines in its state count."""
+        """Return the current time on the clock that the deadlines in the controller's state refer to."""
 
     def post(self, event: Event) -> None:
         """Queue an event for the controller."""
@@ -83,7 +83,7 @@ class Plugin:
 
 @frozen
 class PluginSpec:
-    """A line of the registry.
+    """The entry of one plugin in plugins/registry.py.
 
     Attributes:
         name: identifies the plugin in status and log.

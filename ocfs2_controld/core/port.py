@@ -29,7 +29,7 @@ class DriverPort(ABC):
         """Start listening. `post` queues an event; `wake` asks for a step, in which `poll` is called."""
 
     def poll(self) -> Iterable[Event]:
-        """Events that have to be read between two steps."""
+        """Return the events that must be read from the kernel between two steps, so that they are never outdated."""
         return ()
 
     def watch_process(self, pid: int, started: float) -> None:
@@ -55,5 +55,5 @@ class DriverPort(ABC):
         """Make the calls in order, and return their results."""
 
     def keep_refs(self, fs: str, count: int) -> None:
-        """Store a region's number of manual references, for a later run. Only for a driver that asks for it."""
+        """Store how often a region was started by hand, for the next daemon. Only for a driver that asks for it."""
         raise NotImplementedError

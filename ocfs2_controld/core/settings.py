@@ -24,7 +24,7 @@ class Settings:
         incarnation: this run of the daemon.
         pid: the daemon's pid, as corosync reports it.
         port: the o2cb port of the cluster.
-        blocks: our handshake blocks.
+        blocks: what this daemon tells the others about its versions and driver, so that they can check compatibility.
         fencing: how lost nodes are fenced.
         mount_seconds: the timeout of a MOUNT.
         grace_seconds: how long a daemon may be down, or not answer, before its node is treated as lost.
@@ -38,13 +38,14 @@ class Settings:
         survivor: which of two nodes survives a partition, by name; empty for the lower nodeid.
         fence_delay_seconds: how long the other one waits before it fences it.
         restart_seconds: how long a fence waits for a corosync that may only be restarting.
-        stagger_seconds: how long a lockspace's lowest node delays its START: half of the kernel's shortest poll.
-        fence_attempt: what messages call one run of the fence method.
+        stagger_seconds: how much later than the others a lockspace's lowest node starts it (drivers/dlm/stagger.py).
+        fence_attempt: the words that log and status use for one run of the fence method.
         machine: a hash of the machine id; empty if there is none.
         fence_agents: the names of the agents in the configuration; None if this node fences nobody by itself.
-        fence_effect: what a fence may do to this node, until the fence method knows better.
+        fence_effect: whether a fence is assumed to stop this node or to leave it running, until the fence method has
+            found out.
         fence_call_seconds: how long another node's fence call is taken to go on after its daemon has left.
-        same_disks: sets of identifiers that name one disk each.
+        same_disks: lists of identifiers that the configuration declares to be the same disk.
     """
 
     boot: str

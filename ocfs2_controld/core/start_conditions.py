@@ -42,7 +42,11 @@ def start_obstacles(state: State, g: Group) -> Iterator[StartObstacle]:
 
 
 def may_run(state: State, g: Group) -> bool:
-    """Whether ring and quorum allow this group to START. group/quorum.py explains the exception for clean shutdowns."""
+    """Whether this group has the quorum that it needs to run or START.
+
+    Normally the current ring must have quorum. With dlm it is also enough that only the votes of cleanly stopped nodes
+    are missing, if the group has no lost member and no joiner. group/quorum.py explains why.
+    """
     if state.has_quorum:
         return True
     same_ring = state.engine.ring == state.channel.ring is not None

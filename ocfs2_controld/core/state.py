@@ -32,8 +32,9 @@ class State:
         table: the replicated table; None before this daemon's first complete change.
         minor: the minor version of the group protocol that all members of the last complete change support.
         present: members of the complete change, by node.
-        announced: the identity that this node last announced, or that its kernel had when this daemon started.
-        last_ring: by node, the ring of the last complete change that it took part in.
+        announced: the id, address and port that this node last told the others, or that its kernel had when this daemon
+            started.
+        last_ring: for each node, the ring of the last state exchange that its daemon took part in.
         away: by node, since when its daemon has been down while the node itself is up.
         comebacks: by node, the last return of a daemon that was down.
         in_flight: our messages of this change that have not been delivered back to us yet.
@@ -45,7 +46,7 @@ class State:
         fences: fences in progress on this node.
         fencing: what decides whether and when this node may fence.
         evictions: nodes that must leave.
-        clean: nodes whose daemon has sent Goodbye, and that have not come back since.
+        clean: the nodes whose daemon has announced a clean shutdown (Goodbye), and that have not come back since.
         service: the service lock: True if held, None if requested, False if refused or not requested.
         service_at: when to ask for the service lock again, after it was refused.
         reset: why this node is resetting itself; None if it is not.
@@ -99,7 +100,7 @@ class State:
 
     @property
     def features(self) -> Features:
-        """What all members of the last complete change support."""
+        """The features of the group protocol that all daemons in the last complete state exchange support."""
         return features_of(self.minor)
 
     @property
@@ -109,7 +110,7 @@ class State:
 
     @property
     def identity(self) -> NodeIdentity | None:
-        """The identity under which the others lock and link this node; None until corosync has reported it.
+        """This node's id, address and port for the other nodes' kernels; None until corosync has reported them.
 
         The configuration gives A a new address while A is in a group. A's kernel keeps the old one, because links
         reference it. B, which joins now, must not link A at an address that A's current boot does not have (invariant
@@ -149,7 +150,7 @@ class State:
 
     @property
     def complete(self) -> bool:
-        """Whether a membership change is complete, so that messages can be sent in it."""
+        """Whether the state exchange for the current view is complete, so that other messages can be sent."""
         return (
             self.channel.change is not None and self.table is not None and self.reset is None and self.shutdown is None
         )
@@ -161,21 +162,24 @@ class State:
 
     @property
     def leader(self) -> int:
-        """The node that acts for the cluster: the lowest of the change that is not being evicted; 0 for none."""
+        """The node that acts for the cluster: the lowest present one that is not being evicted; 0 for none."""
         return min((n for n in self.present if n not in self.evictions), default=0)
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node is the actor, and may act now."""
+        """Whether this node is the leader, and may act now: the state exchange is complete, and there is quorum."""
         return self.complete and self.has_quorum and self.leader == self.engine.local
 
     @property
     def fencer(self) -> int:
-        """The node that fences: the lowest of the change that stays and is able to; 0 for none."""
+        """The node that fences: the lowest present one that is able to and is not being evicted; 0 for none."""
         return min((n for n in self.present if n not in self.evictions and n not in self.fencing.unable), default=0)
 
     def hold_on(self, node: int) -> Hold | None:
-        """The hold on the fence of a node outside the ring. One in the ring has the grace time instead."""
+        """Return the hold that delays the fence of an absent node, if it has one.
+
+        A node in the ring has none: its fence is delayed by the grace time of its daemon instead.
+        """
         return None if node in self.engine.members else self.fencing.holds.get(node)
 
     def grace_ends(self, node: int, now: float) -> float:

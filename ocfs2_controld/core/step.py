@@ -18,7 +18,7 @@ class Step(machine.Step[State, Action]):
     Attributes:
         messages: messages to multicast.
         refusals: joins that a member has refused in this step.
-        dirty: filesystems to settle before the step ends.
+        dirty: the filesystems whose mount groups have to be looked at again before the step ends (group/phases.py).
         needs_changed: the set of needed node-entry locks may have changed.
     """
 
@@ -30,12 +30,12 @@ class Step(machine.Step[State, Action]):
         self.needs_changed = False
 
     def local(self, fs: str) -> Local:
-        """Return a writable filesystem, and mark its group to be settled before the step ends."""
+        """Return this node's record of a filesystem for changing, and have its group looked at before the step ends."""
         self.dirty.add(fs)
         return self.local_unmarked(fs)
 
     def local_unmarked(self, fs: str) -> Local:
-        """Return a writable filesystem, for changes that do not affect its group."""
+        """Return this node's record of a filesystem for a change that gives its mount group nothing new to do."""
         self.state.locals, local = self.owned(self.state.locals, fs, IDLE)
         return local
 
@@ -47,12 +47,12 @@ class Step(machine.Step[State, Action]):
         return session
 
     def fence(self, life: Life) -> Fence:
-        """Return the writable fence of a boot, creating a waiting one if there is none."""
+        """Return this node's record of a boot's fence for changing. If there is none, create one that is WAITING."""
         self.state.fences, fence = self.owned(self.state.fences, life, _NO_FENCE)
         return fence
 
     def send(self, message: Message) -> bool:
-        """Multicast a message in this change; False if it is already in flight."""
+        """Multicast a message. Return False, and send nothing, if an equal one is still on its way."""
         state = self.state
         if message in state.in_flight:
             return False

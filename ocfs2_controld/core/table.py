@@ -106,7 +106,7 @@ def without_life(lives: Iterable[Life], life: Life) -> tuple[Life, ...]:
 
 
 def _restart(g: Group, **changes: object) -> Group:
-    """Put the group into a new STOP, which ends in a START with a new name."""
+    """Put the group into a new STOP phase, which will be followed by a new START."""
     return replace(g, **{"phase": Phase.STOP, "answers": (), **changes})  # type: ignore[arg-type]  # fields of Group
 
 
@@ -132,21 +132,21 @@ def _withdraw_from_lock(g: Group, sender: Life, message: TaggedMessage) -> Group
 
 
 def _withdraw_from_stop(g: Group, sender: Life, message: TaggedMessage) -> Group:
-    """Drop the joiner. The STOP and START still happen, because some members have already stopped."""
+    """Cancel a join during its STOP phase. The STOP and START still happen, because some members have stopped."""
     if sender == g.joiner:
         return replace(g, joiner=None)
     return _withdraw_from_queue(g, sender, message)
 
 
 def _withdraw_from_start(g: Group, sender: Life, message: TaggedMessage) -> Group:
-    """Some may have linked the joiner already: a START without it removes those links."""
+    """Cancel a join during its START. All stop and start again, since some kernels may list the joiner already."""
     if sender == g.joiner:
         return _restart(g, joiner=None, members=without_life(g.members, sender))
     return _withdraw_from_queue(g, sender, message)
 
 
 def _leave(g: Group, sender: Life, _message: TaggedMessage) -> Group:
-    """Apply a leave on delivery. It waits for nobody, even during a join or a recovery."""
+    """Remove a leaving member from the group at once. A leave waits for nobody, even during a join or a recovery."""
     if sender not in g.members:
         return g
     return replace(
@@ -167,7 +167,7 @@ def _have_lock(g: Group, sender: Life, message: TaggedMessage) -> Group:
 
 
 def _refuse(g: Group, sender: Life, message: TaggedMessage) -> Group:
-    """Undo the join, because one member cannot link the joiner. The members keep running."""
+    """Cancel a join, because one member cannot add the joiner to its kernel. The members keep running."""
     if not isinstance(message, Refuse) or message.joiner != g.joiner or sender not in (*g.members, g.joiner):
         return g
     return replace(g, joiner=None, phase=Phase.RUN, answers=())
@@ -187,9 +187,9 @@ def _stopped_late(g: Group, sender: Life, message: TaggedMessage) -> Group:
 
 
 def _stopped_alone(g: Group, sender: Life, message: TaggedMessage) -> Group:
-    """Restart the whole group, because one member has stopped alone (only it lost and regained quorum).
+    """Have all members stop and start, because one has stopped alone, as when only it lost and regained quorum.
 
-    A node that is joining asks again afterwards.
+    A join that was in progress is dropped, and that node asks again afterwards.
     """
     if not isinstance(message, Stopped) or message.start != g.start or sender not in g.members:
         return g
@@ -197,14 +197,14 @@ def _stopped_alone(g: Group, sender: Life, message: TaggedMessage) -> Group:
 
 
 def _started(g: Group, sender: Life, message: TaggedMessage) -> Group:
-    """Record a START answer. It names its START, so an answer to an older one is ignored (invariant 7)."""
+    """Record that a member has made the current START. The confirmation of an older one is ignored (invariant 7)."""
     if not isinstance(message, Started) or message.start != g.start or sender not in g.members:
         return g
     return replace(g, answers=with_life(g.answers, sender), made=max(g.made, g.start))
 
 
 def _lost(g: Group, _sender: Life, message: TaggedMessage) -> Group:
-    """Move a member whose daemon was down to the lost members."""
+    """Declare a member lost whose daemon was down, because its node has left or its grace time is over."""
     if not isinstance(message, Lost) or message.life not in g.away:
         return g
     return replace(
@@ -258,10 +258,11 @@ PHASES: Table[Phase, MessageKind, Rule] = Table(
 
 
 def _step_with_daemon_away(g: Group, name: StartName) -> Group:
-    """Return the next step of a running group while a member's daemon is down.
+    """Return the next phase of a group in which a member's daemon is down, or has just been declared lost.
 
-    No node joins, and no link to a leaver is removed, until that daemon can take part. If its node is lost, or A has
-    stopped alone (it lost and regained quorum), all members must start again, and those still running must STOP first
+    A running group stays in RUN, and joins and the START after a leave wait until that daemon can take part. The group
+    goes to RECOVER if that member is lost, or if it is not in RUN, for example because another member has lost quorum
+    for a moment and stopped. All members must then start again, and those that are still running must STOP first
     (invariant 6).
     """
     if g.phase is Phase.RUN and not g.lost:
@@ -314,11 +315,12 @@ def advance(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
 
 
 def is_bound(table: GroupTable, life: Life) -> bool:
-    """Whether some group's members link this boot, or are about to: from the STOP of its join until it has left.
+    """Whether this boot must keep its address, because other nodes' kernels list it as a member or are about to.
 
-    Its identity cannot change meanwhile. A has stopped for C's join, and links C under the lock that it holds. A reload
-    has changed C's address, and A receives C's announcement a moment later. If that message counted, C would release
-    the lock on its old address, and A's link would point to an address that C no longer has (invariant 4).
+    That lasts from the STOP of its join until it has left. A has stopped for C's join, and adds C to its kernel under
+    the node-entry lock for C's address. A reload of corosync.conf has changed that address, and C's announcement of it
+    arrives a moment later. If the announcement counted, C would give up its old address, and A's kernel would be left
+    with an address that C no longer has (invariant 4).
     """
     groups = table.groups.values()
     return any(life in g.members or (life == g.joiner and g.phase is not Phase.LOCK) for g in groups)
@@ -336,10 +338,11 @@ def needs_fence(table: GroupTable) -> tuple[Life, ...]:
 
 
 def proven_dead(fenced: Fenced) -> tuple[Life, ...]:
-    """Return the boots that a fence proves dead.
+    """Return the boots that count as fenced after this Fenced message.
 
-    A fence device acts on a machine. Once that is confirmed off, all its boots are over, including the unknown one that
-    a group may be waiting for. Unless another machine has the node id now: the unknown boot may be that one's.
+    A fence device acts on a machine, so it also ends any boot of that machine that nobody has seen. The fence of a
+    known boot therefore also satisfies a group that waits for the same node as unseen. The exception is a node id that
+    has been given to another machine since: the unseen boot may be the new machine's.
     """
     life = fenced.life
     return (life,) if life.unknown or fenced.replaced else (life, Life(life.node, UNKNOWN_BOOT))
@@ -364,10 +367,11 @@ def _prune_fences(table: GroupTable) -> GroupTable:
 
 
 def _fences_still_needed(before: GroupTable, after: GroupTable, fs: str) -> bool:
-    """Whether no fence record can be dropped, because each lost boot that this group has dropped is lost in another.
+    """Whether the table's fence records can be left as they are after a message has changed the group `fs`.
 
-    If a node was in a thousand groups, each ends its recovery with its own message, and a full scan per message would
-    take a million steps. Groups finish in order, so a scan from the end finds a match at once.
+    They can if each lost boot that this group has just recovered is still lost in another group. This is only a
+    shortcut. If a node was in a thousand groups, each ends its recovery with its own message, and a full scan per
+    message would take a million steps. Groups finish in order, so a scan from the end finds a match at once.
     """
     was, now = before.groups.get(fs), after.groups.get(fs)
     lost = now.lost if now is not None else ()
@@ -407,7 +411,7 @@ def _fence_under_way(table: GroupTable, sender: Life, message: FenceBegun | Fenc
 
 
 def apply(table: GroupTable, ring: Ring, sender: Life, message: TaggedMessage) -> GroupTable:
-    """Return the table after a message that was sent in the current change.
+    """Return the table after one delivered message. The caller has dropped those from earlier membership changes.
 
     Args:
         table: the table before it.

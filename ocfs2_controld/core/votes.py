@@ -10,7 +10,10 @@ from protocol.identity import Life
 
 
 def excused_by(state: State) -> list[int]:
-    """Return the nodes that have shut down cleanly, if the others would have quorum with their votes; else none."""
+    """Return the cleanly stopped nodes, if only their votes are missing for quorum; otherwise an empty list.
+
+    The remaining nodes may then keep their volumes running (group/quorum.py).
+    """
     engine = state.engine
     if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or not state.features.clean_shutdowns:
         return []
@@ -36,7 +39,7 @@ def votes_lowered(state: State) -> bool:
 
 
 def rests_on_device(engine: Engine) -> bool:
-    """Whether the members are a majority only if the quorum device votes for them, which no event tells us."""
+    """Whether the members have a majority only with the quorum device's vote. No event says who has that vote."""
     votes = engine.votes
     return bool(votes.device) and not votes.shrinking and not is_majority(engine, engine.members, with_device=False)
 
@@ -75,7 +78,7 @@ def due_evictions(state: State, now: float) -> tuple[tuple[int, ...], tuple[int,
 def in_doubt(
     here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = DEFAULT_VOTES
 ) -> bool:
-    """Whether the absent configured nodes could have quorum among themselves.
+    """Whether the absent configured nodes could have quorum among themselves, and so could mount without these.
 
     With two_node either node has quorum alone. A and B have nothing mounted and are partitioned: each would mount F as
     its first member, without knowing of the other. A quorum device does not help: it may vote for B, which mounts F,
@@ -91,14 +94,20 @@ def in_doubt(
 
 
 def never_acknowledge(state: State) -> frozenset[int]:
-    """Return the members whose release does not confirm a join (group/echo.py): before protocol 1.3, only dlm did."""
+    """Return the members that will never confirm a join (group/echo.py), so that no joiner may wait for them.
+
+    These run a version of the group protocol before 1.3, in which only the dlm driver sent such confirmations.
+    """
     if state.driver.rules.always_acknowledges:
         return frozenset()
     return state.fencing.older_peers.intersection(state.present)
 
 
 def unacknowledged(state: State, fs: str) -> tuple[Life, ...]:
-    """Return the members that have not confirmed this node's join; none once every possible quorum knows of it."""
+    """Return the nodes whose confirmation this node's join still waits for (group/echo.py).
+
+    The result is empty as soon as every possible quorum contains a node that knows of the join.
+    """
     echo, g, engine = state.local(fs).echo, state.group(fs), state.engine
     if echo is None or (g.phase, g.start, g.joiner) != (Phase.START, echo.start, state.me):
         return ()

@@ -1,6 +1,7 @@
-"""May this fence begin? The coordinator asks before it announces a fence, and again before it calls the method. Pure.
+"""Decides whether this node may begin a fence. Pure.
 
-An operator's request has guards of its own (requests.py), and so has the next level of a running call (calls.py).
+coordinator.py asks before it announces a fence, and again before it calls the fence method. A fence that an operator
+requests has its own conditions (requests.py), and so has the move to the next fencing level (calls.py).
 """
 
 from enum import Enum, auto
@@ -34,5 +35,5 @@ _PERMISSIONS: Final = {
 
 
 def may_begin(state: State, life: Life, now: float) -> Permission:
-    """Whether this node may begin the fence of a boot that some group waits for. The first obstacle decides."""
+    """Whether this node may begin to fence a lost boot now, later, or not at all. The most serious obstacle decides."""
     return _PERMISSIONS[next(fence_obstacles(state, life, now), None)]

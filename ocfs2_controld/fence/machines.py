@@ -20,14 +20,14 @@ from protocol.identity import Life, NodeIdentity
 
 
 def _listed(state: State, identity: NodeIdentity, machine: Machine | None) -> Machine:
-    """A member's machine, with the name and address that this node's fence method knows it by."""
+    """Return a member's machine record, with the name and address that this node would pass to a fence device."""
     node = state.engine.node(identity.number)
     name, address = (node.name, node.ring_address or node.address) if node else (identity.name, identity.address)
     return Machine(name, address) if machine is None else replace(machine, name=name, address=address)
 
 
 def for_statement(state: State, identity: NodeIdentity, view: View) -> FrozenMap[Life, Machine]:
-    """The record of this boot, and those of the boots that will not send their own."""
+    """Return the machine records for this daemon's Statement: its own, and those of boots that are not in the view."""
     own = Machine("", "", state.settings.machine, state.fencing.watches, agents=state.settings.fence_agents)
     members = set(view.members)
     staying = {p.life for p in state.present.values() if p.member in members}
@@ -36,7 +36,10 @@ def for_statement(state: State, identity: NodeIdentity, view: View) -> FrozenMap
 
 
 def change_completed(s: Step, statements: Sequence[Statement]) -> None:
-    """Record the members, and merge what they know of other boots."""
+    """After a state exchange, record which machine each member is, and merge the members' records of absent boots.
+
+    An absent boot is marked as displaced if a member now has its name or address.
+    """
     state = s.state
     members = {x.life: _listed(state, x.identity, x.machines.get(x.life)) for x in statements}
     if not state.features.machines:  # nobody could announce that its disks have changed
@@ -61,7 +64,10 @@ def _merged(ours: Machine | None, theirs: Machine) -> Machine:
 
 
 def _store(state: State, machines: dict[Life, Machine], fenced: set[Life]) -> None:
-    """Keep the boots that are members or await a fence, and the last boot of each absent node."""
+    """Store the machine records that a fence may still need, and drop the others.
+
+    Those are the records of members, of boots that await a fence, and of the last boot of each absent node.
+    """
     table = state.table
     assert table is not None  # noqa: S101 (a change has been completed)
     lost = lost_lives(table).union(table.unseen)
@@ -76,7 +82,7 @@ def _store(state: State, machines: dict[Life, Machine], fenced: set[Life]) -> No
 
 
 def nodelist_changed(s: Step) -> None:
-    """Follow a change of the name or address of a running member."""
+    """Update the machine records of the running members after a reload has changed their names or addresses."""
     state, machines = s.state, s.state.fencing.machines
     running = (p for n, p in state.present.items() if n in state.engine.members and state.engine.node(n))
     changed = {p.life: _listed(state, p.identity, machines[p.life]) for p in running if p.life in machines}
@@ -84,7 +90,10 @@ def nodelist_changed(s: Step) -> None:
 
 
 def announce_disks(s: Step) -> None:
-    """Tell the others when this node's sbd has started or stopped. This precedes any Join of the same step."""
+    """Tell the other nodes which disks this node's sbd watches, whenever that has changed.
+
+    They need that to fence it, so this message goes out before any request to join that is sent in the same step.
+    """
     state = s.state
     own = state.fencing.machines.get(state.me)
     if own is not None and own.watches != state.fencing.watches and state.complete and state.features.machines:
@@ -99,7 +108,10 @@ def disks_announced(s: Step, life: Life, disks: tuple[str, ...]) -> None:
 
 
 def fence_delivered(s: Step, message: Fenced) -> None:
-    """Remember which boot was fenced, and forget its sbd disks: its next boot may not watch them."""
+    """Remember that a boot was fenced, so that it must reset if it returns with a mount.
+
+    Also forget which sbd disks it watched, because the node's next boot may not watch them.
+    """
     state, fenced = s.state, message.life
     boots = {*state.fencing.fenced_boots, fenced}
     # An unseen node that no kernel links may have been acknowledged only as having no mount.
@@ -114,15 +126,17 @@ def fence_delivered(s: Step, message: Fenced) -> None:
 
 
 def _peer_may_run_on(state: State) -> bool:
-    """Whether the other of two nodes may have a mount that this one does not know of, and not notice its fence.
+    """Whether, of two nodes, the fenced one may keep running with a mount that this one does not know of.
 
-    Its fence is then remembered, so that it resets when it returns. The network fails while A's daemon restarts, and B
-    mounts alone. A closes B's ports, and mounts too. When the network heals, B's table could otherwise win, and both
-    would reset. A node that loses its reservation key finds that out by itself.
+    That is so if the fence only closes switch ports. The fence is then remembered, so that the peer resets when it
+    returns. The network fails while A's daemon restarts, and B mounts alone. A closes B's ports, and mounts too. When
+    the network heals, B's table could otherwise win the merge, and both nodes would reset.
+
+    Reservations do not need this: a node whose key was removed finds that out by itself.
     """
     return state.engine.two_node and state.fencing.effect != STOPS and state.fencing.keyless is None
 
 
 def fenced_message(state: State, life: Life, how: str) -> Fenced:
-    """The message that this boot has ended."""
+    """Return the message that tells all daemons that this boot has been fenced, and `how`."""
     return Fenced(life, how, replaced=state.features.machines and is_replaced(state, life))

@@ -58,7 +58,10 @@ class FenceMonitor(Plugin):
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
-        """Track the nodes. One that joins is retested: only now can we check that its device reports it as on."""
+        """Follow the membership and the running fences.
+
+        The devices of a node that joins are tested again, because only now can we check that they report it as on.
+        """
         self._state = state
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
         targets = calls.known_targets(state)
@@ -75,7 +78,10 @@ class FenceMonitor(Plugin):
         self._wakeup.set()
 
     def _postpone(self, targets: set[int]) -> None:
-        """Skip a member that may just have been fenced: a correct "off" would count as a fault of its device."""
+        """Put off the test for a member that may just have been fenced, whose device would rightly report it as off.
+
+        While corosync still lists that node, such an answer would be taken for a fault of the device.
+        """
         later = asyncio.get_running_loop().time() + AFTER_A_CALL
         for node in targets | self._targets:
             self._postponed[self._engine.name(node)] = float("inf") if node in targets else later
@@ -98,7 +104,11 @@ class FenceMonitor(Plugin):
         return report.model_copy(update={"fencing": report.fencing.model_copy(update={"tests": tests})})
 
     def _ignored_ports(self, state: State, local: str) -> Iterator[FenceTest]:
-        """Report, before a node fails, that its switch port would not be used."""
+        """Yield a failed test for each switch port that would not be used to fence a peer, so that status warns early.
+
+        Of two nodes, a port is not used if the target lacks that fence device: it would not notice its fence, and would
+        fence back.
+        """
         for machine in filter(None, (state.fencing.machines.get(peer.life) for peer in state.present.values())):
             context = FenceContext(two_node=state.engine.two_node, target_agents=machine.agents)
             for agent in filter(context.target_ignores, self._switch_ports.get(machine.name, ())):
@@ -106,7 +116,7 @@ class FenceMonitor(Plugin):
                 yield outcome(local, agent, why, "give both nodes the same [[fencing.device]] tables in controld.toml")
 
     def _other_disks(self, state: State) -> Iterator[str]:
-        """Check that each node watches our sbd disks. That it has a slot on them does not prove it."""
+        """Yield a warning for each node whose sbd watches other disks than ours, even if it has a slot on ours."""
 
         def configured(node: str) -> list[str | None]:
             tables = self.context.config.fencing.devices_of(node)

@@ -1,4 +1,4 @@
-"""Asks the fence method about this node: what a fence does to it, and whether it is fenced (self_check.py)."""
+"""Asks the fence method whether a fence would stop this node, and whether this node is fenced (self_check.py)."""
 
 import asyncio
 from contextlib import suppress
@@ -23,7 +23,7 @@ REFRESH_SECONDS: Final = 300.0
 
 
 class OwnDevicesWatch(Plugin):
-    """Answers the controller's questions, and repeats those that found no answer."""
+    """The plugin that puts those two questions to the fence devices, and repeats them until they are answered."""
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
@@ -36,7 +36,7 @@ class OwnDevicesWatch(Plugin):
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
-        """Follow the nodelist and the open question."""
+        """Wake up when the nodelist changes, or when the controller needs to know whether this node is fenced."""
         if state.engine.nodes is not self._engine.nodes and state.engine.node(state.engine.local):
             self._engine = state.engine
             self._wakeup.set()
@@ -60,7 +60,7 @@ class OwnDevicesWatch(Plugin):
                     await self._wakeup.wait()
 
     async def _ask(self, method: FenceMethod, question: str | None) -> bool:
-        """Return whether everything is known now."""
+        """Ask the fence method, and post its answers to the controller. Return False if it has to be asked again."""
         try:
             self.context.post(FenceEffectFound(await in_thread(method.effect, "own fence devices")))
             if question is None:

@@ -1,4 +1,7 @@
-"""Lets the fence method observe the nodes while they are alive; libo2cb.fence.methods.pacemaker says why."""
+"""With Pacemaker as the fence method, reads its fence history regularly while the nodes are alive.
+
+When a node fails, only an entry that was not there before counts as its fence (libo2cb.fence.methods.pacemaker).
+"""
 
 import asyncio
 from contextlib import suppress
@@ -15,18 +18,18 @@ INTERVAL_SECONDS: Final = 5.0
 
 
 class HistoryWatch(Plugin):
-    """Repeats the fence method's `observe`."""
+    """The plugin that has the fence method read Pacemaker's fence history every few seconds."""
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         self._state: State | None = None
 
     async def start(self) -> None:
-        """Start reading."""
+        """Start reading the fence history periodically."""
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
-        """Keep the state for the next reading."""
+        """Keep the controller's state, from which the next reading takes the nodes that are alive."""
         self._state = state
 
     async def _watch(self) -> None:

@@ -19,7 +19,10 @@ METHOD: Final = "sbd"
 
 
 class ReadinessWatch(Plugin):
-    """Repeats the fence method's `check_ready` and `watched_disks`, and tells the controller of each change."""
+    """The plugin that checks every few seconds whether this node could be fenced, and which disks its sbd watches.
+
+    It tells the controller of each change.
+    """
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)

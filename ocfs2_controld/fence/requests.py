@@ -65,7 +65,11 @@ def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | Non
 
 
 def _target(state: State, node: int) -> Life:
-    """Return the boot to fence: one that a group waits for or has as a member, else the one that we know."""
+    """Return which boot of a node an operator's fence is recorded for.
+
+    A lost boot is preferred, then a member of a mount group, then that of the node's present daemon. If none is known,
+    it is the node's unknown boot.
+    """
     table = state.table
     lives = [*needs_fence(table), *(x for g in table.groups.values() for x in g.members)] if table else []
     if node in state.present:

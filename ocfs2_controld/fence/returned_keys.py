@@ -1,11 +1,13 @@
 """An absent node whose reservation key has come back is fenced again. Pure.
 
-C is cut off, and its paths flap. Its multipathd finds its key, the fence removes that key, and multipathd registers it
-for a path that has returned. C can then write to a volume that the others have recovered.
+C is cut off, and its paths flap. Its multipathd sees that C's key is registered. The fence then removes that key, and
+multipathd registers it again for a path that has returned. C can now write to a volume that the others have recovered.
 
-No group waits for this fence, so the table cannot announce it. But A's corosync may hang while C reboots, joins B and
-registers by right. So A first sends a message that changes nothing, and acts only if that comes back in the same
-membership change. From then on it is a call like any other, for which a new boot of C waits (calls.py).
+No mount group waits for this second fence, so it cannot be announced in the table like an ordinary one. The
+announcement has another purpose, though: it proves that the fencer's quorum is current. A's corosync may hang while C
+reboots, joins B and registers its key by right. So A first multicasts a message that changes nothing, and fences only
+if that is delivered without a membership change in between. While the device is being called, a new boot of C does not
+mount (calls.py).
 """
 
 from collections.abc import Collection
@@ -25,7 +27,11 @@ ROUND_TRIP: Final = CanFence(able=True)
 
 
 def keys_returned(s: Step, nodes: Collection[int]) -> None:
-    """Prepare the fence of one of these nodes. Each read of the disks reports them again, so a failure is retried."""
+    """Prepare a second fence of an absent node whose reservation key is back, by sending the test message.
+
+    Only one node is handled at a time. Every read of the disks reports such nodes again, so the others get their turn,
+    and a fence that has failed is repeated.
+    """
     state = s.state
     if not (absent := frozenset(nodes) - state.engine.members):
         return
@@ -36,7 +42,10 @@ def keys_returned(s: Step, nodes: Collection[int]) -> None:
 
 
 def settle(s: Step) -> None:
-    """Forget the nodes that are back, since a new boot may register. Fence once the test message has been delivered."""
+    """Begin the second fence once the test message has come back, if the membership is still the same.
+
+    Also stop watching the keys of nodes that have rejoined corosync, since a new boot may register its key.
+    """
     state, fencing = s.state, s.state.fencing
     if not fencing.locked_out.isdisjoint(state.engine.members):
         state.fencing = replace(fencing, locked_out=fencing.locked_out - state.engine.members)

@@ -1,11 +1,12 @@
 """A node with a mount that may have been fenced asks its switch ports and reservation keys before any START. Pure.
 
-Only A has F mounted. It is cut off, and its switch port is closed. C mounts F, and is cut off in turn. B reboots and
-meets A. Neither knows of the fence, so A would restart F, and B would join it beside C.
+Such a fence leaves its target running, and the nodes that know of it may be gone. Only A has F mounted. It is cut off,
+and its switch port is closed. C mounts F, and is cut off in turn. B reboots and meets A. Neither knows of the fence, so
+A would restart F, and B would join it while C is still writing.
 
-So a daemon that may have missed a quorate partition (core/vouching.py) sets `unsure` in its Statements. Its groups wait
-on all members until it sends NotFenced. If the devices say that it is fenced, it resets. If they do not answer, it
-waits.
+So a daemon that may have missed a quorate partition (core/vouching.py) sets `unsure` in its Statements. Its groups stay
+stopped on all members until it has asked its fence devices, and has sent NotFenced. If the devices say that it is
+fenced, it resets. If they do not answer, it waits.
 
 A restart of corosync must not depend on those devices. Every fence is reported to some daemon, so nothing is asked if
 all other configured nodes are present and *attest* to this boot: each once knew it to be unfenced, and has heard of no
@@ -66,10 +67,11 @@ def _is_attested(state: State, life: Life, statements: Sequence[Statement]) -> b
 
 
 def question(state: State) -> str | None:
-    """The membership change for which the devices have to be asked now; None if they need not be.
+    """Return the id of the current membership change if this node must now ask its devices whether it is fenced.
 
-    They are asked last. An answer would not hold while another partition may be fencing this node, which it may as
-    long as this one has no quorum, or has not fenced the other of two nodes.
+    Otherwise return None. The question is put off while another partition may still be fencing this node, because the
+    answer could be outdated at once. So it waits until this node has quorum, and one of its groups has no unfenced lost
+    member. Of two nodes, that means until this one has fenced the other.
     """
     table = state.table
     if not state.fencing.self_check.unsure or not state.complete or table is None:
@@ -81,7 +83,10 @@ def question(state: State) -> str | None:
 
 
 def devices_answered(s: Step, answer: OwnDevicesAsked) -> None:
-    """Handle the devices' answer. That this node is not fenced counts only for the change in which it was asked."""
+    """Handle the fence devices' answer to whether this node is fenced.
+
+    A yes is final. A no counts only if the membership has not changed since they were asked.
+    """
     check = s.state.fencing.self_check
     if answer.verdict is Verdict.YES:
         storage.self_fenced(s, answer.why)
@@ -90,7 +95,7 @@ def devices_answered(s: Step, answer: OwnDevicesAsked) -> None:
 
 
 def settle(s: Step) -> None:
-    """Tell the members once they need not wait for this node any more."""
+    """Tell the members that their STARTs need not wait for this node: it is not fenced, or has no mount left."""
     state, check = s.state, s.state.fencing.self_check
     if state.engine.local not in check.awaited or not state.complete or is_unsure(state, vouches=True):
         return
@@ -102,14 +107,14 @@ def settle(s: Step) -> None:
 
 
 def answer_delivered(s: Step, life: Life) -> None:
-    """Handle a member's NotFenced."""
+    """Note a member's message that it is not fenced, which lets its groups start."""
     check = s.state.fencing.self_check
     _store(s, replace(check, awaited=check.awaited - {life.node}, unfenced=check.unfenced | {life}))
     s.dirty.update(s.state.locals)
 
 
 def fence_delivered(s: Step, node: int) -> None:
-    """Stop counting any boot of this node as unfenced, since a device acts on all of them."""
+    """After a fence of a node, stop attesting that any of its boots is unfenced: a device acts on the whole machine."""
     check = s.state.fencing.self_check
     _store(s, replace(check, since=s.now, unfenced=frozenset(x for x in check.unfenced if x.node != node)))
 

@@ -1,8 +1,9 @@
-"""Rules for fencing that leaves its target running, as reservations do. Pure.
+"""Keeps track of reservation keys, and of whether this node is fenced or ready to be fenced. Pure.
 
-A has removed B's key, B has not noticed and is trying to remove A's, and the network heals. The disk refuses a node
-without a key, so B's attempt can only fail, and A need not reset for it. A Statement therefore lists the nodes whose
-key is gone while the sender's own is present. Their pending fences of the sender are stale (group/reconcile.py).
+A fence by reservation leaves its target running. A has removed B's key. B has not noticed, and is trying to remove A's
+when the network heals. Normally A would have to reset, because its fence has begun. But the disk refuses a node without
+a key, so B's attempt can only fail. A's Statement therefore lists the nodes whose key is gone while A's own is present,
+and the merge ignores their fences of A (group/reconcile.py).
 """
 
 from libo2cb.events import Event, log
@@ -39,7 +40,7 @@ def keys_read(s: Step, keys: KeysRead) -> None:
 
 
 def lock_out(s: Step, nodes: frozenset[int]) -> None:
-    """Note that those of these nodes that are absent must not have a key."""
+    """Remember that these nodes, if absent, have no reservation key. One whose key returns is fenced again."""
     fencing = s.state.fencing
     if new := nodes - s.state.engine.members - fencing.locked_out:
         s.state.fencing = replace(fencing, locked_out=fencing.locked_out | new)
@@ -54,29 +55,29 @@ def disks_tested(s: Step, join: float) -> None:
 
 
 def fence_begins(s: Step, node: int) -> None:
-    """Forget that the target's key was missing at an earlier read: it may have registered since."""
+    """When a fence begins, stop counting its target as having no reservation key: it may have registered once more."""
     if keyless := s.state.fencing.keyless:
         s.state.fencing = replace(s.state.fencing, keyless=keyless - {node})
 
 
 def key_removed(s: Step, node: int) -> None:
-    """Note a fence that has succeeded, without waiting for the next read."""
+    """Note that a fence has removed a node's reservation key, without waiting for the next read of the disks."""
     s.state.fencing = replace(s.state.fencing, keyless=(s.state.fencing.keyless or frozenset()) | {node})
     lock_out(s, frozenset({node}))
 
 
 def switched_off(s: Step, node: int) -> None:
-    """Note a power fence. It leaves the node's key on the disks, which is then no reason for another fence."""
+    """Note that a node was powered off. Its reservation key may stay on the disks, and must not cause another fence."""
     if node in s.state.fencing.locked_out:
         s.state.fencing = replace(s.state.fencing, locked_out=s.state.fencing.locked_out - {node})
 
 
 def keyless_deadline(state: State) -> float | None:
-    """Return when a node that has lost its key and its quorum resets, if it has a mount.
+    """Return when this node must reset because it has lost both its reservation key and quorum; None if it has not.
 
-    C loses network and storage, and is fenced and recovered. The storage restarts without its keys, and lets C write
-    again. C cannot tell whether that has happened, so it resets once quorum has been gone for longer than a restart of
-    corosync takes.
+    This applies only if it has a mount. C loses network and storage, and is fenced and recovered. The storage restarts,
+    forgets all reservations, and lets C write again. From a missing key alone C cannot tell whether it was fenced
+    before that. So it resets once quorum has been gone for longer than a restart of corosync takes.
     """
     since, settings = state.fencing.without_quorum_since, state.settings
     if since is None or not state.fencing.key_lost:

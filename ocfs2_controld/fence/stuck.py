@@ -1,7 +1,7 @@
-"""The fence of a member that hangs the others, which plugins/stuck asks for. Pure.
+"""Fences a node that is still in corosync but blocks the others' I/O, for example because it has lost its disks. Pure.
 
-It runs like `fence now`: one attempt, on this node. But no operator has judged the situation, so it begins only while
-no other membership change, fence or recovery is in progress.
+plugins/stuck detects such a node and asks for this. The fence runs like `fence now`: one attempt, on this node. But no
+operator has judged the situation, so it begins only while no membership change, other fence or recovery is in progress.
 """
 
 from ocfs2_controld.core import votes
@@ -14,7 +14,7 @@ from ocfs2_controld.fence import calls, coordinator
 
 
 def unrest(state: State, now: float) -> str:
-    """Return what has to end before a member may be fenced; empty if nothing else is in progress."""
+    """Return why a member that blocks the others must not be fenced yet: what else is going on. Empty if nothing is."""
     if not state.complete or state.table is None or not state.has_quorum:
         return "the membership is changing, or there is no quorum"
     if state.fences or calls.targets(state) or state.evictions or lost_lives(state.table):
@@ -27,13 +27,16 @@ def unrest(state: State, now: float) -> str:
 
 
 def can_fence(state: State) -> bool:
-    """Whether this node fences without an operator."""
+    """Whether this node may fence without an operator: it has a working fence method, and quorum was not forced."""
     automatic = state.settings.fencing is FencingKind.COMMAND
     return automatic and state.fencing.fence_obstacle is None and not votes.votes_lowered(state)
 
 
 def handle(s: Step, event: FenceStuck | NoLongerStuck) -> None:
-    """Begin the fence, unless the cluster has changed since the plugin decided; or let it go no further."""
+    """Begin the fence of a member that blocks the others, unless the cluster has changed since the plugin decided.
+
+    If the plugin reports that the member has recovered, a running fence tries no further level of devices.
+    """
     state = s.state
     if isinstance(event, NoLongerStuck):
         if event.life in state.fences:

@@ -2,10 +2,13 @@
 
 docs/design.md describes the protocol. These rules are easy to miss:
 
-- START names are unique across the whole table. Otherwise old answers could count for a group that was created again.
-- A table that lacks a group is dated by its newest START. It has either dropped the group or missed a later START.
-- A joining node takes node locks too, for all members and itself, before STOP.
+- Each START has an id that is unique across all groups. Otherwise a late confirmation could count for a group that was
+  removed and created again.
+- When tables are merged, one that lacks a group counts as being as recent as its newest START of any group. If it wins,
+  the group has ended. If it loses, its sender has missed the group's later START.
+- A joining node takes node-entry locks too, for all members and for itself, before the STOP.
 - An address is fixed while mounted. From the STOP of its join until it has left, a node keeps the address at which the
-  others know it, whatever a reload says.
-- A joining node is not reset. It has nothing mounted, so it drops its references and asks again.
+  others know it, even if corosync.conf is reloaded with another.
+- A node whose join the others have not heard of is not reset. It has nothing mounted, so it removes the members from
+  its kernel and asks again.
 """

@@ -17,7 +17,7 @@ STABLE_SECONDS: Final = 5.0
 
 
 def daemon_left(s: Step, node: int) -> None:
-    """Start a node's grace time, or continue it if its daemon was never really back."""
+    """Start the grace time of a node whose daemon has exited. After a crash loop's short run, continue the old one."""
     state, comeback = s.state, s.state.comebacks.get(node)
     since = s.now if comeback is None or _was_back(state, node, comeback, s.now) else comeback.away_since
     state.away, state.comebacks = state.away.put(node, since), state.comebacks.without(node)
@@ -28,7 +28,7 @@ def daemon_left(s: Step, node: int) -> None:
 
 
 def daemon_joined(s: Step, node: int) -> None:
-    """Note that a node's daemon has joined the CPG group."""
+    """Note that a node's daemon has rejoined the CPG group, but keep the time of its exit in case it crashes again."""
     state = s.state
     if node in state.away:
         state.comebacks = state.comebacks.put(node, Comeback(state.away[node]))
@@ -36,14 +36,14 @@ def daemon_joined(s: Step, node: int) -> None:
 
 
 def statement_received(s: Step, node: int) -> None:
-    """Note that a node's daemon has sent a Statement."""
+    """Note when a restarted daemon has sent its first Statement. STABLE_SECONDS count from then."""
     comeback = s.state.comebacks.get(node)
     if comeback is not None and comeback.statement_at is None:
         s.state.comebacks = s.state.comebacks.put(node, replace(comeback, statement_at=s.now))
 
 
 def node_left(s: Step, node: int) -> None:
-    """Drop the grace time of a node that has itself left."""
+    """Forget that a node's daemon was down, because the whole node has left corosync and gets no grace time."""
     s.state.away, s.state.comebacks = s.state.away.without(node), s.state.comebacks.without(node)
 
 

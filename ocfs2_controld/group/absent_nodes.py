@@ -18,14 +18,16 @@ from protocol.identity import Life
 
 @frozen
 class Evidence:
-    """What the members of a view know of the other nodes.
+    """What the members of a view know of the absent nodes, collected from their Statements.
 
     Attributes:
         absent: the configured nodes that have sent no Statement.
         newest: the Statements whose table knows the newest START; empty if no daemon has a table.
-        settled: the absent nodes that needed no fence when a daemon was restarted, if the ring is still the same.
+        settled: the absent nodes that needed no fence according to a restarted daemon's handover, if the ring has not
+            changed since.
         minority: a daemon of an earlier release reports a ring without a majority.
-        members_know_writers: with this driver, nobody starts a volume without each member's STOP or fence.
+        members_know_writers: with this driver, a node can join a volume only after each member has stopped for it or
+            has been fenced.
     """
 
     features: Features
@@ -37,10 +39,13 @@ class Evidence:
 
 
 def may_be_writing(life: Life, evidence: Evidence, members: Sequence[Statement] | None = None) -> bool:
-    """Whether this boot has to be fenced. It is assumed to be writing unless the members can rule that out.
+    """Whether an absent boot may have mounted without the members' knowledge, and so has to be fenced.
+
+    The answer is yes unless the members can rule it out.
 
     Args:
-        members: None for a first mount. For a mounted volume, those of its members that know of every join.
+        members: None if the question is asked for a first mount. For a mounted volume, the Statements of those of its
+            members that would have heard of every join.
     """
     if life.node not in evidence.absent:
         return False  # it is here, and has reported its own mounts
@@ -54,11 +59,14 @@ def may_be_writing(life: Life, evidence: Evidence, members: Sequence[Statement] 
 
 
 def _rule_out_writers(members: Sequence[Statement], evidence: Evidence) -> bool:
-    """Whether no absent node can have joined the volume, because it would have had to fence these members first.
+    """Whether no absent node can have joined a mounted volume, because it would have had to fence these members first.
 
-    F runs on A, B and C. D is off, and was fenced long ago. The switch restarts, so each of the three could have missed
-    a quorate partition. But nobody starts F without A's STOP or A's fence, so F needs no second fence of D. This holds
-    only if A would know of its fence: the fence stops it, or A can ask the device (fence/self_check.py).
+    F runs on A, B and C. D is off, and was fenced long ago. The network switch restarts, so each of the three is alone
+    for a while, and cannot tell whether D had quorum with the other two. But D could have joined F only if A had
+    stopped for it or had been fenced. Neither has happened, so F needs no second fence of D.
+
+    This holds only if A would know of its own fence: either the fence stops it, or A can ask the device
+    (fence/self_check.py).
     """
     if not (evidence.members_know_writers and evidence.features.members_know_writers):
         return False
@@ -66,6 +74,10 @@ def _rule_out_writers(members: Sequence[Statement], evidence: Evidence) -> bool:
 
 
 def _vouches_for(statement: Statement, life: Life) -> bool:
-    """Whether the sender's table says that this boot needs no fence, and is up to date (core/vouching.py)."""
+    """Whether this Statement shows that an absent boot needs no fence.
+
+    Its table must not list the boot as unseen. For a boot that nobody has met, the sender must also be sure that it has
+    missed no quorate partition (core/vouching.py).
+    """
     listed = statement.table is None or life in statement.table.unseen
     return not listed and not (statement.doubt and life.unknown)

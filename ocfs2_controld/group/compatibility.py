@@ -1,10 +1,11 @@
 """Decides from the Statements of a view which of its daemons cannot work with the others. Pure.
 
-Besides the fixed handshake blocks, two blocks depend on the nodelist. They concern *extended* nodes, which only the dlm
-driver has: those with a nodeid above 254, an IPv6 address, or a dlm_addr. An older daemon cannot link such a node, and
-does not count a nodeid above 254 among the nodes that it has to fence.
+Each Statement has *handshake blocks*: tagged values, such as versions and the driver, that the daemons compare. Most
+are fixed. Two depend on the nodelist, and concern *extended* nodes, which only the dlm driver has: those with a nodeid
+above 254, an IPv6 address, or a separate address for the DLM (dlm_addr). An older daemon cannot add such a node to its
+kernel, and does not count a nodeid above 254 among the nodes that it has to fence.
 
-    IS_EXTENDED      sent by an extended node. Older daemons refuse it, so they complete no change that includes it.
+    IS_EXTENDED      sent by an extended node. Older daemons refuse it, so they complete no state exchange with it.
     KNOWS_EXTENDED   sent by the other nodes whose nodelist has an extended node. Older daemons ignore it.
 
 So a cluster without extended nodes sends neither, and one whose extended node runs no daemon, such as a node that only
@@ -29,8 +30,9 @@ class Incompatible:
     """The nodes that cannot stay in a view, each with the reason.
 
     Attributes:
-        refused: their daemons reach the same verdict and exit. The change waits for that.
-        older: their daemons may wait forever instead, so the others continue without them.
+        refused: the nodes whose daemons come to the same conclusion, and exit. The state exchange waits for that.
+        older: the nodes whose daemons are too old for an extended node. They might never exit, so the others continue
+            without them.
     """
 
     refused: FrozenMap[int, str] = EMPTY
@@ -38,7 +40,7 @@ class Incompatible:
 
 
 def own_blocks(state: State, identity: NodeIdentity) -> bytes:
-    """Return the handshake blocks for this node's Statement."""
+    """Return the handshake blocks for this node's Statement: the fixed ones, and any that concern extended nodes."""
     blocks, engine = state.settings.blocks, state.engine
     if not state.driver.rules.extended_nodes:
         return blocks
@@ -50,12 +52,20 @@ def own_blocks(state: State, identity: NodeIdentity) -> bytes:
 
 
 def _is_extended(node: ConfiguredNode, address: str) -> bool:
-    """Whether a node is extended while its kernel has this address, which under mounts may predate a dlm_addr."""
+    """Whether older daemons cannot work with this node: its id is above 254, or it uses IPv6 or a separate DLM address.
+
+    `address` is the one in its kernel. While it has mounts, that may differ from a dlm_addr that was configured later.
+    """
     return node.number > MAX_NODE or ":" in address or node.ring_address not in ("", address)
 
 
 def find_incompatible(statements: Iterable[Statement], port: int) -> Incompatible:
-    """Compare each member with the lowest one that has a table, and then the extended nodes with the older daemons."""
+    """Return the daemons that cannot stay in this view.
+
+    Each member's handshake blocks are compared with those of the lowest node that already has a table, so that it is
+    the newcomer that has to go. If all match, what remains is a conflict between an extended node and daemons too old
+    for it.
+    """
     order = sorted(statements, key=lambda x: (x.table is None, x.life.node))
     reference, judge = order[0], standard(port)
     expected = _fixed_blocks(reference)

@@ -1,11 +1,12 @@
 """A joiner makes its first START only when every later quorum will know that it is a member. Pure.
 
 C is the first to mount F, and corosync delivers to C the messages that make it a member. C is then partitioned, and A
-and B never get them: they would mount F without a fence while C writes. So C asks for a join acknowledgement, and waits
-for one from A or B.
+and B never get them: they would mount F without a fence while C writes. So C asks the other nodes to acknowledge its
+join, and waits until A or B has done so.
 
-The request is the joiner's Stopped; the acknowledgement is a Started from a non-member. In the START phase the table
-ignores both. Members need not acknowledge, since the mount waits for each of their STARTs anyway.
+Two existing messages are reused for that. The request is a Stopped from the joiner, and the acknowledgement is a
+Started from a node that is not a member. In the START phase neither changes the table. Members need not acknowledge,
+since the mount waits for the START of each of them anyway.
 """
 
 from ocfs2_controld.core.filesystem import Echo, Usage
@@ -17,9 +18,10 @@ from protocol.identity import Life
 
 
 def must_wait(s: Step, fs: str) -> bool:
-    """Whether this node's START waits for an acknowledgement.
+    """Whether this node, as a joiner, must delay its START until other nodes have acknowledged that they know of it.
 
-    It asks again after a membership change or a leave, since either may have cost it an answer.
+    This also sends the request for that. It is sent again after a membership change or a leave, because a node that had
+    acknowledged, or knew of the join as a member, may be gone.
     """
     state, local, g = s.state, s.state.local(fs), s.state.group(fs)
     joining = local.usage in (Usage.JOINING, Usage.WITHDRAWING) and not local.running
@@ -39,7 +41,10 @@ def must_wait(s: Step, fs: str) -> bool:
 
 
 def handle_message(s: Step, sender: Life, message: Stopped | Started) -> None:
-    """Handle a message that the table has ignored: it may be a request or an acknowledgement."""
+    """Acknowledge another node's join if it asks for that, or record an acknowledgement of this node's join.
+
+    The request is a Stopped and the acknowledgement a Started, at a time when they do not change the table.
+    """
     state, table, fs = s.state, s.state.table, message.fs
     g, echo = state.group(fs), state.local(fs).echo
     if table is None or (g.phase, g.start) != (Phase.START, message.start):

@@ -14,7 +14,11 @@ from protocol.group import Expel, ViewMember
 
 
 def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:
-    """Apply an expulsion at once, like a membership event: it may be for the member whose Statement is missing."""
+    """Remove an expelled daemon from the view, and begin a new state exchange. If it is this one, reset or exit.
+
+    Unlike most messages, an Expel also counts during a state exchange: it may name the member that the exchange waits
+    for.
+    """
     view = s.state.view
     if view is None or message.view != view or message.member not in view.members or sender not in view.members:
         return
@@ -38,7 +42,7 @@ def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:
 
 
 def _established(state: State, member: ViewMember) -> bool:
-    """Whether a member was in the last complete change, or has sent a table in this view."""
+    """Whether a daemon is no newcomer: it took part in the last state exchange, or has sent a table in this one."""
     present, statement = state.present.get(member.node), state.channel.statements.get(member)
     return (present is not None and present.member == member) or (statement is not None and statement.table is not None)
 

@@ -62,7 +62,10 @@ def _life_of(state: State, fs: str, number: int) -> Life | None:
 
 
 def ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
-    """Request the call for each of these nodes, or for the region itself (number 0), unless it is in progress."""
+    """Request a kernel call for each of these nodeids, or for the region itself if none is given.
+
+    Nothing is requested that is already in progress, or while the retry of a refused call is not due yet.
+    """
     local = s.state.local(fs)
     asked = [n for n in numbers or (0,) if (call.name, n) not in local.calls]
     if not asked or (local.retry_at is not None and local.retry_at > s.now):
@@ -73,7 +76,7 @@ def ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
 
 
 def take_down(s: Step, fs: str) -> None:
-    """Remove the links and the region in one batch. If a link cannot be removed, the region stays too."""
+    """Remove a filesystem's member entries from the kernel, and then its region. If an entry stays, the region does."""
     local = s.state.local(fs)
     if local.links:
         ask_kernel(s, fs, KernelCall.UNLINK, *sorted(local.links))

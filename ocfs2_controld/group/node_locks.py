@@ -1,8 +1,9 @@
-"""Requests, holds and releases node-entry locks: this daemon's side of the ordering protocol. Pure.
+"""Requests node-entry locks from o2cb_controld, holds them, and releases them. Pure.
 
-A link is made only under a lock that was granted for exactly this identity of the node, and the lock is kept until the
-last link to the node is gone. Links found after a restart need no lock, because o2cb_controld lists the links before
-each change.
+While this daemon holds the lock on a node, o2cb_controld does not change or remove that node's entry in configfs. A
+node is added to a mount group in the kernel (linked) only under a lock for exactly its id, address and port, and the
+lock is kept until no group lists the node. Links that are found after a restart need no lock, because o2cb_controld
+looks for links before each change.
 """
 
 from errno import EINVAL
@@ -23,13 +24,13 @@ from protocol.ordering import Cancel, Lock, Locked, LockIn, Queued, Refused, Unl
 
 
 def _set_locks(s: Step, locks: Locks) -> None:
-    """Store the new lock state, and mark each group that needs locks to be settled."""
+    """Store the new state of the node-entry locks, and have each group that needs one looked at again in this step."""
     s.state.locks = locks
     s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
 
 
 def connected(s: Step) -> None:
-    """Handle a new connection. The locks that are still needed are requested at the end of the step."""
+    """Handle a new connection to o2cb_controld. The locks that are needed are requested at the end of the step."""
     _set_locks(s, replace(s.state.locks, connected=True, why="", pending=EMPTY, queued=EMPTY, refused=EMPTY))
     s.state.driver.ordering_reset(s)
     s.needs_changed = True
@@ -46,7 +47,7 @@ def _wanted(s: Step) -> dict[tuple[int, str, int], NodeIdentity]:
 
 
 def linked(s: Step, number: int) -> bool:
-    """Whether any filesystem links this node."""
+    """Whether this node's kernel lists that node as a member of any mount group."""
     return any(number in local.links for local in s.state.locals.values())
 
 
@@ -90,7 +91,10 @@ def _violation(s: Step, cause: str) -> None:
 
 
 def _granted(s: Step, request: int, descriptor: bool) -> None:
-    """Match a grant by its request id: if A asks, cancels and asks again, the first answer must not count."""
+    """Keep a node-entry lock that o2cb_controld has granted, or drop it if it is no longer wanted.
+
+    A grant is matched by its request id: if this daemon asks, cancels and asks again, the first answer must not count.
+    """
     locks = s.state.locks
     identity = locks.pending.get(request)
     if not descriptor:
@@ -115,10 +119,10 @@ def _answered(locks: Locks, request: int, identity: NodeIdentity) -> Locks:
 
 
 def _why_not_encodable(identity: NodeIdentity, state: State) -> str:
-    """Return why this identity cannot be encoded in a LOCK, or an empty string. o2cb_controld would refuse it anyway.
+    """Return why a node's name or address does not fit into a request for its node-entry lock; empty if it fits.
 
-    B has a name of 65 bytes and asks to join. Trying to send that LOCK would crash the daemon of every member, each of
-    which has mounts.
+    o2cb_controld would refuse such a node anyway, but the request must not even be tried. B has a name of 65 bytes and
+    asks to join. The error from encoding it would crash the daemon of every member, each of which has mounts.
     """
     try:
         encode(Lock(0, identity))
@@ -161,10 +165,11 @@ def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
 
 
 def release_for_new_boots(s: Step, lives: set[Life]) -> None:
-    """Release locks that may be for an earlier boot of these nodes. With fs/dlm a lock is for one boot.
+    """Release the node-entry locks of nodes that have newly appeared, because they may be for an earlier boot.
 
-    A holds B's lock for a join. B dies, returns at the same address, and joins again. With the old lock, A would link
-    the new boot to the old boot's entry. If B was only partitioned and is still linked, the lock stays valid.
+    With fs/dlm each boot of a node needs a new entry. A holds B's lock for a join. B dies, returns at the same address,
+    and joins again. The old lock would keep the old boot's entry in place, and A would use it for the new boot. If B
+    was only partitioned, and A's kernel still lists the same boot as a member, the lock is kept.
     """
     locks, spaces = s.state.locks, s.state.locals.values()
     new = {x.node for x in lives if not any(local.links.get(x.node) == x for local in spaces)}
@@ -178,7 +183,7 @@ def release_for_new_boots(s: Step, lives: set[Life]) -> None:
 
 
 def settle(s: Step) -> None:
-    """Request needed locks, cancel unneeded requests, and release locks that are neither needed nor linked."""
+    """Request the node-entry locks that are needed, and give up those that no join and no member entry needs."""
     locks, wanted = s.state.locks, _wanted(s)
     for request, identity in locks.pending.items():
         if identity.key not in wanted:

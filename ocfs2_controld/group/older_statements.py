@@ -1,7 +1,8 @@
-"""Makes Statements look as the oldest daemon of a view reads them. Pure.
+"""Removes from Statements what the oldest daemon in the view does not understand. Pure.
 
-All members must compute the same table, and an older daemon skips the fields that it does not know. They are emptied
-here, before the merge, so that the merge asks for the version only where a rule differs.
+All members must compute the same table, and an older daemon skips the fields that it does not know. So newer daemons
+must ignore those fields too. They are emptied here, before the merge, which then has to check the version only where a
+rule itself differs.
 """
 
 from collections.abc import Sequence
@@ -41,7 +42,11 @@ def _known_fields(s: Statement, features: Features) -> Statement:
 
 
 def _as_version_1_0(table: GroupTable) -> GroupTable:
-    """Version 1.0 has no `unstopped`, and knows of a daemon that is down only during a recovery."""
+    """Return a table as version 1.0 of the group protocol reads it.
+
+    That version has no list of members that have yet to stop, and notes a daemon as down only in a group that is in
+    RECOVER.
+    """
     newer = {
         fs: replace(g, away=g.away if g.phase is Phase.RECOVER else (), unstopped=())
         for fs, g in table.groups.items()

@@ -1,7 +1,7 @@
-"""This node's part in each group's phases: joins, STOPs, STARTs, leaves, and the member links in the kernel. Pure.
+"""This node's part in each group's phases: joins, STOPs, STARTs, leaves, and the member entries in the kernel. Pure.
 
-The work is recomputed after each step from the table and the kernel's state. So an interruption loses nothing, and
-nothing has to be undone: a START that is overtaken continues as another START.
+What is left to do is recomputed after each step from the table and the kernel's state. So an interruption loses
+nothing, and nothing has to be undone: if a node fails during a START, the work simply goes on towards the next START.
 """
 
 from errno import EPERM
@@ -29,7 +29,7 @@ MAX_ERRNO = 4095
 _MAX_NAME = 40
 """Characters of a node's name in a refusal. A STATUS holds about 240 bytes, and the reason follows the names."""
 _MEMBERLESS = (Usage.IDLE, Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
-"""Usages in which no client or mount depends on the region, so it can be removed once we are not a member."""
+"""The states of a filesystem in which no mount or client needs its region, which is removed once we are no member."""
 
 
 def settle(s: Step, fs: str) -> None:
@@ -64,9 +64,9 @@ def _forget_idle(s: Step, fs: str) -> None:
 
 
 def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Take over, unchanged, a group that kept running while this daemon was down.
+    """Take over a group that kept running in the kernel while this node's daemon was down, without a STOP and START.
 
-    The kernel must list the members of the last START. Otherwise the group is stopped, and this node announces that.
+    The kernel must list the same members as the table. Otherwise the group is stopped here, and all members restart it.
     """
     state = s.state
     if (
@@ -89,7 +89,7 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Report a finished join to the waiting mount, or complete a withdrawal."""
+    """Tell the waiting mount that this node's join has finished, or that its cancellation has taken effect."""
     if local.usage not in (Usage.JOINING, Usage.WITHDRAWING):
         return
     state, me = s.state, s.state.me
@@ -108,7 +108,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _tear_down(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Remove links and region once this node is not a member and nothing depends on them. This completes a leave."""
+    """Remove a group from the kernel once this node is not a member and no mount needs it. This completes a leave."""
     me = s.state.me
     if local.usage not in _MEMBERLESS or me in g.members:
         return
@@ -123,7 +123,7 @@ def _tear_down(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Send the Join, Withdraw or Leave that the local usage calls for."""
+    """Ask to join a group, cancel that request, or leave, if the table differs from what this node's clients want."""
     if local.usage not in _MEMBERLESS:
         return
     state, me = s.state, s.state.me
@@ -151,7 +151,7 @@ def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Send the answer that the current phase requires from this node."""
+    """Do this node's part in the group's current phase (take locks, stop or start), and confirm it to the others."""
     state, me = s.state, s.state.me
     if me in g.answers or me not in (*g.members, g.joiner):
         return
@@ -183,13 +183,16 @@ def _may_start(state: State, g: Group) -> bool:
 
 
 def _identities(state: State, lives: tuple[Life, ...]) -> frozenset[NodeIdentity]:
-    """Return the identities of those boots that may be locked and linked now."""
+    """Return the id, address and port of those of these boots that may be added to a group in the kernel now."""
     here = (p for x in lives if (p := state.present.get(x.node)) is not None and p.life == x)
     return frozenset(p.identity for p in here if not state.driver.link_blocked_by(state, p.life))
 
 
 def _lock_needs(state: State, g: Group) -> frozenset[NodeIdentity]:
-    """Return the identities to lock for a join: a member locks the joiner, and the joiner itself and all members."""
+    """Return the nodes whose node-entry lock this node needs for the group's current join.
+
+    A member needs that of the joiner. The joiner needs its own, and those of all members.
+    """
     if g.joiner is None:
         return frozenset()
     if g.joiner == state.me:
@@ -223,10 +226,11 @@ def _may_link(state: State, life: Life) -> bool:
 
 
 def _start(s: Step, fs: str, g: Group) -> None:
-    """Make a START: remove stale links (by boot, not by name), then create the region, then link new members.
+    """Bring the kernel's list of members up to date, and then start the group. This takes several steps of the daemon.
 
-    B dies, returns at the same address, and joins before A has started without its previous boot. The old link is still
-    removed, and a new one is made for the new boot.
+    Former members are removed first, then the region is created if it is missing, and then new members are added.
+    Members are compared by boot: B dies, returns at the same address, and joins before A has started without it. The
+    entry for B's old boot is still removed, and a new one is made.
     """
     state, local = s.state, s.state.local(fs)
     if not state.driver.may_start(s, fs, g):
@@ -260,7 +264,10 @@ def _report_slow_call(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Time the members that could answer and do not, and expel them after the grace time."""
+    """Expel the members that have not confirmed a STOP or START within the grace time.
+
+    That time runs only while nothing else, such as a fence or quorum, holds the group up.
+    """
     state, me = s.state, s.state.me
     if me not in g.members or fs not in state.locals:
         return
@@ -307,7 +314,7 @@ def _update_needed_locks(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def handle_refusal(s: Step, message: Refuse) -> None:
-    """Fail the local mount with the reason, if this node is the joiner that a member cannot link."""
+    """Fail the local mount with the reason, if a member has refused this node's join."""
     if message.joiner == s.state.me:
         # A peer may send any value. Do not pass one that a STATUS cannot carry on to our client (invariant 13).
         code = message.errno if 0 < message.errno <= MAX_ERRNO else EPERM

@@ -14,7 +14,10 @@ from protocol.frozen import replace
 
 
 def stop_without_quorum(s: Step) -> None:
-    """Stop the groups that may not run, if quorum is known to be lost."""
+    """Stop all groups if quorum is lost.
+
+    If only the votes of cleanly stopped nodes are missing, stop only the groups that have an absent member.
+    """
     state = s.state
     if state.engine.quorate or state.engine.ring is None:
         return
@@ -27,7 +30,11 @@ def stop_without_quorum(s: Step) -> None:
 
 
 def reset_without_key(s: Step) -> None:
-    """Time the loss of quorum, and reset a node that may be writing although it was fenced."""
+    """Reset this node if it has a mount, and has lost both its reservation key and, for too long, its quorum.
+
+    It may have been fenced and recovered, and storage that has forgotten its reservations would let it write again
+    (`keyless_deadline` in fence/storage.py). This also records when quorum was lost.
+    """
     state, since = s.state, s.state.fencing.without_quorum_since
     safe = state.engine.quorate or bool(excused_by(state))
     if safe != (since is None):

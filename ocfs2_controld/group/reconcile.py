@@ -55,9 +55,9 @@ class Outcome:
     """The result of a completed state exchange.
 
     Attributes:
-        change: its name, a hash over the nonces.
+        change: an id for this membership change, computed from the Statements. Later messages carry it.
         table: the new table, the same on all members.
-        stale: boots whose claim is stale, because others have recovered them.
+        stale: the boots that report a mount although others have recovered them. They have to reset.
         minor: the minor version of the group protocol that all members support.
     """
 
@@ -76,7 +76,7 @@ class _Exchange:
         returned: the senders that still have a mount although they were fenced.
         current: the Statements of the other senders. Only their tables count.
         tables: those of `current` that have a table, each with that table.
-        distinct: the same, with each table only once.
+        distinct: the same as `tables`, but a table that several have sent is listed only once.
     """
 
     statements: Sequence[Statement]
@@ -88,7 +88,11 @@ class _Exchange:
 
 @frozen
 class _Absent:
-    """The absent nodes that may be writing. `unseen` goes into the new table; Facts describes the other fields."""
+    """The absent boots that may be writing.
+
+    `unseen` has those that any future first mount must wait for, and goes into the new table. `doubted` has those that
+    existing groups must wait for, and `before_first_mount` those that a first mount in progress must wait for.
+    """
 
     evidence: Evidence
     unseen: set[Life]
@@ -97,7 +101,7 @@ class _Absent:
 
 
 def name_of(statements: Iterable[Statement]) -> str:
-    """Return the name of the change that these Statements form: 16 hexadecimal digits."""
+    """Return the id of the membership change that these Statements complete: 16 hexadecimal digits."""
     text = "\n".join(f"{s.life.node} {s.nonce}" for s in sorted(statements, key=lambda s: s.life))
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
@@ -109,10 +113,11 @@ def _newest(s: Statement) -> StartName:
 
 
 def _rank(s: Statement, table: GroupTable, fs: str) -> StartName:
-    """Return how recent a Statement's information about one group is.
+    """Return how recent a Statement's information about one group is, as the id of a START. The most recent one wins.
 
-    A table without the group is as recent as its newest START of any group: it has either dropped the group after its
-    last START, or never heard of one that was made later.
+    That is the group's newest START that the sender knows of. If its table lacks the group, the table's newest START of
+    any group is used. If that is later than the others' last START of this group, the sender has seen the group end. If
+    it is earlier, the sender has missed that START.
     """
     group = table.groups.get(fs)
     claim = s.claims.get(fs)
@@ -121,12 +126,12 @@ def _rank(s: Statement, table: GroupTable, fs: str) -> StartName:
 
 
 def _involvement(s: Statement, fs: str) -> int:
-    """Rank the sender's own part in the group. Among equally recent tables, that of a member wins.
+    """Break a tie between equally recent tables: 2 if the sender runs the group, 1 if it has it stopped, else 0.
 
-    B and C have F mounted. A has not, is partitioned, and considers both lost. B and C have lost no member and keep
-    running. When the network heals, A's table is as recent as theirs. If it won, B would restart F while C still runs
-    it. And if C has died meanwhile, so that B is stopped, B knows who was lost, whereas A would fence every node that
-    it did not see.
+    A member knows more than a bystander. B and C have F mounted. A has not, is partitioned, and considers both lost. B
+    and C have lost no member and keep running. When the network heals, A's table is as recent as theirs. If it won, B
+    would restart F while C still runs it. And if C has died meanwhile, so that B is stopped, B knows who was lost,
+    whereas A would fence every node that it did not see.
     """
     claim = s.claims.get(fs)
     return 0 if claim is None else 2 if claim.running else 1
@@ -146,11 +151,11 @@ def _claims(statements: Iterable[Statement]) -> dict[str, dict[Life, Claim]]:
 
 
 def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tuple[Statement, GroupTable]]:
-    """Keep one Statement per distinct table, that of the lowest node. After a failure nearly all send the same table.
+    """Keep only the lowest node's Statement among those that carry the same table. This only saves time in the merge.
 
-    This cannot change which table wins. For a group that its sender has not mounted, a Statement counts only by its
-    table, and those of the nodes that have mounted it are considered in any case. If the lowest node has
-    mounted it, that only makes its Statement rank higher.
+    After a failure nearly all nodes send the same table. Dropping the copies cannot change which table wins for a
+    group. The Statements of nodes that have the group mounted are always compared as well. Any other Statement is
+    ranked only by its table and its nodeid, so it cannot beat that of the lowest node with the same table.
     """
     return list({id(t): (s, t) for s, t in reversed(tables)}.values())
 
@@ -171,7 +176,10 @@ def _evidence(exchange: _Exchange, features: Features, rules: Rules) -> Evidence
 
 
 def _unseen(evidence: Evidence) -> set[Life]:
-    """Return the boots of absent nodes that have to be fenced before a first mount. `_owed` adds further ones."""
+    """Return the boots of absent nodes that have to be fenced before a first mount, because they may have mounted.
+
+    Boots that are known to have failed with a mount are added later, by `_owed`.
+    """
     candidates = _unknown(evidence.absent)
     if not evidence.features.inheritance:  # such a version treats an owed boot in a newer table like an unknown one
         candidates.update(x for s in evidence.newest if s.table for x in s.table.unseen)
@@ -181,10 +189,11 @@ def _unseen(evidence: Evidence) -> set[Life]:
 def _doubts(
     statements: Sequence[Statement], unseen: set[Life], before: GroupTable, evidence: Evidence
 ) -> tuple[set[Life], set[Life]]:
-    """Return the absent nodes that existing groups wait for, and those that a first mount in progress waits for.
+    """Return two sets of unseen boots: those that existing groups must wait for, and those for a first mount under way.
 
-    Usually a group waits only for the nodes that have become unseen in this change. But if a member may have missed a
-    quorate partition, a node that was unseen before may have joined the group since, so all of them count again.
+    Usually an existing group waits only for the nodes that have become unseen in this membership change, since it has
+    dealt with the earlier ones. But if a member may have missed a quorate partition, a node that was unseen before may
+    have joined the group in that partition. Then the group waits for all unseen nodes again.
     """
     unseen = {x for x in unseen if may_be_writing(x, evidence, members=())}
     if not evidence.features.members_know_writers:
@@ -208,10 +217,12 @@ def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
 
 
 def _begun(view: View, statements: Sequence[Statement]) -> FrozenMap[Life, ViewMember]:
-    """Return the fences in progress on any side, each with the lowest daemon that began it and is in the view.
+    """Return the fences that were in progress in any partition, each with the daemon that is running it.
 
-    A fence is left out if its target reports that it has its reservation key and the fencer has none. The disk refuses
-    such a fence.
+    That is the lowest daemon in the view that has begun it, or NOBODY if none of them is in the view.
+
+    One kind of fence is left out, so that its target need not reset: the target reports that its own reservation key is
+    on the disks, and that the fencer's key is gone. The disks refuse a fence from a node without a key.
     """
     by: dict[Life, set[ViewMember]] = {}
     keyless = {s.life.node: s.keyless for s in statements}
@@ -236,8 +247,8 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     Args:
         view: the view that all Statements refer to.
         statements: one from each member of the view.
-        rules: the driver's.
-        alone: only for a view of one member.
+        rules: the properties of the kernel driver that the merge depends on.
+        alone: what this daemon knows besides its Statement; only if it is the only member of the view.
 
     Returns:
         The same on every node, whatever the order of the statements.
@@ -263,7 +274,10 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
 
 
 def _read(statements: Sequence[Statement], minor: int) -> _Exchange:
-    """Read the Statements as the oldest daemon does, and set aside those of nodes that were fenced."""
+    """Prepare the Statements for the merge.
+
+    Fields that the oldest daemon does not know are emptied, and the tables of nodes that were fenced are set aside.
+    """
     statements = as_version(sorted(statements, key=lambda s: s.life), minor)
     returned = returned_after_fence(statements, features_of(minor))
     current = [s for s in statements if s.life not in returned] or statements
@@ -281,7 +295,10 @@ def _who_is_absent(exchange: _Exchange, features: Features, rules: Rules) -> _Ab
 
 
 def _who_is_fenced(exchange: _Exchange, absent: _Absent, begun: Iterable[Life], rules: Rules) -> Facts:
-    """Merge the fences that the members know of, except those of unseen nodes that may have booted again since."""
+    """Collect the facts for the rest of the merge, above all which boots any member knows to be fenced.
+
+    An earlier fence of an unseen node no longer counts if that node may have booted and mounted since.
+    """
     fenced = {x for _, t in exchange.distinct for x in t.fenced}
     fenced.update(x for s in exchange.current for x in s.inheritance.fenced)
     return Facts(
@@ -300,7 +317,10 @@ def _who_is_fenced(exchange: _Exchange, absent: _Absent, begun: Iterable[Life], 
 
 
 def _which_tables_win(exchange: _Exchange, known: Facts) -> dict[str, tuple[Statement, Group]]:
-    """Return for each group the Statement that knows its newest START, and its entry there; nothing without tables."""
+    """Return for each group the Statement with the most recent information about it, and its entry for that group.
+
+    The result is empty if no daemon has a table, because all have just started.
+    """
     with_table = {s.life: (s, t) for s, t in exchange.tables}
     names = {*known.claims, *(fs for _, t in exchange.distinct for fs in t.groups)} if with_table else ()
     winners = {}
@@ -320,7 +340,10 @@ def _rebooted(entries: Iterable[Group], known: Facts) -> set[Life]:
 def _what_groups_become(
     winners: Mapping[str, tuple[Statement, Group]], known: Facts, alone: Alone, named: StartName, ring: Ring
 ) -> tuple[dict[str, Group], set[Life], StartName]:
-    """Return the groups, the boots that have to reset, and the newest name of a START. `named` was the newest."""
+    """Decide each group's members and phase. Return the groups, the boots that must reset, and the last START id used.
+
+    Each group that has to start again gets a new START id. They follow `named`, which is the last one used so far.
+    """
     groups, stale = {}, set[Life]()
     for fs in sorted({*winners, *known.claims}):
         if fs in winners:

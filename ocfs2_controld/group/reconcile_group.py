@@ -26,10 +26,11 @@ class Facts:
         fenced: the boots that are known to have ended.
         begun: the boots that are being fenced, and those that have returned with a mount after their fence.
         doubted: the absent boots that may have joined an existing group without the members' knowledge.
-        before_first_mount: those that a first mount has to wait for, if it is already in progress.
-        away: the nodes whose daemon is down, according to the Statement that has won for this group.
-        features: of the oldest daemon in the view.
-        rules: the driver's.
+        before_first_mount: the absent boots that a first mount has to wait for, if it is already in progress.
+        away: the nodes whose daemon is down, according to the Statement with the most recent information about this
+            group.
+        features: those of the group protocol that the oldest daemon in the view supports.
+        rules: the properties of the kernel driver.
         evidence: what is known of the absent nodes.
     """
 
@@ -46,16 +47,22 @@ class Facts:
     evidence: Evidence
 
     def doubted_despite(self, members: Sequence[Statement]) -> set[Life]:
-        """Return those of the absent boots in `doubted` that this volume has to wait for.
+        """Return the absent boots that may have joined this volume unnoticed, and that it must therefore wait for.
+
+        These are the boots in `doubted`, unless the presence of `members` rules such a join out. It usually does,
+        because a joiner would have had to fence those members first.
 
         Args:
-            members: those of its members that know of every join, from their table or their kernel. Usually nobody
-                can have joined without first fencing them, so their presence spares these fences.
+            members: the Statements of the volume's members that would have heard of every join; may be empty.
         """
         return {x for x in self.doubted if may_be_writing(x, self.evidence, members)}
 
     def runs(self, life: Life, fs: str) -> bool:
-        """Whether a node's kernel may be running the group. A restarted daemon has not stopped it yet."""
+        """Whether a node's kernel may be running the group.
+
+        That is assumed of a node whose daemon has just restarted, because the group keeps running while its daemon is
+        down.
+        """
         statement = self.statements.get(life)
         if statement is None or fs not in statement.claims:
             return False
@@ -77,10 +84,13 @@ class Facts:
         return same_id and any(x.name == now.name for x in records)
 
     def linked_by(self, claimants: Iterable[Life], fs: str) -> set[Life]:
-        """Return the absent boots that these nodes' kernels list as members, after their daemons have restarted.
+        """Return the absent boots that must count as lost because these nodes' kernels still list them as members.
 
-        C is cut off and removed from the nodelist, and the daemons of A and B restart. Only their kernels know of C. A
-        node that is still in the ring gets the delays of an unseen node: its daemon is probably restarting as well.
+        This matters after daemons have restarted and lost their tables. C is cut off and removed from the nodelist, and
+        the daemons of A and B restart. Only their kernels still know that C had the volume mounted.
+
+        A listed node that is still in corosync is returned only as an unknown boot. Its fence is then delayed like that
+        of an unseen node, which is wanted, because its daemon is probably restarting as well.
         """
         found: set[Life] = set()
         for claimant in claimants:
@@ -143,11 +153,11 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
 
 
 def _knows_its_members(g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: Facts) -> bool:
-    """Whether the group's list of members is complete, because one of them has made its newest START.
+    """Whether the group's list of members is known to be complete, because a present member has made its newest START.
 
-    An unseen node is then no member, even if the group waits for it. B has F mounted, and is cut off. A has never seen
-    it, fences it off the storage, and mounts. Later A loses and regains quorum, so F waits for B as an unseen node
-    again. When B returns, its mount is stale all the same.
+    If so, an unseen node that returns with a mount has been recovered and must reset, even if the group is waiting for
+    it. B has F mounted, and is cut off. A has never seen B, fences it off the storage, and mounts. Later A loses and
+    regains quorum, so B counts as unseen again, and F waits for it. When B returns, its mount is stale all the same.
     """
     made_here = any(x in claims and claims[x].started >= g.made for x in members)
     return known.features.starts_exclude_unseen and g.made != NO_START and made_here
@@ -179,10 +189,11 @@ def _stale_claims(
 
 
 def _still_writing(g: Group, stale: Sequence[Life], known: Facts) -> set[Life]:
-    """Return the boots that must reset, and that the group was waiting for as unseen. It now waits for these boots.
+    """Return the boots that must reset, and that the group has to treat as lost until they have done so.
 
-    F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen node. A returns
-    and must reset. Until then it still writes, so B must not start without it.
+    These are the nodes that it was waiting for as unseen, and that have now returned with a stale mount. F runs on A
+    and B. A is partitioned. B's daemon is restarted, and begins to fence A as an unseen node. A returns, and must reset
+    because its fence has begun. Until it does, it still writes, so B must not start F yet.
     """
     if not known.features.unseen_members:
         return set()
@@ -201,12 +212,12 @@ def _runs_on(g: Group, after: Group, known: Facts) -> bool:
 
 
 def _stopping(g: Group, after: Group, fs: str, known: Facts) -> Group:
-    """Return a group in RECOVER, listing the members that are still running and must send Stopped before its START.
+    """Return a recovering group with the list of its members that are still running. Its START waits until they stop.
 
-    F runs on A and B. D, which is in no group, leaves the CPG group, and C's join is undone. Nobody was lost, so A and
-    B have not stopped. Or: C was lost and is fenced. A and B have started without it, but have not received each
-    other's Started when C returns with a new boot. A would start again while B, which processes all this later, is
-    still running (invariant 6).
+    Members stop by themselves when one of them fails, but a group can also need a new START without that. F runs on A
+    and B, and C is joining. A membership change cancels C's join, and since nobody was lost, A and B have not stopped.
+    Or a member has already made the previous START when the next change comes. Without this list, A could start again
+    while B is still running (invariant 6).
     """
     runs = tuple(x for x in after.members if known.runs(x, fs))
     if known.features.runs_without_daemon:
@@ -217,7 +228,10 @@ def _stopping(g: Group, after: Group, fs: str, known: Facts) -> Group:
 
 
 def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[Group, tuple[Life, ...]]:
-    """Return the group after the change, and the boots that must reset. If it needs a START, that is called `name`."""
+    """Return one group's members and phase after a membership change, and the boots that must reset.
+
+    `g` is the group's entry in the most recent table. If the group has to start again, that START gets the id `name`.
+    """
     claims = known.claims.get(fs, {})
     members, lost, away = _classify_members(g, fs, known)
     out, unseen = _stale_claims(g, claims, members, known)
@@ -278,11 +292,14 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
 
 
 def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
-    """Return the entry to assume for a group that a node has mounted, and that the winning table does not contain.
+    """Return the entry to assume for a group that some node has mounted, but that the most recent table lacks.
 
-    If that table lists the node as unseen, the group is taken to have waited for it. Only A has F mounted. Both daemons
-    are updated at once, and B's is back first: its table has no F, and lists A as unseen. Nobody has recovered A, so A
-    continues. Older releases reset it, unless the driver is dlm.
+    Normally that is an empty group, which means that the node was recovered and must reset. But if the table lists the
+    node as unseen, nobody has recovered it. The entry is then a group that waits for the unseen nodes, so that the node
+    may continue as its member.
+
+    Only A has F mounted. Both daemons are updated at once, and B's is back first: its table has no F, and lists A as
+    unseen. A continues. Beside older releases it still has to reset, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
     holds = known.rules.keeps_unseen_members or known.features.unseen_members
@@ -290,22 +307,25 @@ def missing_group(table: GroupTable, fs: str, known: Facts) -> Group:
 
 
 def as_member(winner: Statement, g: Group, fs: str) -> tuple[Statement, ...]:
-    """Return the winning Statement if its sender is a member of the group. Another node's table can lack a join."""
+    """Return the Statement with the most recent table, if its sender is a member of the group; otherwise nothing.
+
+    Only a member is sure to have heard of every join, so only its table can show that no absent node has joined.
+    """
     claim = winner.claims.get(fs)
     member = claim is not None and claim.inside is Inside.MEMBER and winner.life in g.members
     return (winner,) if member else ()
 
 
 def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tuple[Group, tuple[Life, ...]]:
-    """Build a group when all daemons have restarted, so that none has a table.
+    """Rebuild a group from what the kernels report, when all daemons have restarted and none has a table.
 
-    The nodes that report a mount are its members. Those that their kernels list have to be fenced if they are absent,
-    and so has every other absent node, since it may be a member too.
+    The nodes that report a mount are its members. An absent node that their kernels list as a member has to be fenced.
+    So has every other absent node, since it may have joined without these kernels' knowledge.
 
-    Those other fences are spared in two cases, provided that the members would know of their own fence. One is `sole`:
-    this node is alone, and its kernel lists no other. The other is that the ring has not changed since a member's last
-    daemon ran. The kernels' lists are then complete, because an entry is removed only after a fence or a leave, and a
-    joiner writes only once every member lists it.
+    That second kind of fence is not needed if the kernels' lists are known to be complete, and the members would know
+    if they had been fenced themselves. The lists are complete in two cases. One is `sole`: this node is alone, and its
+    kernel lists no other. The other is that the ring has not changed since a member's previous daemon ran: a joiner
+    writes only once every member lists it, and is removed from the list only after its fence or its leave.
     """
     claimants = sorted(known.claims.get(fs, ()))
     members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))

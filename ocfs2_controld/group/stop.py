@@ -7,13 +7,13 @@ from ocfs2_controld.core.step import Step
 
 
 def is_running(state: State, fs: str) -> bool:
-    """Whether the group runs. So does a lockspace that was found running and has not been stopped."""
+    """Whether the group is running here. That includes a lockspace that this daemon found running when it started."""
     local = state.local(fs)
     return local.running or (state.driver.rules.stop_freezes and local.found_running)
 
 
 def stop_group(s: Step, fs: str, cause: str) -> None:
-    """STOP at once, whatever else is going on (invariant 6)."""
+    """Stop a mount group on this node at once. Unlike a START, a STOP has no conditions (invariant 6)."""
     runs = is_running(s.state, fs)
     if runs:
         s.state.driver.stop(s, fs)
@@ -48,7 +48,10 @@ def exit_daemon(s: Step, why: str) -> None:
 
 
 def reset_node(s: Step, cause: str) -> None:
-    """Reset this node, or just exit if it has no region. A recovered node would flush stale data (invariant 9)."""
+    """Reset this node, so that it cannot flush stale data after others have recovered it (invariant 9).
+
+    If it has no mount group in its kernel, it has no such data, and only the daemon exits.
+    """
     if s.state.reset is not None:
         return
     s.state.reset = cause

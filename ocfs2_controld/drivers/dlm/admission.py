@@ -1,7 +1,10 @@
-"""MOUNT with the dlm driver: the client waits here, outside the kernel, until its join would succeed. Pure.
+"""Answers a client's mount request with the dlm driver, as soon as the kernel's join would succeed. Pure.
 
-Admission reserves nothing. The actual join and leave are later uevents from the kernel, so MRESULT, UNMOUNT and a
-client's exit do not affect the group.
+mount.ocfs2 asks the daemon before it calls mount(2). It is kept waiting here, for example for quorum or a fence,
+because a join that waits inside the kernel blocks all other joins and leaves on this node.
+
+This *admission* reserves nothing. The actual join and leave are later uevents from the kernel. So the client's report
+of its result, its unmount request and its exit do not affect the mount group.
 """
 
 from errno import EBUSY, EINVAL, ETIMEDOUT
@@ -30,7 +33,7 @@ def handle_request(s: Step, event: MountEvent, fs: str, d: Details) -> None:
 
 
 def settle(s: Step) -> None:
-    """Answer each MOUNT that is admitted, refused or timed out."""
+    """Answer each waiting mount request that may now go ahead, has to be refused, or has timed out."""
     state = s.state
     for connection, mounter in dlm_state(state).mounters.items():
         fs = state.sessions[connection].fs
@@ -59,7 +62,11 @@ def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
 
 
 def _have_unseen_fenced(s: Step, fs: str) -> None:
-    """Get unseen nodes fenced. That takes a group that waits for them, which a withdrawn join leaves behind."""
+    """Trigger startup fencing for a waiting mount request, by asking to join and cancelling that at once.
+
+    Unseen nodes are fenced only when a mount group waits for them, and the mount has not created one yet. The cancelled
+    join leaves such a group in the table.
+    """
     state = s.state
     unseen = state.complete and state.has_quorum and state.join_block is None and state.table and state.table.unseen
     if unseen and state.group(fs).idle and fs not in state.locals and s.send(Join(fs)):

@@ -1,10 +1,11 @@
-"""A node joins a filesystem's lockspace only if the members have no provably other disk under it. Pure.
+"""Refuses a node's join if its volume is provably on other disks than the members', as a snapshot or clone is. Pure.
 
-A has a volume mounted, and B mounts its snapshot. Both have one lockspace, so the size of a file in the copy travels to
-A in a lock's value block, and A writes it to the original.
+A has a volume mounted, and B mounts its snapshot. Both have the same UUID, and so share one lockspace. The size of a
+file in the copy then travels to A in a lock's value block, and A writes it to the original.
 
-The comparison is part of a join's LOCK phase. Each member reads its disks, and sends them with its HaveLock. The joiner
-sends its own HaveLock last, or gives up; nothing has been stopped for it until then. So it inherits that phase's rules:
+The disks are compared in a join's LOCK phase, in which each node consents with the message HaveLock. Each member reads
+the identities of its disks (*backings*), and sends them with that message. The joiner compares them with its own, and
+then consents last or gives up. Nothing has been stopped for it until then. That phase's rules apply:
 
 - Joins take turns. Of two nodes that mount at the same moment, the second finds the first among the members.
 - The phase does not begin while a member's daemon is down, and begins anew when one is restarted.
@@ -29,13 +30,13 @@ from protocol.identity import Life
 
 
 def offered(s: Step, *, reads: bool) -> None:
-    """The plugin has started or failed."""
+    """Note that the plugin that identifies disks has started or failed. Joins compare disks only while it runs."""
     s.dirty.update(dlm_state(s.state).readings)
     update(s.state, reads_backings=reads, readings=EMPTY)
 
 
 def was_read(s: Step, event: BackingsRead) -> None:
-    """Take the plugin's answer, unless it belongs to an earlier join."""
+    """Store the identities of a volume's disks that the plugin has read, unless they were read for an earlier join."""
     readings = dlm_state(s.state).readings
     if (reading := readings.get(event.fs)) is not None and reading.asked_at == event.asked_at:
         update(s.state, readings=readings.put(event.fs, replace(reading, backings=event.backings)))
@@ -43,14 +44,18 @@ def was_read(s: Step, event: BackingsRead) -> None:
 
 
 def member_answered(s: Step, node: int, message: HaveLock) -> None:
-    """Keep what a member has sent for this node's join."""
+    """While this node is joining, store the identities of the disks that a member has sent with its consent."""
     own = dlm_state(s.state)
     if own.reads_backings and own.join is not None and (own.join.fs, s.state.me) == (message.fs, message.joiner):
         update(s.state, join=replace(own.join, backings=own.join.backings.put(node, message.backings)))
 
 
 def lock_answer(s: Step, fs: str, g: Group, joiner: Life) -> HaveLock | None:
-    """Return this node's HaveLock; None while it must wait, and if it has refused its own join."""
+    """Return this node's consent to a join (HaveLock), or None if it does not consent yet.
+
+    A member consents once its disks have been read, and sends their identities along. The joiner waits for all members,
+    and compares. If the disks differ, it fails its own mount and never consents.
+    """
     state, own = s.state, dlm_state(s.state)
     if not own.reads_backings or not g.members:
         return HaveLock(fs, joiner)
@@ -76,7 +81,7 @@ def lock_answer(s: Step, fs: str, g: Group, joiner: Life) -> HaveLock | None:
 
 
 def settle(state: State) -> None:
-    """Drop the readings that no join needs any more. The next one reads afresh, since pvmove changes the disks."""
+    """Forget the disk identities that no join needs any more. Each join reads them anew, as pvmove changes them."""
     readings = dlm_state(state).readings
     if not readings:
         return

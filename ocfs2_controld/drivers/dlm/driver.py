@@ -1,13 +1,13 @@
 """The driver "dlm": a mount group is a lockspace of the kernel's DLM.
 
-How it differs from "links":
+It differs in these ways from the driver "links", which manages the heartbeat regions of OCFS2's own lock manager:
 
-- The kernel announces each join and leave by a uevent (lockspaces.py). A client's MOUNT only asks for admission
-  (admission.py), and programs such as lvmlockd join without asking.
+- The kernel announces each join and leave by a uevent (lockspaces.py). A client's mount request only waits until a join
+  would succeed (admission.py), and programs such as lvmlockd join without asking.
 - STOP and START are calls to the kernel, and a stopped lockspace grants no locks.
 - A failed node's entry is removed before the START, which makes the kernel replay its journal (recovery.py).
 - A leave can need a journal replay too (withdraw.py).
-- A node does not join with another disk than the members have (copies.py).
+- A node does not join if its volume is on other disks than the members' (copies.py).
 - A node joins again only when the kernels have finished removing it (rejoin.py).
 - The lowest node starts a little later than the others (stagger.py).
 """
@@ -62,12 +62,16 @@ class DlmDriver(Driver):
         state.service, state.driver_state = True, DlmState()
 
     def adopt(self, s: Step, found: KernelFound) -> None:
-        """Take over each lockspace."""
+        """Take over each lockspace that is already in the kernel when the daemon starts."""
         for space in found.lockspaces:
             lockspaces.adopt(s, space, found.sources.get(space.name, ("", "")), found.entries)
 
     def handle(self, s: Step, event: Event) -> bool:
-        """Handle uevents, results of kernel calls, port tests, readings of disks and FORGOTTEN."""
+        """Handle the events that only this driver has. Return False for any other.
+
+        These are uevents, the results of kernel calls and of the checks before a join, and o2cb_controld's confirmation
+        that it has removed a failed node's entry.
+        """
         match event:
             case KernelDone():
                 lockspaces.kernel_done(s, event)
@@ -90,7 +94,10 @@ class DlmDriver(Driver):
         return True
 
     def mount_event(self, s: Step, event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
-        """Apply the group's results to the kernel's join or leave. Client requests affect only admission."""
+        """Handle a refused join, a finished leave, or a client's request.
+
+        A client only asks whether it may mount (admission.py). Joins and leaves themselves come from the kernel.
+        """
         if event is MountEvent.REFUSED:
             lockspaces.refuse(s, fs, details.code, details.text)
         elif event is MountEvent.LEFT:
@@ -99,34 +106,37 @@ class DlmDriver(Driver):
             admission.handle_request(s, event, fs, details)
 
     def mount_points_changed(self, s: Step, fs: str, _before: tuple[str, ...], table: MountsRead) -> None:
-        """Record device and label for status, the only use of the mount table."""
+        """Record a volume's device and label for status. This driver uses the mount table for nothing else."""
         local = s.local(fs)
         local.path, local.label = table.sources.get(fs, (local.path, local.label))
 
     def give_up_join_by(self, s: Step, _fs: str, deadline: float) -> None:
-        """Shorten the deadline of the kernel's join. There is only one at a time."""
+        """Bring forward the timeout of the join that the kernel is waiting for. There is only one at a time."""
         if (join := dlm_state(s.state).join) is not None:
             update(s.state, join=replace(join, deadline=min(join.deadline, deadline)))
 
     def ordering_reset(self, s: Step) -> None:
-        """Drop the open FORGETs. Those that are still needed are sent again."""
+        """Forget the unanswered requests to o2cb_controld to remove node entries. Those still needed are sent again."""
         update(s.state, forgetting=frozenset())
 
     def table_replaced(self, s: Step, old: GroupTable) -> None:
-        """Keep the failures that the new table has not heard of."""
+        """Remember the failed members that the new table no longer lists, since their journals still need a replay."""
         recovery.keep_dropped(s, old)
 
     def before_groups(self, s: Step) -> None:
-        """Mark changing lockspaces, which wait for each other, and advance the kernel's join, which waits for them."""
+        """Have every lockspace that is not in RUN looked at again, and advance the join that the kernel waits for.
+
+        One lockspace's recovery can wait for another's, and a join for both, so any step may have unblocked them.
+        """
         recovery.mark_changing(s)
         lockspaces.settle_join(s)
 
     def after_locks(self, s: Step) -> None:
-        """Advance the kernel's join, which may have waited for a leave that has just ended."""
+        """Advance the join that the kernel waits for. It may have been blocked by a leave that has just ended."""
         lockspaces.settle_join(s)
 
     def settle(self, s: Step) -> None:
-        """Answer the MOUNTs that can be answered."""
+        """Answer the waiting mount requests that can be answered now, and forget disk identities that no join needs."""
         admission.settle(s)
         copies.settle(s.state)
 
@@ -144,14 +154,15 @@ class DlmDriver(Driver):
         s.do(CallKernel(Call.STOP, fs))
 
     def prepare(self, s: Step, fs: str, g: Group) -> None:
-        """Unlink fenced nodes and have their entries removed."""
+        """Remove fenced nodes from the stopped lockspace, and ask o2cb_controld to remove their node entries."""
         recovery.prepare(s, fs, g)
 
     def may_start(self, s: Step, fs: str, g: Group) -> bool:
-        """Return False if this node is leaving, or has already made this START.
+        """Whether to make this START in the kernel. Not if this node is leaving, or has already made it once.
 
-        A has made this START, and stopped again because it lost and regained quorum. B is running, so A
-        would start alone. Instead A reports that it has made the START, and then that it is stopped, so all restart.
+        A has made the START, and has stopped again because it lost and regained quorum. B is still running, so
+        repeating the START would restart A alone. Instead A confirms the START, and afterwards reports that it is
+        stopped. All members then stop and start together.
         """
         if not lockspaces.takes_part(s.state, fs):
             return False
@@ -161,15 +172,15 @@ class DlmDriver(Driver):
         return True
 
     def delays_join(self, s: Step, fs: str, g: Group) -> bool:
-        """Return True while the kernel is still removing the joiner."""
+        """Whether to put off a join, because the kernel is still removing that node after its leave or failure."""
         return rejoin.must_wait(s, fs, g)
 
     def lock_answer(self, s: Step, fs: str, g: Group, joiner: Life) -> HaveLock | None:
-        """Return it once the disks have been read, and on the joiner compared."""
+        """Return this node's consent to a join, once the volume's disks have been read and compared (copies.py)."""
         return copies.lock_answer(s, fs, g, joiner)
 
     def lock_answered(self, s: Step, node: int, message: HaveLock) -> None:
-        """Keep the member's disks."""
+        """Store the identities of the disks that a member has sent with its consent to this node's join."""
         copies.member_answered(s, node, message)
 
     def link_blocked_by(self, state: State, life: Life) -> str:
@@ -177,19 +188,19 @@ class DlmDriver(Driver):
         return recovery.blocking_lockspace(state, life)
 
     def start(self, s: Step, fs: str, _g: Group) -> None:
-        """Ask the kernel to start. The group is told when the call has returned."""
+        """Ask the kernel to start the lockspace. The other members are told when that call has returned."""
         lockspaces.start(s, fs)
 
     def leave_message(self, state: State, fs: str) -> Leave:
-        """Return a Leave that says whether it is known to be clean."""
+        """Return this node's Leave message, which says whether the others may skip the replay of its journal."""
         return withdraw.leave_message(state, fs)
 
     def member_left(self, s: Step, node: int, message: Leave | Withdraw) -> None:
-        """Remember whether the leave was clean."""
+        """Remember whether a member has left cleanly, so that its journal needs no replay."""
         withdraw.member_left(s, node, message)
 
     def needs_recovery(self, state: State, fs: str, node: int) -> bool:
-        """Return True unless the node is known to have left cleanly."""
+        """Whether the journal of a node that is being removed needs a replay: yes, unless it has left cleanly."""
         return withdraw.needs_recovery(state, fs, node)
 
     def warnings(self, state: State) -> Iterable[str]:
@@ -201,27 +212,30 @@ class DlmDriver(Driver):
         return (Condition("forgotten", _forget_wait(state, fs)),)
 
     def slow_call(self, state: State) -> str:
-        """Since Linux 6.12 the removal of a node waits until a TCP connect to it has timed out."""
+        """Describe the removal of a node entry that is in progress; empty if there is none.
+
+        It can take minutes: since Linux 6.12 it waits until a pending TCP connect to that node has timed out.
+        """
         pending = dlm_state(state).forgetting
         return f"the removal of {name_of(state, min(life for life, _ in pending))}" if pending else ""
 
     def needs_o2cb(self, state: State, fs: str) -> bool:
-        """Whether admission or the removal of a node entry needs o2cb_controld."""
+        """Whether a waiting mount request, or the removal of a failed node's entry, needs o2cb_controld to run."""
         return any(x.fs == fs for x in self.pending_mounts(state)) or bool(recovery.unforgotten(state, fs))
 
     def pending_mounts(self, state: State) -> Iterator[PendingMount]:
-        """The MOUNTs that wait for admission."""
+        """Yield the clients' mount requests that wait until a join would succeed."""
         for connection, mounter in dlm_state(state).mounters.items():
             session = state.sessions[connection]
             yield PendingMount(session.fs, mounter.label, session.since, mounter.deadline)
 
     def untested_join(self, state: State) -> tuple[str, float] | None:
-        """See lockspaces.untested."""
+        """Return the lockspace and deadline of a join that waits for the test of the DLM's TCP port, or None."""
         join = lockspaces.untested(state)
         return None if join is None else (join.fs, join.deadline)
 
     def unread_backings(self, state: State) -> frozenset[tuple[str, float]]:
-        """See copies.py."""
+        """Return the lockspaces whose disks have yet to be identified for a join, each with the time of the request."""
         readings = dlm_state(state).readings
         return frozenset((fs, each.asked_at) for fs, each in readings.items() if each.backings is None)
 
@@ -234,7 +248,7 @@ DLM = DlmDriver()
 
 
 def _forget_wait(state: State, fs: str) -> Reason | None:
-    """Describe the lost boot's entry that blocks a lockspace's START or a join; None if there is none."""
+    """Return for status why a lockspace's START or join waits for the removal of a failed node's entry, or None."""
     for life in recovery.unforgotten(state, fs):
         what = f"the removal of {name_of(state, life)} from the kernel"
         if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:

@@ -45,7 +45,9 @@ class LockspaceCalls:
         self._pause = pause
 
     def found(self) -> KernelFound:
-        """Return all lockspaces. The local node has no name in the kernel.
+        """Return the lockspaces and node entries that are in the kernel when the daemon starts.
+
+        The kernel stores no node names, so the local node's name is empty in the result.
 
         Raises:
             KernelRefusal: they cannot be read. That must not be treated as having none.
@@ -61,7 +63,11 @@ class LockspaceCalls:
         return KernelFound(EMPTY, local, lockspaces=spaces, entries=frozenset(n.number for n in entries))
 
     def carry_out(self, _cluster: str, calls: Iterable[CallKernel]) -> list[KernelDone]:
-        """Make the calls in order and return their results. A successful STOP or ANSWER has no result."""
+        """Make the calls in order, and return their results.
+
+        A STOP, or the ANSWER to a uevent, is retried until it succeeds. It has a result only if a join has failed
+        instead.
+        """
         done: list[KernelDone] = []
         for call in calls:
             certain = call.call in (Call.STOP, Call.ANSWER)
@@ -78,10 +84,10 @@ class LockspaceCalls:
         return done
 
     def _retry_until_done(self, call: CallKernel) -> KernelRefusal | None:
-        """Retry a STOP or an ANSWER until it succeeds.
+        """Retry a STOP, or the ANSWER to a uevent, until it succeeds.
 
-        The next action tells all nodes that the STOP is done (invariant 19), and a process waits for the ANSWER
-        (invariant 20).
+        Neither may be skipped. The daemon's next action tells all nodes that the STOP is done (invariant 19), and a
+        process waits unkillably in the kernel for the ANSWER (invariant 20).
 
         Returns:
             The refusal, if a join that was to be admitted has failed instead.

@@ -38,7 +38,7 @@ from protocol.ordering import check_lockspace
 MAX_REFUSED: Final = 16
 """Refused joins that status remembers."""
 _PHASES: Final = (Phase.LOCK, Phase.STOP, Phase.START)
-"""Those of a join, in order."""
+"""The phases that a group goes through for a join, in order."""
 
 
 def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> None:
@@ -68,7 +68,10 @@ def _invalid(state: State, fs: str) -> tuple[int, str] | None:
 
 
 def settle_join(s: Step) -> None:
-    """Pass the waiting join to its group once any earlier leave has finished, or refuse it."""
+    """Advance the join that the kernel is waiting for: ask the mount group to admit this node, or fail the join.
+
+    The group is asked only once an earlier leave of the same lockspace has finished, and nothing else blocks joins.
+    """
     state, join = s.state, dlm_state(s.state).join
     if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
         return
@@ -82,24 +85,30 @@ def settle_join(s: Step) -> None:
 
 
 def _inherits_turn(state: State, fs: str) -> bool:
-    """Whether the group is still admitting an earlier join of this node, which may have been for another disk."""
+    """Whether a new join has to wait, because the group is still handling an earlier join of this node.
+
+    The new join must not take the place of that one, whose disks were compared with the members' and may be other
+    disks.
+    """
     g = state.group(fs)
     return dlm_state(state).reads_backings and state.me in (g.joiner, *g.members)
 
 
 def _is_cleared(local: Local) -> bool:
-    """Whether nothing is left of an earlier lockspace of this name.
+    """Whether the daemon has finished cleaning up after an earlier lockspace of this name, so that a join may begin.
 
-    A's START fails, and the removal of its links is put off like any retry. Its program mounts again at once. The new
-    lockspace has no id yet, so it must not inherit the record that its setup is done.
+    A's START fails, and the removal of its member entries waits for the retry delay. The program mounts again at once,
+    and the kernel creates a new lockspace of the same name. If the old record were used for it, the daemon would skip
+    setting the new lockspace's id.
     """
     return local.usage is Usage.IDLE and not local.region and not local.links
 
 
 def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
-    """Begin the time-out anew whenever this join, or one before it in the queue, has finished a phase.
+    """Restart the timeout of this node's join whenever it, or a join ahead of it in the queue, has finished a phase.
 
-    After a power cut all nodes mount at once. The last would otherwise fail although no step before it was stuck.
+    After a power cut all nodes mount at once. The last in the queue would otherwise time out although nothing was
+    stuck.
     """
     g = s.state.group(join.fs)
     order = g.queue if g.joiner is None else (g.joiner, *g.queue)
@@ -115,13 +124,16 @@ def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
 
 
 def untested(state: State) -> WaitingJoin | None:
-    """The join that waits for the test of the DLM's port. With a blocked port it would hang, and freeze all members."""
+    """Return the join that still waits for the test of the DLM's TCP port, or None.
+
+    If a firewall blocks that port, the join would hang in the kernel, and freeze the volume on all members.
+    """
     dlm = dlm_state(state)
     return dlm.join if dlm.tests_port and dlm.join is not None and not dlm.join.tested else None
 
 
 def port_tested(s: Step, result: PortTested) -> None:
-    """Let the waiting join go ahead, or refuse it."""
+    """Handle the result of testing the DLM's TCP port: let the waiting join go ahead, or refuse it."""
     join = untested(s.state)
     if join is None or join.fs != result.fs:
         return
@@ -132,7 +144,11 @@ def port_tested(s: Step, result: PortTested) -> None:
 
 
 def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
-    """Return an errno and message if waiting longer would only hold up this node's other mounts and unmounts."""
+    """Return an errno and a message if the waiting join should fail now; None if it may go on waiting.
+
+    While it waits, the kernel holds up this node's other mounts and unmounts. So it fails at once if it cannot succeed
+    soon.
+    """
     engine = state.engine
     if state.join_block is not None and state.join_block.confirmed:
         return EBUSY, state.join_block.why
@@ -153,7 +169,10 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
 
 
 def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
-    """Fail the join if it is still waiting. It has taken no DLM lock, so the group can be told later."""
+    """Fail the join that the kernel is waiting for, if there still is one for this lockspace.
+
+    The other members need not be asked first, because this node has not taken any DLM lock yet.
+    """
     state, join = s.state, dlm_state(s.state).join
     if join is None or join.fs != fs:
         return
@@ -166,28 +185,37 @@ def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
 
 
 def _engine_advice(state: State) -> str:
-    """The loss of quorum refuses a join before the membership change is complete, which has no remedy of its own."""
+    """Return the remedy for a join that is refused because corosync is down or has no quorum; otherwise empty.
+
+    Such a join can be refused during the state exchange, when the usual reason for a waiting mount names no remedy.
+    """
     return reason.do if (reason := engine_wait(state)) else ""
 
 
 def takes_part(state: State, fs: str) -> bool:
-    """Whether there is a lockspace to start, and no message in flight that takes this node out of its group.
+    """Whether this node still wants the lockspace, and has sent no message to leave it that is yet to be delivered.
 
-    A's join is refused, and its program retries at once. If A used the START of the first attempt for
-    the second, its own Withdraw would then make B start without it.
+    Only then may it make a START. A's join is refused, so A sends Withdraw, and its program retries at once. If A used
+    the first attempt's START for the second, the Withdraw would arrive afterwards, and B would start again without A.
     """
     wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
     return wanted and state.in_flight.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
 
 
 def start(s: Step, fs: str) -> None:
-    """Request the START, now that all members are linked and stopped, unless it awaits a FORGOTTEN or its delay."""
+    """Ask the kernel to start the lockspace, now that all members have stopped and are listed in it.
+
+    The START still waits until the failed nodes' entries are removed (recovery.py), and for a short delay (stagger.py).
+    """
     if not recovery.unforgotten(s.state, fs) and not stagger.must_wait(s, fs, s.state.group(fs)):
         kernel_calls.ask_kernel(s, fs, Call.START)
 
 
 def kernel_done(s: Step, event: KernelDone) -> None:
-    """Handle a call's result. It precedes all other events, so the group is as it was when the call was requested."""
+    """Handle the result of a kernel call for a lockspace.
+
+    Results are handled before any other event, so the group is still as it was when the call was requested.
+    """
     fs = event.fs
     if event.call in (Call.STOP, Call.ANSWER):
         if event.errno:  # a join could not be admitted, and has failed
@@ -211,10 +239,11 @@ def kernel_done(s: Step, event: KernelDone) -> None:
 
 
 def _started(s: Step, fs: str) -> None:
-    """Record a START, and answer a waiting join at once.
+    """Record that the kernel has started the lockspace. If this node was joining, tell the kernel that it has joined.
 
-    From its first START a lockspace has a slot in the members' kernels, so its join cannot be withdrawn. The mount
-    still completes last (invariant 10), because its kernel waits until all members have started.
+    That is done without waiting for the other members, because the join can no longer be cancelled: from its first
+    START, this node has a slot in their kernels. The mount still returns only when all members have started (invariant
+    10), since the kernel's own recovery waits for them.
     """
     kernel_calls.mark_running(s, fs, s.state.group(fs))
     s.local(fs).driver_state = None
@@ -224,7 +253,10 @@ def _started(s: Step, fs: str) -> None:
 
 
 def leave(s: Step, fs: str, *, clean: bool = False) -> None:
-    """Leave a lockspace whose locks are all released. Stopping alone is safe, so it needs no quorum and no corosync."""
+    """Stop a lockspace on this node and leave its group, after the kernel has released all its locks.
+
+    It is safe for a leaving node to stop alone, so this works without quorum and without corosync.
+    """
     stop_group(s, fs, "this node leaves")
     s.local(fs).held = False
     known = SinceStart(left_cleanly=frozenset({s.state.engine.local})) if clean else None
@@ -233,9 +265,10 @@ def leave(s: Step, fs: str, *, clean: bool = False) -> None:
 
 
 def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = None) -> None:
-    """Answer the kernel, always last.
+    """Answer the uevent of a join or leave. This must be the last kernel call for it.
 
-    A STOP after the answer would never return. Until the answer, a successor daemon still finds the event.
+    A STOP after the answer would never return. And if the daemon is killed before the answer, its successor still finds
+    the uevent pending, and can finish the work.
     """
     update(s.state, join=None)
     update(s.state, refused_joins=tuple(x for x in dlm_state(s.state).refused_joins if x.fs != fs))

@@ -1,8 +1,11 @@
 """Holds /dev/dlm-monitor, which tells fs/dlm that a daemon is present, and receives lockspace uevents.
 
-On the last close of the monitor the kernel stops every lockspace. A copy is parked with the service manager, so they
-keep running while this daemon restarts. While any copy is open a lockspace can be created, which needs the local node's
-entry. So the service lock is taken before the monitor, parked with it, and closed after it.
+On the last close of that device the kernel stops every lockspace. So a copy of the descriptor is *parked* in systemd's
+file descriptor store, and the lockspaces keep running while this daemon restarts.
+
+While any copy is open, a program can create a lockspace, which needs the local node's entry in configfs. The service
+lock keeps o2cb_controld from removing that entry. It is therefore taken before the device is opened, parked with it,
+and closed after it.
 """
 
 import asyncio

@@ -19,7 +19,7 @@ from ocfs2_controld.drivers.dlm.monitor import Monitor
 
 
 class DlmPort(DriverPort):
-    """The kernel's DLM.
+    """The dlm driver's access to the kernel: configfs, sysfs, uevents and /dev/dlm-monitor.
 
     Args:
         kernel: what resets this node.
@@ -46,7 +46,7 @@ class DlmPort(DriverPort):
         await self._monitor.open(wake)
 
     def poll(self) -> Iterable[Event]:
-        """The join or leave that waits for an answer, and any change in the members that the kernel is removing."""
+        """Return the join or leave that the kernel waits for, and any change in the nodes that it is still removing."""
         before, self._removing = self._removing, self._lockspaces.removing()
         waits = self._monitor.poll()
         return waits if before == self._removing else [KernelRemoving(self._removing), *waits]
@@ -56,9 +56,9 @@ class DlmPort(DriverPort):
         await self._monitor.close(for_good=for_good)
 
     def found(self) -> KernelFound:
-        """All lockspaces."""
+        """Return the lockspaces and node entries that are in the kernel when the daemon starts."""
         return self._calls.found()
 
     def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
-        """Write to configfs and sysfs."""
+        """Make these calls to configfs and sysfs in order, and return their results."""
         return self._calls.carry_out(cluster, calls)

@@ -1,12 +1,15 @@
-"""The START condition *forgotten* (lost nodes' entries are removed), and who may be linked meanwhile. Pure.
+"""Has a failed node's entry removed from configfs before its lockspaces start again. Pure.
 
 The kernel replays a lost member's journal only if that node's entry is gone, or was recreated, when the lockspace
-starts. Otherwise files that the node had fsynced are silently missing. Hence, on each survivor:
+starts. Otherwise files that the node had fsynced are silently missing. The entries belong to o2cb_controld, which
+removes one on the request FORGET, and answers FORGOTTEN. Hence, on each survivor:
 
     STOP -> fence -> unlink in every lockspace -> FORGET -> o2cb_controld removes the entry -> FORGOTTEN -> START
 
-The entries to remove follow from the group's table, not from the links: A unlinks B, and A's daemon is
-killed. Its successor finds no link, but the old entry still exists.
+Until then, the node's next boot is added to no lockspace, because that would keep the old entry in use.
+
+The entries to remove are taken from the table, not from the kernel's member lists. A removes B from a lockspace, and
+A's daemon is killed. Its successor no longer finds B there, but B's old entry still exists.
 """
 
 from libo2cb.events import Event, log
@@ -26,10 +29,11 @@ from protocol.ordering import Forget, Forgotten
 
 
 def lives_to_forget(state: State, fs: str) -> list[Life]:
-    """Return the boots whose entries this lockspace's recovery needs removed, until it is over.
+    """Return the failed boots whose node entries must be removed for this lockspace's current recovery.
 
-    F runs on A and B. B dies, A's daemon is killed, and B is back first, so no table records the
-    loss. So if a lockspace is found in need of recovery, the entry of every possible former member is removed.
+    Usually these are its lost members. But a restarted daemon may not know who those are. F runs on A and B. B dies,
+    A's daemon is killed, and B has rebooted before that daemon is back, so no table records the loss. If a new daemon
+    finds a lockspace in need of recovery, it therefore removes the entry of every node that may have been a member.
     """
     local, g = state.local(fs), state.group(fs)
     if local.usage is not Usage.USED or g.phase is not Phase.RECOVER:
@@ -47,10 +51,11 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
 
 
 def keep_dropped(s: Step, old: GroupTable) -> None:
-    """Remember the failed members that the old table knew, and the new one does not.
+    """After a merge of tables, remember the failed members that the old table listed and the new one does not.
 
-    F runs on A and B. B dies while A is partitioned. C, whose new daemon has never heard of F, starts another volume,
-    so its table wins the merge. That lists B as unseen at most, but A's kernel still has to replay B's journal.
+    This node's kernel still has to replay their journals. F runs on A and B. B dies while A is partitioned. C, whose
+    new daemon has never heard of F, starts another volume, so its table is the newest and wins the merge. That table
+    lists B as unseen at most, and not as a lost member of F.
     """
     state = s.state
     present = {each.life for each in state.present.values()}.difference(old.fenced)
@@ -72,17 +77,18 @@ def _co_member(state: State, node: int) -> Life | None:
 
 
 def unforgotten(state: State, fs: str) -> list[Life]:
-    """Return those of `lives_to_forget` for which the next START still waits."""
+    """Return the failed boots whose node entries have yet to be removed before this lockspace may start."""
     local = state.local(fs)
     made = local.started == state.group(fs).start
     return [] if made else [x for x in lives_to_forget(state, fs) if x not in since_start(local).forgotten]
 
 
 def blocking_lockspace(state: State, life: Life) -> str:
-    """Return the lockspace that keeps this boot from being locked or linked yet; empty if none.
+    """Return a lockspace that must finish with a node's previous boot before this boot may join any; empty if none.
 
-    B dies in F, returns, and wants to join G. A's lock for that join would keep B's old entry from being removed, and F
-    from starting. And if B had left F before it died but is still linked there, G would get the old boot's entry.
+    The kernel has one entry per node, which all lockspaces share. B dies in F, reboots, and wants to join G. The
+    node-entry lock for that join would keep B's old entry from being removed, and so F from starting. And if B had left
+    F before it died, but F's kernel still lists it, G would be given the old boot's entry.
     """
     node = life.node
     if asking := min((fs for x, fs in dlm_state(state).forgetting if x.node == node), default=""):
@@ -96,7 +102,10 @@ def blocking_lockspace(state: State, life: Life) -> str:
 
 
 def mark_changing(s: Step) -> None:
-    """Mark every lockspace that is not in RUN to be settled, because lockspaces wait for each other."""
+    """Have every lockspace that is not in RUN looked at again in this step.
+
+    Its recovery may be waiting for another lockspace to release a failed node's entry, which this step may have done.
+    """
     state = s.state
     for fs, local in state.locals.items() if state.complete else ():
         phase = state.group(fs).phase
@@ -107,9 +116,11 @@ def mark_changing(s: Step) -> None:
 
 
 def prepare(s: Step, fs: str, g: Group) -> None:
-    """Unlink departed nodes from a stopped lockspace and send FORGET, whatever else its START waits for.
+    """Remove fenced and departed nodes from a stopped lockspace, and ask o2cb_controld to remove failed nodes' entries.
 
-    F has lost B; G has lost B and C. If G kept its link to B until C is fenced, F would have to wait for that too.
+    This is done for each node as soon as possible, even if the START still waits for something else. F has lost B; G
+    has lost B and C. If G kept B as a member until C is fenced, B's entry could not be removed, and F would have to
+    wait too.
     """
     state, local = s.state, s.state.local(fs)
     if local.running or state.table is None:
@@ -131,7 +142,7 @@ def prepare(s: Step, fs: str, g: Group) -> None:
 
 
 def handle_forgotten(s: Step, answer: Forgotten) -> None:
-    """Record a FORGOTTEN, only for the lockspace and the boot that it names."""
+    """Note that o2cb_controld has removed a failed boot's node entry. That counts only for the lockspace that asked."""
     life, fs = answer.life, answer.lockspace
     if (life, fs) not in dlm_state(s.state).forgetting:
         return

@@ -1,10 +1,12 @@
 """A node joins a lockspace again only when the members' kernels have finished removing it. Pure.
 
-fs/dlm lists a member as removed until a recovery runs to its end, even if the node is added again meanwhile. Each
-recovery drops the queued requests of such nodes (purge_request in fs/dlm/requestqueue.c). B reboots, and its join
-interrupts A's recovery. B sends its first request, and C's join interrupts A again. B's mount then hangs for good.
+This avoids a hang in fs/dlm. It lists a member as removed until a recovery runs to its end, even if the node is added
+again meanwhile. Each recovery drops the queued requests of such nodes (purge_request in fs/dlm/requestqueue.c). B
+reboots, and its join interrupts A's recovery. B sends its first request, and C's join interrupts A again. The request
+is dropped, and B's mount hangs for good.
 
-So A delays its HaveLock. To all other nodes this is only a slow daemon, and nothing is stopped for the join yet.
+So A delays its consent to B's join (HaveLock). To all other nodes this is only a slow daemon, and nothing is stopped
+for the join yet.
 """
 
 from collections.abc import Iterator
@@ -17,11 +19,14 @@ from protocol.frozen import replace
 from protocol.group import Group
 
 POLL_SECONDS: Final = 0.02
-"""The end of a recovery wakes nobody, but the port looks for it before each step."""
+"""How often to look whether the kernel's recovery has ended, since it sends no event for that."""
 
 
 def must_wait(s: Step, fs: str, g: Group) -> bool:
-    """Whether this member must not admit the group's joiner yet."""
+    """Whether this member must delay its consent to a join, because its kernel is still removing the same node.
+
+    It waits for at most half of the join's timeout.
+    """
     if g.joiner is None or (fs, g.joiner.node) not in dlm_state(s.state).removing:
         return False
     if g.gone:
@@ -34,7 +39,7 @@ def must_wait(s: Step, fs: str, g: Group) -> bool:
 
 
 def deadlines(state: State) -> Iterator[float]:
-    """When to look at the kernel again."""
+    """Yield the times at which to check again whether the kernel has finished removing a node that wants to rejoin."""
     for fs, _ in dlm_state(state).removing:
         if rejoin := since_start(state.local(fs)).rejoin:
             yield rejoin.poll_at

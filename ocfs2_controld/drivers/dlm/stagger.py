@@ -27,7 +27,11 @@ GIVE_WAY_SECONDS: Final = 1.0
 
 
 def must_wait(s: Step, fs: str, g: Group) -> bool:
-    """Whether a START that is otherwise ready must wait. Each START has its own delay, from the first call for it."""
+    """Whether to delay a START that is otherwise ready, so that the recovery as a whole ends sooner.
+
+    The lowest node starts a moment after the others. The survivor of two nodes first starts the lockspaces that have a
+    journal to replay. The delay counts from the first time that this is asked about a START.
+    """
     state = s.state
     if len(g.members) == 1:
         if not _gives_way(state, fs, g):
@@ -44,7 +48,11 @@ def must_wait(s: Step, fs: str, g: Group) -> bool:
 
 
 def _gives_way(state: State, fs: str, g: Group) -> bool:
-    """Whether this lockspace was stopped as a precaution, and one that has lost a member has yet to start."""
+    """Whether, on the survivor of two nodes, this lockspace lets a more urgent one start first.
+
+    It does if it was only stopped as a precaution, and another one, of which the failed node was a member, has yet to
+    start.
+    """
     if not state.engine.two_node or not g.lost or lives_to_forget(state, fs):
         return False
     return any(
@@ -54,7 +62,7 @@ def _gives_way(state: State, fs: str, g: Group) -> bool:
 
 
 def deadlines(state: State) -> Iterator[float]:
-    """When the delays end."""
+    """Yield the times at which the delayed STARTs become due."""
     for local in state.locals.values():
         if local.driver_state is not None and (delayed := since_start(local).delayed):
             yield delayed.until

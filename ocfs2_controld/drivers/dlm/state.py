@@ -20,7 +20,10 @@ class DelayedStart:
 
 @frozen
 class DelayedJoin:
-    """A join that waits for this node's kernel, at most until `until` (rejoin.py)."""
+    """Another node's rejoin that this member holds up while its kernel is still removing that node (rejoin.py).
+
+    The kernel is checked again at `poll_at`. The wait ends at `until` in any case.
+    """
 
     poll_at: float
     until: float
@@ -31,13 +34,16 @@ class SinceStart:
     """What has happened to a lockspace since its last START.
 
     Attributes:
-        inherited: the nodes that it linked when this daemon found it, kept while its lost members are unknown.
-        unlinked: the other nodes that had an entry then. One may be a former member that has left the nodelist.
+        inherited: the members that the kernel listed when this daemon started. Kept until it is known whether one of
+            them has failed.
+        unlinked: the other nodes that had a node entry then. One may be a former member that has been removed from the
+            nodelist.
         dropped: its failed members that a merged table no longer lists.
-        forgotten: boots whose entry o2cb_controld has removed for it.
-        left_cleanly: the nodes, possibly including this one, whose leave is known not to be a GFS2 withdraw.
+        forgotten: the failed boots whose node entry o2cb_controld has removed for this lockspace's recovery.
+        left_cleanly: the nodes, possibly including this one, that are known to have left with a clean journal
+            (withdraw.py).
         delayed: the last START that was delayed.
-        rejoin: the wait of the joins that follow this START.
+        rejoin: the wait of a rejoining node for this kernel to finish removing it (rejoin.py).
     """
 
     inherited: frozenset[int] = frozenset()
@@ -60,8 +66,10 @@ class WaitingJoin:
         fs: the lockspace.
         deadline: when it is refused.
         tested: the DLM's port has been tested.
-        ahead: the fewest phases that have lain between the group and the beginning of its turn; None until queued.
-        backings: by member, what it has sent with its HaveLock.
+        ahead: how many phases of other joins and of its own were still to come, at the lowest count so far. The timeout
+            restarts when that falls. None until it is queued.
+        backings: for each member, the identities of the disks that it has sent with its consent to this join
+            (copies.py).
     """
 
     fs: str
@@ -73,7 +81,10 @@ class WaitingJoin:
 
 @frozen
 class Reading:
-    """What this node has under a volume, for one join (copies.py). `backings` is None until it has been read."""
+    """The identities of the disks under a volume on this node, read for one join (copies.py).
+
+    `backings` is None until the plugin has answered the request that was made at `asked_at`.
+    """
 
     joiner: Life
     asked_at: float
@@ -82,7 +93,7 @@ class Reading:
 
 @frozen
 class Mounter:
-    """A MOUNT that waits for admission: the volume's cluster and label, and its deadline."""
+    """A client's mount request that waits until a join would succeed: the volume's cluster and label, a deadline."""
 
     cluster: str
     label: str
@@ -97,11 +108,13 @@ class DlmState:
         join: the join for which the kernel waits.
         refused_joins: the latest ones, oldest first; one for each lockspace, until it joins.
         mounters: clients whose MOUNT waits for admission, by connection.
-        forgetting: FORGETs that o2cb_controld has not answered.
+        forgetting: the requests to remove a failed boot's node entry that o2cb_controld has not answered, each with its
+            lockspace.
         tests_port: a join waits until the DLM's port has been tested.
-        removing: the lockspaces and nodes of the last KernelRemoving.
-        reads_backings: a plugin answers the readings.
-        readings: by lockspace.
+        removing: the nodes whose removal from a lockspace the kernel has not finished, as pairs of lockspace and
+            nodeid.
+        reads_backings: the plugin that identifies the disks under a volume is running.
+        readings: that plugin's pending or finished work for the joins in progress, by lockspace.
     """
 
     join: WaitingJoin | None = None
@@ -128,5 +141,5 @@ def update(state: State, **changes: object) -> None:
 
 
 def since_start(local: Local) -> SinceStart:
-    """The driver's part of a filesystem."""
+    """Return the dlm driver's own record for one lockspace."""
     return local.driver_state if isinstance(local.driver_state, SinceStart) else NEW

@@ -22,13 +22,19 @@ from protocol.group import Leave, Withdraw
 
 
 def leave_message(state: State, fs: str) -> Leave:
-    """Return this node's Leave. After a refused join it is clean, since nothing was written."""
+    """Return this node's Leave message, which says whether its journal is known to be clean.
+
+    It is after an ordinary unmount, and after a refused join, in which nothing was written.
+    """
     local = state.local(fs)
     return Leave(fs, local.usage is Usage.IDLE or state.engine.local in since_start(local).left_cleanly)
 
 
 def member_left(s: Step, node: int, message: Leave | Withdraw) -> None:
-    """Remember a clean leave or a withdrawn join, until the START that removes the node's link."""
+    """Remember that a node has left cleanly or cancelled its join, so that its journal is not replayed.
+
+    The note is kept until the next START, which removes the node from the lockspace.
+    """
     local = s.state.local(message.fs)
     if local.usage is Usage.USED and node in local.links and (isinstance(message, Withdraw) or message.clean):
         known = since_start(local)
@@ -36,13 +42,16 @@ def member_left(s: Step, node: int, message: Leave | Withdraw) -> None:
 
 
 def needs_recovery(state: State, fs: str, node: int) -> bool:
-    """Whether to set `release_recover` on a link before it is removed."""
+    """Whether to have the kernel replay a node's journal when it is removed from the lockspace (`release_recover`).
+
+    The answer is yes unless the node is known to have left cleanly.
+    """
     local = state.local(fs)
     return local.usage is Usage.USED and node not in since_start(local).left_cleanly
 
 
 def warnings(state: State) -> Iterator[str]:
-    """Warn while an older daemon may share a GFS2 volume. No join is refused for it."""
+    """Yield a warning while a GFS2 volume may be shared with an older daemon, which does not report a withdraw."""
     if state.table is None or state.features.clean_leaves:
         return
     shared = (fs for fs in sorted(state.locals) if len(state.group(fs).members) > 1)
