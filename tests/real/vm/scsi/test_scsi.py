@@ -12,7 +12,7 @@ def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported(monkeypa
     monkeypatch.setattr(ScsiCluster, "covered", 1)
     with cluster_on(Storage(), nodes=1, luns=2) as cluster:
         cluster.mount(1, 0, ours=True).check()
-        assert "reservations do not cover /dev/sd" in cluster.mount(1, 1, ours=True).out
+        assert f"reservations do not cover {cluster.disks[1].device}" in cluster.mount(1, 1, ours=True).out
         cluster.mount(1, 1).check()  # Debian's mount.ocfs2 does not check the coverage
         cluster.until(
             "status shows the remedy", lambda: "do not cover /mnt/1" in cluster.run(1, "ours ocfs2_ctl status").out
