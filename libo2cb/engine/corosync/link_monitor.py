@@ -18,23 +18,29 @@ CONFIRM_SECONDS: Final = 0.5
 """Seconds until a link that went down is rechecked: the links of a node that fails or starts do not change together."""
 
 
-def find(cfg: Cfg, peers: Iterable[ConfiguredNode], seen: list[PeerLinks] | None = None) -> frozenset[Cut]:
-    """Ask corosync for the peers whose DLM link is down while another link is up. Blocks.
-
-    Args:
-        seen: gets the links of each peer.
+def read_links(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> list[PeerLinks]:
+    """Ask corosync for the state of its links to each peer. Blocks.
 
     Raises:
         CorosyncError: the query failed.
     """
-    found: set[Cut] = set()
-    for peer in peers:
-        links = cfg.links(peer.number)
-        if seen is not None:
-            seen.append(PeerLinks(peer.number, peer.address, tuple(Link(*link) for link in links)))
-        if any(up for _, _, up in links):
-            found |= {Cut(peer.number, link, at) for link, at, up in links if at == peer.address and not up}
-    return frozenset(found)
+    return [PeerLinks(it.number, it.address, tuple(Link(*link) for link in cfg.links(it.number))) for it in peers]
+
+
+def cuts_in(peers: Iterable[PeerLinks]) -> frozenset[Cut]:
+    """Return the peers whose DLM link is down while another link is up. Pure."""
+    reachable = (peer for peer in peers if any(link.up for link in peer.links))
+    return frozenset(
+        Cut(peer.number, link.number, link.address)
+        for peer in reachable
+        for link in peer.links
+        if link.address == peer.address and not link.up
+    )
+
+
+def find(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> frozenset[Cut]:
+    """Both of these in one call, for a program that does not need the links."""
+    return cuts_in(read_links(cfg, peers))
 
 
 async def watch(look: Callable[[], "asyncio.Future[frozenset[Cut]]"], tell: Callable[[frozenset[Cut]], None]) -> None:

@@ -332,10 +332,17 @@ class _MembershipLink(Connection):
 
     def _poll_links(self) -> "asyncio.Future[frozenset[Cut]]":
         peers = self._peers()
-        seen: list[PeerLinks] = []
-        poll = self._call_cfg(lambda: link_monitor.find(self._cfg, peers, seen))
-        poll.add_done_callback(lambda _: self._tell_links(seen) if len(seen) == len(peers) else None)
-        return poll
+        cuts: asyncio.Future[frozenset[Cut]] = asyncio.get_running_loop().create_future()
+
+        def polled(poll: "asyncio.Future[list[PeerLinks]]") -> None:
+            if poll.cancelled() or poll.exception():
+                cuts.cancel()
+            else:
+                cuts.set_result(link_monitor.cuts_in(poll.result()))
+                self._tell_links(poll.result())
+
+        self._call_cfg(lambda: link_monitor.read_links(self._cfg, peers)).add_done_callback(polled)
+        return cuts
 
     def _tell_links(self, peers: list[PeerLinks]) -> None:
         own = next((node.address for node in self._configuration.nodes if node.number == self._local), None)
