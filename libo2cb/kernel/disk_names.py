@@ -2,11 +2,15 @@
 
 import os
 import re
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
 DEV = Path("/dev")
-_LINKS: Final = ("dm-uuid-*", "wwn-*", "scsi-[23]*", "nvme-eui.*", "nvme-uuid.*", "virtio-*")
+SCSI_LINKS: Final = ("wwn-*", "scsi-3*", "scsi-2*")
+NVME_LINKS: Final = ("nvme-eui.*", "nvme-uuid.*", "nvme-nvme.*")
+"""The links that udev makes from a disk's own identifier, best first."""
+_LINKS: Final = ("dm-uuid-*", *SCSI_LINKS, *NVME_LINKS, "virtio-*")
 _UNSTABLE: Final = re.compile(
     r"/dev/(?:(?:s|v|xv)d[a-z]+\d*|dm-\d+|nvme\d+n\d+(?:p\d+)?|block/.+|disk/by-diskseq/.+"
     r"|(?:mapper/|disk/by-id/dm-name-)mpath[a-z]+(?:-part\d+|p?\d+)?)"
@@ -14,13 +18,18 @@ _UNSTABLE: Final = re.compile(
 """Handed out in the order in which one node has found its disks."""
 
 
+def links_in(directory: Path, patterns: Iterable[str]) -> Iterator[Path]:
+    """The links that match, in the order of the patterns, and so in the same order on every node."""
+    for pattern in patterns:
+        yield from sorted(directory.glob(pattern))
+
+
 def stable_path(device: str, dev: Path | None = None) -> str:
     """The device's link in /dev/disk/by-id, if udev has made one from its identifier; otherwise the path as it is."""
     real = os.path.realpath(device)
-    for pattern in _LINKS:
-        for link in sorted(((dev or DEV) / "disk" / "by-id").glob(pattern)):
-            if os.path.realpath(link) == real:
-                return str(link)
+    for link in links_in((dev or DEV) / "disk" / "by-id", _LINKS):
+        if os.path.realpath(link) == real:
+            return str(link)
     return str(Path(device).absolute())
 
 

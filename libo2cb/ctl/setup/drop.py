@@ -7,16 +7,13 @@ from pathlib import Path
 from libo2cb.config import Fencing, parse
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup.changes import Change, FileChange
+from libo2cb.ctl.setup.reservations import configured_disks
 from libo2cb.fence.scsi import nvme, tools
 from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.record import Record
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.kernel import block
 from libo2cb.tools.common import Failure
-
-
-def _named(fencing: Fencing) -> list[str]:
-    return [name for table in filter(names_reservations, fencing.device) for name in _disks_of(table)]
 
 
 def identity_of(device: str) -> str:
@@ -34,11 +31,11 @@ def configured_names(fencing: Fencing, devices: Iterable[str]) -> list[str]:
     Raises:
         Failure: a name is neither in a table nor that of a device.
     """
-    found = []
+    found, configured = [], configured_disks(fencing)
+    gone = " and ".join(name for name in configured if not Path(name).exists())
     for device in devices:
-        names = [name for name in _named(fencing) if _is_same_disk(name, device)]
-        if not names and not Path(device).exists() and any(not Path(name).exists() for name in _named(fencing)):
-            gone = " and ".join(name for name in _named(fencing) if not Path(name).exists())
+        names = [name for name in configured if _is_same_disk(name, device)]
+        if not names and not Path(device).exists() and gone:
             raise Failure(f"{device} is not in controld.toml; of the disks there, this node lacks {gone}")
         found += names
     return list(dict.fromkeys(found))
@@ -83,7 +80,7 @@ def _disks_of(table: FenceDevice) -> list[str]:
 def require_gone(plan: Sequence[Change], path: Path, names: Collection[str]) -> None:
     """Raise Failure if the setup of a replacement would leave one of these disks in the file."""
     for change in (each for each in plan if isinstance(each, FileChange) and each.path == path):
-        for name in sorted(set(names).intersection(_named(parse(change.text).fencing))):
+        for name in sorted(set(names).intersection(configured_disks(parse(change.text).fencing))):
             why = "it holds a volume of fstab or a shared volume group, or is of another kind than its replacement"
             raise Failure(f"nothing was changed, because {name} would stay: {why}")
 

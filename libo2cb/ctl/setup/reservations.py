@@ -22,7 +22,7 @@ from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
 from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
-from libo2cb.kernel import block
+from libo2cb.kernel import block, disk_names
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
@@ -31,6 +31,7 @@ from libo2cb.volumes.table import mounted, read_table
 from protocol.frozen import frozen
 
 BY_ID: Final = Path("/dev/disk/by-id")
+_MULTIPATH_LINKS: Final = "dm-uuid-mpath-*"
 
 
 @frozen
@@ -57,7 +58,7 @@ class Kind:
 SCSI: Final = Kind(
     "scsi",
     "SCSI",
-    ("dm-uuid-mpath-*", "wwn-*", "scsi-3*", "scsi-2*"),
+    (_MULTIPATH_LINKS, *disk_names.SCSI_LINKS),
     "A virtual machine needs its own iSCSI connection. A LUN that is passed through works only with one such guest on"
     " each host, and without migration, because the storage knows only the host's connection. Else use"
     " `ocfs2_ctl fence setup sbd`",
@@ -65,7 +66,7 @@ SCSI: Final = Kind(
 NVME: Final = Kind(
     "nvme",
     "NVMe",
-    ("dm-uuid-mpath-*", "nvme-eui.*", "nvme-uuid.*", "nvme-nvme.*"),
+    (_MULTIPATH_LINKS, *disk_names.NVME_LINKS),
     "Give the namespace an NGUID or a UUID on the storage, or use `ocfs2_ctl fence setup sbd`",
 )
 
@@ -114,7 +115,7 @@ def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
         Failure: one cannot be used.
     """
     sources = dict.fromkeys(_shared_volumes(fencing.timeout), "holds a shared volume")
-    configured = _disks_in(filter(kind.has_table, fencing.device))
+    configured = configured_disks(fencing, kind)
     sources |= dict.fromkeys(configured, "is already configured") | dict.fromkeys(devices, "")
     reasons: dict[Path, str] = {}
     others: dict[Path, None] = {}
@@ -132,7 +133,7 @@ def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
             raise Failure(f"{source} is not on {kind.title}. For {other.title}, run: {do}")
         reasons |= dict.fromkeys(ours, why)
         others |= dict.fromkeys(unit for unit in _units(device) if unit not in ours)
-    covered = _disks_in(filter(topology.names_reservations, fencing.device))
+    covered = configured_disks(fencing)
     left = tuple(block.device_node(unit.name) for unit in others if block.uncovered(unit, covered))
     return Found(kind, dict(sorted((_stable_name(unit, kind), unit) for unit in reasons)), reasons, left)
 
@@ -184,8 +185,10 @@ def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options:
     return edit_configuration(path, table, is_replaced, {"delay": 0} if undelayed else {})
 
 
-def _disks_in(old: Iterable[FenceDevice]) -> list[str]:
-    return [each for table in old for each in named_disks(dict(table.options))]
+def configured_disks(fencing: Fencing, kind: Kind | None = None) -> list[str]:
+    """The disks that the tables for reservations list, as they are written there; of one kind, or of both."""
+    wanted = filter(kind.has_table if kind else topology.names_reservations, fencing.device)
+    return [each for table in wanted for each in named_disks(dict(table.options))]
 
 
 def _block_device(path: str) -> Path:
@@ -204,10 +207,9 @@ def _units(device: Path) -> list[Path]:
 
 
 def _stable_name(unit: Path, kind: Kind) -> str:
-    for pattern in kind.links:
-        for link in sorted(BY_ID.glob(pattern)):
-            if block.in_sysfs(str(link)) == unit and re.fullmatch(r"[\w.:-]+", link.name):
-                return str(link)
+    for link in disk_names.links_in(BY_ID, kind.links):
+        if block.in_sysfs(str(link)) == unit and re.fullmatch(r"[\w.:-]+", link.name):
+            return str(link)
     why = f"/dev/{unit.name} has no {kind.title} identifier in {BY_ID}, so it is not a shared {kind.title} disk"
     raise Failure(f"{why}. {kind.unnamed}")
 
