@@ -6,7 +6,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from libo2cb.config import Fencing
-from libo2cb.fence.scsi import nvme, record, sg, tools
+from libo2cb.config.fencing import FenceDevice
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.scsi import nvme, record, sg, tables
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.tools import NVME_CLI, SG_PERSIST
@@ -65,6 +67,6 @@ def foreign_reservation(fencing: Fencing, path: str) -> str:
 def _reserved_by(disk: str, timeout: float) -> str:
     """The name of the setup for a disk that is reserved; empty for any other."""
     if nvme.is_namespace(disk):
-        report = tools.run(disk, "nvme", NVME_CLI, f"{NVME_CLI.read} --eds", timeout)
-        return "nvme" if nvme.parse(disk, report.output).reserved else ""
+        transport = nvme.Nvme(FenceAgent(FenceDevice(agent=tables.NVME), timeout), timeout)
+        return "nvme" if transport.read(disk).reserved else ""
     return "scsi" if block.identity(disk) and sg.read(disk, "sg_persist", SG_PERSIST, timeout).reserved else ""

@@ -119,6 +119,9 @@ def carry_out(tool, me, action, disk, words):
     if code := disk.get("fails", {}).get(action) or ILLEGAL_REQUEST * (persistent and not disk.get("capable", True)):
         print("Illegal request" if code == ILLEGAL_REQUEST else "Transport error", file=sys.stderr)
         return code
+    if "--eds" in words and disk.get("short_host_ids"):
+        print("NVMe status: Host Identifier Inconsistent Format(0x4018)", file=sys.stderr)
+        return 1
     if action in {"keys", "reservation", "capabilities"}:
         shown = empty() if disk.get("blank") else disk
         return show_nvme(action, shown) if tool == "nvme" else show(tool, action, shown)
