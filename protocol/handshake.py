@@ -6,6 +6,7 @@ All daemons must reach the same verdict on the same blocks. So the presence of b
 from the bytes alone. An optional block cannot cause a refusal, because a daemon that does not know it would disagree.
 """
 
+import re
 import struct
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -75,7 +76,7 @@ KNOWS_EXTENDED: Final = magic_of(Mode.OPTIONAL, 3)
 """The node's nodelist has such a node, and its daemon can work with it; the byte 1."""
 
 PROGRAM: Final = magic_of(Mode.OPTIONAL, 1)
-"""The daemon's release, for display: UTF-8, at most MAX_PROGRAM bytes."""
+"""The daemon's release: UTF-8, at most MAX_PROGRAM bytes."""
 
 STARTED: Final = magic_of(Mode.OPTIONAL, 2)
 """When the daemon started, for status: seconds since the epoch, u64."""
@@ -317,6 +318,12 @@ def program_of(raw: bytes) -> str:
     except BadMessage:
         return ""
     return _printable(data)
+
+
+def release_number(program: str) -> tuple[int, int] | None:
+    """Return the major and minor number in a daemon's release, such as "0.4.1"; None if it names none."""
+    found = re.search(r"([0-9]{1,9})\.([0-9]{1,9})", program)
+    return (int(found[1]), int(found[2])) if found else None
 
 
 def started_of(raw: bytes) -> int:

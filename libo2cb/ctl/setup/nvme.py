@@ -1,6 +1,5 @@
 """Plans the setup of fencing by NVMe reservations. reservations.py has what it shares with SCSI."""
 
-import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -17,6 +16,7 @@ from libo2cb.fence.scsi.tools import NVME_CLI
 from libo2cb.status.schema import PeerDaemon
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
+from protocol.handshake import release_number
 
 FIRST_RELEASE: Final = (0, 4)
 
@@ -44,12 +44,16 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
 
 def _check_releases(daemons: Iterable[PeerDaemon], engine: EngineUp | None) -> list[str]:
     """Refuse a node that could never register; returns a warning of those whose release is not known."""
-    versions = {each.name: each.version for each in daemons if each.version}
-    for name, version in versions.items():
-        if tuple(map(int, re.findall(r"\d{1,9}", version)[:2])) < FIRST_RELEASE:
-            why = f"{name} runs release {version}, which has no NVMe reservations, so it could not use these disks"
-            raise Failure(f"{why}. Update it, run `ocfs2_ctl replace` there, and then run this again")
+    known = set()
+    for each in daemons:
+        if (release := release_number(each.version or "")) is None:
+            continue
+        if release < FIRST_RELEASE:
+            why = f"{each.name} runs release {each.version}, which has no NVMe reservations"
+            do = "Update it, run `ocfs2_ctl replace` there, and then run this again"
+            raise Failure(f"{why}, so it could not use these disks. {do}")
+        known.add(each.name)
     silent = [node.name for node in engine.nodes if node.number != engine.local] if engine else ["the other nodes"]
-    if silent := [name for name in silent if name not in versions]:
+    if silent := [name for name in silent if name not in known]:
         return [f"WARNING: every node needs release 0.4 or later, which could not be checked for {', '.join(silent)}"]
     return []

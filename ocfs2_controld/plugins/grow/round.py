@@ -1,6 +1,5 @@
 """One refresh request, on the node that sends it: which answers it needs, and its result. No I/O."""
 
-import re
 from collections.abc import Iterable
 from dataclasses import replace
 from errno import EAGAIN, EHOSTDOWN, EIO, ETIMEDOUT
@@ -10,6 +9,7 @@ from libo2cb.engine.port import ChannelMember
 from ocfs2_controld.core.state import State
 from protocol.frozen import frozen
 from protocol.grow import SECONDS, Measure, Refresh
+from protocol.handshake import release_number
 
 MEASURES_SINCE: Final = (0, 4)
 _REFRESH, _MEASURE = "refresh it", "confirm the new size"
@@ -67,7 +67,8 @@ def start_round(
 def _is_older(state: State, node: int) -> bool:
     """Whether a daemon is known to be too old to measure. It would not answer, so the operator's word has to do."""
     daemon = state.present.get(node) if node != state.engine.local else None
-    return daemon is not None and tuple(map(int, re.findall(r"[0-9]{1,9}", daemon.program))) < MEASURES_SINCE
+    release = release_number(daemon.program) if daemon else None
+    return release is not None and release < MEASURES_SINCE
 
 
 def handle_answer(

@@ -3,7 +3,6 @@
 Its group goes on as if it ran, so that nobody is expelled. But no member's kernel finishes its recovery.
 """
 
-import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -11,6 +10,7 @@ from libo2cb.status.human import listed
 from libo2cb.status.schema import Group, KernelProblem
 from ocfs2_controld.core.state import State
 from ocfs2_controld.status.reasons import name_of
+from protocol.handshake import release_number
 from protocol.health import Kind, Problem
 
 FIRST_RELEASE: Final = (0, 3)
@@ -34,8 +34,8 @@ def reset_order(state: State, lockspace: str) -> str:
     newer: list[str] = []
     for life in sorted(state.group(lockspace).members):
         daemon = state.present.get(life.node)
-        release = tuple(map(int, re.findall(r"[0-9]{1,9}", daemon.program))) if daemon else ()
-        (newer if life == state.me or release >= FIRST_RELEASE else older).append(name_of(state, life))
+        release = release_number(daemon.program) if daemon else None
+        (newer if life == state.me or (release and release >= FIRST_RELEASE) else older).append(name_of(state, life))
     if older and newer:
         return f"first {listed(older)} (older or unknown release), and only then {listed(newer)}"
     return listed(older or newer) or "every node that has it mounted"

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from libo2cb.check.fence_disks import check_fence_disks
+from libo2cb.check.keys import foreign_reservation
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.setup import changes, nvme, reservations, scsi
@@ -13,6 +14,7 @@ from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import hashed
 from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 from libo2cb.status.schema import PeerDaemon
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
@@ -277,7 +279,18 @@ def test_nvme_is_refused_beside_an_older_node(machine, monkeypatch):
     with pytest.raises(Failure, match=r"n2 runs release 0\.3\.0"):
         plan(n1="0.4.0", n2="0.3.0")
     assert "could not be checked for n2" in plan(n1="0.4.0", n2=None).notes[-1]
+    assert "could not be checked for n2" in plan(n1="0.4.0", n2="unknown").notes[-1]
     assert "WARNING" not in "".join(plan(n1="0.4.0", n2="0.10.1").notes)
+
+
+@pytest.mark.parametrize("short_host_ids", [False, True])
+def test_a_node_without_fencing_finds_the_reservation_of_a_namespace(machine, monkeypatch, short_host_ids):
+    namespace, fencing = machine.namespace("nvme0n1", "a"), load(machine.config).fencing
+    monkeypatch.setattr(block, "device_node", lambda name: str(machine.dev / name))
+    namespace.set(short_host_ids=short_host_ids)
+    assert not foreign_reservation(fencing, str(namespace.path))
+    namespace.set(keys={"n2": 7}, holder="n2")
+    assert "ocfs2_ctl fence setup nvme" in foreign_reservation(fencing, str(namespace.path))
 
 
 def test_a_renamed_node_replaces_the_key_of_its_host_id(machine):

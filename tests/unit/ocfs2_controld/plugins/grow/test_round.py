@@ -37,6 +37,11 @@ def test_all_measure_a_disk_except_for_an_older_release_which_is_named():
     assert handle_answer(state, asking, B, "").text == "n1, n2; not asked, because of an older release: n3"
 
 
+def test_a_daemon_that_names_no_release_has_to_measure():
+    state = replace(STATE, present=FrozenMap({3: Present(None, Life(3, "boot"), None, "")}))
+    assert start_round(state, Measure("AB" * 16, 1 << 30, "vm"), ALL).pending == ALL
+
+
 def test_a_daemon_may_go_once_it_has_answered():
     assert handle_members(STATE, without_c(), ALL - {B}) == without_c()
     assert handle_members(STATE, without_c(), ALL - {C}).code == EHOSTDOWN
