@@ -44,7 +44,8 @@ def test_the_setup_refuses_a_disk_without_reservations_and_a_clone_does_not_regi
         cluster.boot(2)
         cluster.run(2, f"nvme disconnect-all; {cluster.target.connect(1)}").check()
         cluster.enter(2)
-        cluster.until("n2 names its twin", lambda: "with the NVMe host id of n1" in cluster.status(2))
+        twins = "this node and n1 both reach the shared disks with the NVMe host id"
+        cluster.until("n2 names its twin", lambda: twins in cluster.status(2))
         assert "host id of n1" in " ".join(cluster.run(2, f"ours ocfs2_ctl fence setup nvme --yes {good}").out.split())
         cluster.run(1, "dd if=/dev/zero of=/mnt/0/file bs=4k count=4 conv=fsync").check()
         cluster.umount_all()
