@@ -69,7 +69,7 @@ def slow_report(state: State, fs: str, node: int) -> Slow | None:
 
 
 def answer_deadline(state: State, fs: str, node: int, since: float) -> float:
-    """Return the time at which a member is expelled for not confirming a STOP or START, which it could have `since`."""
+    """Return when a member is expelled for not confirming a STOP or START. `since` is when that became possible."""
     return since + state.settings.grace_seconds + (KERNEL_SECONDS if slow_report(state, fs, node) else 0.0)
 
 

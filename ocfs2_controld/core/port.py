@@ -13,9 +13,10 @@ class DriverPort(ABC):
     """A driver's access to the kernel.
 
     Attributes:
-        driver: the decisions that go with this port.
+        driver: the same driver's rules, which the state machine applies.
         kernel: what resets this node.
-        needs_sources: the mount table has to supply devices and labels, since no client need name them.
+        needs_sources: a volume can be mounted without a MOUNT request, which would name its device. So devices and
+            labels are read from the mount table.
     """
 
     driver: Driver

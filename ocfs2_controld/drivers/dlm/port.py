@@ -1,4 +1,4 @@
-"""The dlm driver's port: kernel.py makes the calls, and monitor.py holds the monitor device and reads uevents."""
+"""The dlm driver's I/O: kernel.py makes the calls, and monitor.py holds the monitor device and reads uevents."""
 
 from collections.abc import Callable, Iterable
 
