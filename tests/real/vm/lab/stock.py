@@ -227,7 +227,7 @@ class StockCluster(Cluster):
             modprobe -a {" ".join(DLM.modules)}
             [ ! -e {_HUNG_TASKS} ] || echo 0 >{_HUNG_TASKS}
             {USE_TSC}
-            date -s @{time.time()}
+            {f"date -s @{time.time()}" if rig.kind == "qemu" else ""}  # User-Mode Linux has the host's time
             ip link set eth0 address 52:54:00:09:00:{number:02x} up
             {"; ".join(f"ip address add dev eth0 {address}" for address in addresses)}
             rm -rf /var/log/corosync /etc/ocfs2/cluster.conf
