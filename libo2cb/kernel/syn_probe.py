@@ -15,7 +15,7 @@ import socket
 import struct
 from array import array
 from contextlib import ExitStack, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from libo2cb.kernel.detour import Route
 from libo2cb.kernel.tcp import ACK, HEADER, RST, SYN, segment
@@ -35,6 +35,23 @@ _SYN_OR_RST: Final = (
     (0x06, 0, 0, 0),
 )
 """After _TCP_OFFSET, a socket filter. Without it, a busy DLM would crowd out the packets that we wait for."""
+
+
+class _IpVersion(NamedTuple):
+    """Its header's size, and its socket options, which Python 3.11 does not define."""
+
+    header_bytes: int
+    level: int
+    mtu_discover: int
+    mtu: int
+
+
+_IP: Final = {
+    socket.AF_INET: _IpVersion(20, socket.IPPROTO_IP, 10, 14),
+    socket.AF_INET6: _IpVersion(40, socket.IPPROTO_IPV6, 23, 24),
+}
+_NEVER_FRAGMENT: Final = 2
+_MAX_PACKET_BYTES: Final = 0xFFFF
 
 
 def keep_only_handshakes(raw: socket.socket) -> None:
@@ -89,9 +106,24 @@ class SynProbe:
         self._read()
         return self._heard
 
-    async def send(self, tries: int = TRIES, *, listening: bool = False) -> bool:
-        """Whether anything answers: the peer, or a firewall on its behalf. With `listening`, a reset does not count."""
-        syn = segment(self._addresses, self._source, self._port, int.from_bytes(os.urandom(4)), SYN)
+    @property
+    def mtu(self) -> int:
+        """The largest packet that this node's kernel would send to the peer."""
+        ip = _IP[self._raw.family]
+        return min(self._raw.getsockopt(ip.level, ip.mtu), _MAX_PACKET_BYTES)
+
+    async def send(self, tries: int = TRIES, *, listening: bool = False, size: int = 0) -> bool:
+        """Whether anything answers: the peer, or a firewall on its behalf.
+
+        Args:
+            listening: a reset does not count.
+            size: pad the packet to this many bytes, and do not let it be fragmented. The peer ignores the data.
+        """
+        ip, padding = _IP[self._raw.family], 0
+        if size:
+            self._raw.setsockopt(ip.level, ip.mtu_discover, _NEVER_FRAGMENT)
+            padding = size - ip.header_bytes - HEADER.size
+        syn = segment(self._addresses, self._source, self._port, int.from_bytes(os.urandom(4)), SYN, padding=padding)
         answer = self._accepted if listening else self._answered
         for _ in range(tries):
             with suppress(OSError):  # the local firewall gives EPERM

@@ -25,19 +25,20 @@ _TRANSPARENT: Final[dict[int, tuple[int, int]]] = {
 }
 
 
-def segment(addresses: bytes, source: int, target: int, sequence: int, flags: int) -> bytes:
-    """Return a segment without data, for a raw socket.
+def segment(addresses: bytes, source: int, target: int, sequence: int, flags: int, *, padding: int = 0) -> bytes:
+    """Return a segment, for a raw socket.
 
     Args:
         addresses: the packed addresses of sender and receiver, for the checksum.
         source: the sender's port.
         target: the receiver's port.
         flags: such as SYN.
+        padding: bytes of data, all zero.
     """
     fields = (source, target, sequence, 0, HEADER.size << 2, flags, 1024)
     # The pseudo-header of IPv6 has wider fields in another order, which gives the same sum.
-    summed = addresses + struct.pack("!HH", socket.IPPROTO_TCP, HEADER.size) + HEADER.pack(*fields, 0, 0)
-    return HEADER.pack(*fields, -int.from_bytes(summed) % 0xFFFF, 0)  # the checksum of RFC 1071
+    summed = addresses + struct.pack("!HH", socket.IPPROTO_TCP, HEADER.size + padding) + HEADER.pack(*fields, 0, 0)
+    return HEADER.pack(*fields, -int.from_bytes(summed) % 0xFFFF, 0) + bytes(padding)  # the checksum of RFC 1071
 
 
 def abort_connects(address: str, port: int) -> None:

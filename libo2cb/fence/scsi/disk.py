@@ -76,6 +76,16 @@ class Disk:
         """The commands for a single path."""
         return (nvme.Nvme if self.tool is NVME_CLI else Scsi)(self.agent, self.timeout)
 
+    @property
+    def name(self) -> str:
+        """By which other nodes know it."""
+        return self.identity or self.path
+
+    @property
+    def hides_paths(self) -> bool:
+        """Whether it has several paths, of which the kernel chooses one for each command."""
+        return self.tool is NVME_CLI and nvme.hides_paths(self.path)
+
     def live_paths(self) -> list[str]:
         """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""
         if self.tool is NVME_CLI:  # the states of a controller are not those of a SCSI device
@@ -152,10 +162,13 @@ class Disk:
         Returns:
             None if the disk has confirmed the command.
         """
-        own = own or Keys(self.agent, "", self.timeout).of([self.agent])
-        answer = self._on_one_path(lambda path: self.transport.preempt(path, own, key), lambda it: key in it.keys)
-        answer = answer or Answer(Outcome.FAILED, text="it has gone meanwhile")
+        answer = self.send_preempt(key, own or Keys(self.agent, "", self.timeout).of([self.agent]))
         return None if answer.ok else tools.failure(answer, self.transport.tool)
+
+    def send_preempt(self, key: int, own: int) -> Answer:
+        """The same, with the disk's answer."""
+        answer = self._on_one_path(lambda path: self.transport.preempt(path, own, key), lambda it: key in it.keys)
+        return answer or Answer(Outcome.FAILED, text="it has gone meanwhile")
 
     def _on_one_path(self, send: Callable[[str], Answer], is_needed: Callable[[Reading], bool]) -> Answer | None:
         """The next path is tried only if all still show that the command has had no effect. None if none was tried."""

@@ -63,6 +63,15 @@ def expiring_controllers(disk: str) -> list[str]:
     return list(expiring) if len(controllers) > 1 else []
 
 
+def hides_paths(disk: str) -> bool:
+    """Whether a namespace has several paths, and no command can be sent on a chosen one.
+
+    The device file of a controller takes a command for a namespace only if it has no other namespace.
+    """
+    controllers = _controllers(disk)
+    return len(controllers) > 1 and any(len(list(each.glob("nvme*n*"))) != 1 for each in controllers)
+
+
 def require_one_host_id(disk: str) -> None:
     """Raise DeviceError if the storage takes this node's paths for different hosts."""
     if len(host_ids(disk)) > 1:
@@ -132,6 +141,14 @@ class Nvme(Transport):
     def renew(self, path: str, key: int) -> Answer:
         """It leaves the persistence as it is."""
         return self._run(path, f"resv-register --rrega=2 --crkey={key} --nrkey={key}")
+
+    def try_writes(self, disk: str) -> dict[str, Answer]:
+        """Flush, which the standard counts among the writes that a reservation refuses."""
+        device, controllers = block.in_sysfs(disk), _controllers(disk)
+        if device is None or len(controllers) <= 1 or hides_paths(disk):
+            return {path: self._run(path, "flush") for path in block.paths(disk)}
+        command = f"flush --namespace-id={block.attribute(block.leaves(device)[0], 'nsid')}"
+        return {path: self._run(path, command) for path in (block.device_node(each.name) for each in controllers)}
 
     def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
         """A key that the host id has already is replaced: the rules have seen that it is not another node's."""

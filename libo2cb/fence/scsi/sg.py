@@ -3,20 +3,31 @@
 A registration belongs to one connection, and the list of keys does not say to which. So `renew` has to ask.
 """
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from libo2cb.fence.scsi import tools
+from libo2cb.fence.scsi import parallel, tools
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.fence.scsi.tools import MAX_ATTEMPTS, MPATHPERSIST, SG_PERSIST, Answer, Outcome, Persistence, Tool
+from libo2cb.fence.scsi.tools import (
+    MAX_ATTEMPTS,
+    MPATHPERSIST,
+    SG_COMPARE_AND_WRITE,
+    SG_PERSIST,
+    Answer,
+    Outcome,
+    Persistence,
+    Tool,
+)
 from libo2cb.fence.scsi.transport import Transport
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 
 SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
 """Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
+_SECTOR_BYTES: Final = 512
 _HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
 
 
@@ -105,6 +116,27 @@ class Scsi(Transport):
         if moved and answers[0].outcome in {Outcome.DONE, Outcome.NOT_READY}:
             self._take_over(paths[0], key)
         return [answer for answer in answers if not answer.ok]
+
+    def try_writes(self, disk: str) -> dict[str, Answer]:
+        """COMPARE AND WRITE. A WRITE of no blocks would prove nothing: LIO accepts that from a fenced node."""
+        live = block.live_paths(disk)
+        answers = parallel.on_each(live, self._compare_and_write, lambda it: it.ok) if live else {}
+        down = Answer(Outcome.FAILED, text="the path is down, or does not answer")
+        return {path: answers.get(path, down) for path in block.paths(disk)}
+
+    def _compare_and_write(self, path: str) -> Answer:
+        """Both halves are one random block, so nothing is written.
+
+        A block that was read from the disk would match, and could then undo a write of another node.
+        """
+        device = block.in_sysfs(path)
+        size = int((device and block.attribute(device, "queue/logical_block_size")) or _SECTOR_BYTES)
+        program = self._agent.option(SG_COMPARE_AND_WRITE.option) or "sg_compare_and_write"
+        arguments = f"--quiet --in=- --lba=0 --xferlen={2 * size}"
+        answer = tools.run(path, program, SG_COMPARE_AND_WRITE, arguments, self._timeout, given=2 * os.urandom(size))
+        if answer.ok:
+            return Answer(Outcome.FAILED, text="the storage or its driver reports that a random block has matched")
+        return Answer(Outcome.DONE) if answer.outcome is Outcome.MISCOMPARE else answer
 
     def _take_over(self, path: str, key: int) -> None:
         """Move the reservation here if an earlier connection of this node holds it: LIO lets no other one write.

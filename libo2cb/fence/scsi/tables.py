@@ -22,7 +22,8 @@ _WITHOUT_EFFECT: Final = dict.fromkeys(
     ),
     "",
 )
-_OF_AGENTS: Final = _COMMON | _TIMEOUTS | _WITHOUT_EFFECT | {"sg_persist_path": "sg_persist"}
+_SG_PROGRAMS: Final = {"sg_persist_path": "sg_persist", "sg_compare_and_write_path": "sg_compare_and_write"}
+_OF_AGENTS: Final = _COMMON | _TIMEOUTS | _WITHOUT_EFFECT | _SG_PROGRAMS
 _DEFAULTS: Final = {
     SCSI: _OF_AGENTS
     | dict.fromkeys(("aptpl", "corosync_cmap_path", "logfile", "readonly", "sg_turs_path"), "")

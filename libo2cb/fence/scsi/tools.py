@@ -63,6 +63,8 @@ NVME_CLI: Final = Tool(
 )
 """Type 5 is "all registrants" here. With "registrants only", Linux's target tells the holder that it has preempted a
 key, and leaves that key in place."""
+SG_COMPARE_AND_WRITE: Final = Tool("sg_compare_and_write_path", "sg3-utils", read="", register="")
+"""It only tries whether a disk accepts a write."""
 
 
 def tool_of(agent: FenceAgent) -> Tool | None:
@@ -75,6 +77,7 @@ class Outcome(Enum):
 
     DONE = auto()
     CONFLICT = auto()  # a reservation conflict
+    MISCOMPARE = auto()  # COMPARE AND WRITE was carried out, and has found other data
     UNSUPPORTED = auto()  # the disk does not know the command, or one of its flags
     ATTENTION = auto()  # the disk has reported a change instead of carrying it out
     NOT_READY = auto()
@@ -116,7 +119,7 @@ class Persistence:
 
 _CODES: Final = {0: Outcome.DONE, None: Outcome.UNANSWERED, 126: Outcome.NOT_INSTALLED, 127: Outcome.NOT_INSTALLED}
 _SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED, 6: Outcome.ATTENTION}
-_SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 24: Outcome.CONFLICT}
+_SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 14: Outcome.MISCOMPARE, 24: Outcome.CONFLICT}
 _NVME_STATUS: Final = re.compile(r"NVMe status:.*\((?:0x)?([0-9a-f]{1,4})\)")
 _NVME_CODES: Final = {**dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED), 0x83: Outcome.CONFLICT}
 """Invalid opcode, invalid field, and the wrong size of host ids."""
@@ -127,7 +130,7 @@ def _outcome(tool: Tool, result: FenceResult) -> Outcome:
     if result.code is None or result.code in _CODES:
         return _CODES[result.code]
     if tool is not NVME_CLI:
-        return (_SG_CODES if tool is SG_PERSIST else _SCSI_CODES).get(result.code, Outcome.FAILED)
+        return (_SCSI_CODES if tool is MPATHPERSIST else _SG_CODES).get(result.code, Outcome.FAILED)
     status = _NVME_STATUS.search(result.output)  # its exit code is 1 for every failure
     return _NVME_CODES.get(int(status[1], 16) & _NVME_CODE_BITS, Outcome.FAILED) if status else Outcome.FAILED
 
@@ -141,17 +144,20 @@ def words(program: str) -> list[str]:
     return [find_program(first) or first, *rest]
 
 
-def run(path: str, program: str, tool: Tool, arguments: str, timeout: float, *, once: bool = False) -> Answer:
+def run(
+    path: str, program: str, tool: Tool, arguments: str, timeout: float, *, once: bool = False, given: bytes = b""
+) -> Answer:
     """Send a command on one path. It is repeated after an error that may pass.
 
     Args:
         once: only if it has certainly not been carried out.
+        given: the program's input.
     """
     passing = {Outcome.ATTENTION} if once else {Outcome.ATTENTION, Outcome.NOT_READY, Outcome.FAILED}
-    command = (*words(program), *arguments.split(), *(() if tool is NVME_CLI else ("-d",)), path)
+    command = (*words(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
-        result = execute(Path(command[0]).name, command, timeout, kept=OUTPUT_BYTES)
+        result = execute(Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)
         answer = Answer(_outcome(tool, result), result.output, result.text)
         if answer.outcome is Outcome.NOT_INSTALLED:
             return answer._replace(text=f"{command[0]} is not installed (package {tool.package})")

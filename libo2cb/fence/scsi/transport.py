@@ -69,6 +69,10 @@ class Transport(ABC):
             DeviceError: this node must not register.
         """
 
+    @abstractmethod
+    def try_writes(self, disk: str) -> dict[str, Answer]:
+        """Send a write that changes no data on each path that can be chosen. DONE means that it was accepted."""
+
     def reserve(self, path: str, key: int) -> Answer:
         """Reserve the disk."""
         return self._run(path, self.tool.reserve.format(key=key))

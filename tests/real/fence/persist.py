@@ -5,6 +5,7 @@ attention. If the script DISK.INITIATOR.ACTION exists, it is removed and run bef
 With "cannot_save" the disk answers as LIO does without its directory pr/. "prkey" is multipathd's stored key.
 "fails" gives the exit code of an action that is refused, and "fails_after" that of one that is carried out first.
 With "blank" it answers that it has neither keys nor a reservation, and with "ignores" a preemption changes nothing.
+With "unenforced" it accepts the writes of an initiator without a key.
 """
 
 # It starts very often, so it does without pathlib and subprocess.
@@ -15,8 +16,10 @@ import json
 import os
 import sys
 
-NOT_READY, SYNTAX_ERROR, ILLEGAL_REQUEST, UNIT_ATTENTION, CONFLICT, NO_DEVICE = 2, 1, 5, 6, 24, 15
+NOT_READY, SYNTAX_ERROR, ILLEGAL_REQUEST, UNIT_ATTENTION, MISCOMPARE, CONFLICT, NO_DEVICE = 2, 1, 5, 6, 14, 24, 15
 ACTIONS = {
+    "--lba=0": "write",
+    "flush": "write",
     "-k": "keys",
     "-r": "reservation",
     "-c": "capabilities",
@@ -105,6 +108,18 @@ def change(disk, me, action, own, other):
     return True
 
 
+def try_write(tool, me, disk):
+    """COMPARE AND WRITE of a block that does not match, or Flush."""
+    if disk["holder"] is None or me in disk["keys"] or disk.get("unenforced"):
+        return 0 if tool == "nvme" else MISCOMPARE
+    return conflict(tool)
+
+
+def conflict(tool):
+    print("NVMe status: Conflict(0x4083)" if tool == "nvme" else "PR out: Reservation conflict", file=sys.stderr)
+    return 1 if tool == "nvme" else CONFLICT
+
+
 def carry_out(tool, me, action, disk, words):
     """Returns the exit code."""
 
@@ -122,6 +137,8 @@ def carry_out(tool, me, action, disk, words):
     if "--eds" in words and disk.get("short_host_ids"):
         print("NVMe status: Host Identifier Inconsistent Format(0x4018)", file=sys.stderr)
         return 1
+    if action == "write":
+        return try_write(tool, me, disk)
     if action in {"keys", "reservation", "capabilities"}:
         shown = empty() if disk.get("blank") else disk
         return show_nvme(action, shown) if tool == "nvme" else show(tool, action, shown)
@@ -130,8 +147,7 @@ def carry_out(tool, me, action, disk, words):
         return SYNTAX_ERROR
     taken = tool == "nvme" and action == "ignore" and disk["keys"].get(me, new) != new
     if taken or not change(disk, me, action, key("-K", "--param-rk", "--crkey"), new):
-        print("NVMe status: Conflict(0x4083)" if tool == "nvme" else "PR out: Reservation conflict", file=sys.stderr)
-        return 1 if tool == "nvme" else CONFLICT
+        return conflict(tool)
     if action in {"ignore", "register"} and disk.get("cannot_save"):
         print("PR out (Register): Device not ready", file=sys.stderr)
         return NOT_READY

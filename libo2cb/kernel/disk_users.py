@@ -1,0 +1,55 @@
+"""Finds out whether anything on this node uses a disk. It reads no disk, and does not wait for a frozen volume."""
+
+import os
+import re
+import stat
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.kernel import block
+from libo2cb.kernel.mounts import Busy, KernelMounts
+from libo2cb.kernel.processes import program_name
+
+_PROC: Final = Path("/proc")
+_MAPPED_PARTITION: Final = re.compile(r"part\d+-")
+"""The beginning of the UUID that kpartx gives a partition of a multipath device."""
+
+
+def user_of(path: str) -> str:
+    """What uses a disk, one of its partitions or one of its paths; empty if nothing does."""
+    if (device := block.in_sysfs(path)) is None:
+        return ""
+    disk = device.parent if (device / "partition").exists() else device
+    parts = [disk, *_partitions(disk)]
+    for part in parts:
+        for holder in (each for each in _holders(part) if each not in parts):
+            return f"{block.title(holder)} is built on it"
+        if not block.has_holders(part) and KernelMounts().busy(block.device_node(part.name)) is Busy.BUSY:
+            return f"{block.title(part)} is mounted, or a program has it open exclusively"
+    return next(_writers({name for each in (*parts, *block.leaves(disk)) for name in _device_files(each)}), "")
+
+
+def _holders(device: Path) -> list[Path]:
+    return sorted(each.resolve() for each in device.glob("holders/*"))
+
+
+def _partitions(disk: Path) -> list[Path]:
+    mapped = (each for each in _holders(disk) if _MAPPED_PARTITION.match(block.attribute(each, "dm/uuid")))
+    return [*(each.parent for each in disk.glob("*/partition")), *mapped]
+
+
+def _device_files(device: Path) -> list[str]:
+    generic = (block.device_node(each.name) for each in device.glob("device/scsi_generic/*"))
+    return [block.device_node(device.name), block.title(device), *generic]
+
+
+def _writers(files: Collection[str]) -> Iterator[str]:
+    """QEMU and sbd do not open a disk exclusively. multipathd and udev keep it open too, but only for reading."""
+    for process in (each for each in _PROC.iterdir() if each.name.isdecimal()):
+        with suppress(OSError):  # it has exited
+            for link in (process / "fd").iterdir():
+                with suppress(OSError):  # closed meanwhile
+                    if (file := os.fspath(link.readlink())) in files and link.lstat().st_mode & stat.S_IWUSR:
+                        yield f"{program_name(int(process.name))} (pid {process.name}) has {file} open for writing"
