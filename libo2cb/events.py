@@ -86,6 +86,7 @@ class Event(StrEnum):
     FENCE_ANSWERED = "fence_answered"  # life, code, output, seconds, cause: the result of a fence command
     FENCE_TESTED = "fence_tested"  # name, agent, ok, cause: a test of a device that fences nobody
     RESERVATION = "reservation"  # action (register or reserve), device, key: done to a shared disk
+    VALIDATION = "validation"  # name, device, cause: this node has tried to remove that key for `ocfs2_ctl validate`
     KEY_RETURNED = "key_returned"  # name: a fenced, absent node has its reservation key again
     EXPELLED = "expelled"  # peer, cause
     PUT_OUT = "put_out"  # cause: other nodes have recovered this boot, so this node self-fences

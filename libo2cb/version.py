@@ -3,7 +3,7 @@
 from libo2cb.client import messages
 from libo2cb.daemon.cli import VERSION
 from libo2cb.status.schema import SCHEMA
-from protocol import dlm_tool, group, grow, handshake, health, plocks, reservations, stuck
+from protocol import dlm_tool, group, grow, handshake, health, plocks, reservations, stuck, validation
 
 
 def protocols() -> dict[str, str]:
@@ -17,6 +17,7 @@ def protocols() -> dict[str, str]:
         "peer check": str(messages.VERSION),
         "reservation keys": str(reservations.VERSION),
         "stuck nodes": str(stuck.VERSION),
+        "validation": str(validation.VERSION),
         "dlm_tool": f"{dlm_tool.VERSION >> 16}.{dlm_tool.VERSION & 0xFFFF}",
     }
 

@@ -12,7 +12,7 @@ with lean():
 
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
-    from libo2cb.config import Config, ConfigError
+    from libo2cb.config import ENVIRONMENT, Config, ConfigError
     from libo2cb.daemon import cli, dlm_claim, memory, running_config, running_stack
     from libo2cb.daemon.last_exit import LastExit
     from libo2cb.daemon.logs import LineRing, Logger, Origin
@@ -47,6 +47,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = cli.configure(options)
         set_program_name(NAME)
+        if options.config:  # for the check that this daemon runs when `ocfs2_ctl validate` asks for it
+            os.environ[ENVIRONMENT] = str(options.config.absolute())
         refusal = running_stack.refusal(config)
         if refusal is None and not traits(config.kernel.driver).mount_groups:
             return _not_needed()

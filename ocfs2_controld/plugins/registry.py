@@ -111,4 +111,10 @@ PLUGINS: Final = (
     PluginSpec(
         "peer_check", "plugins.peer_check:PeerCheck", answers_peer_check, "the cluster check gets no answer from here"
     ),
+    PluginSpec(
+        "validation",
+        "plugins.validation.plugin:Validation",
+        answers_peer_check,
+        "ocfs2_ctl validate leaves this node out",
+    ),
 )

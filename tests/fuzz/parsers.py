@@ -61,6 +61,7 @@ from protocol import (
     plocks,
     reservations,
     stuck,
+    validation,
 )
 from protocol.framing import BadMessage, Decoder
 from tests.fuzz.system_parsers import SYSTEM_PARSERS
@@ -272,6 +273,10 @@ def parsers() -> dict[str, Parser]:
             bad_message,
         ),
         "check": Parser(CheckMessage.decode, [CheckMessage("look!", "1/2", nodes={"1": "n1"}).encode()]),
+        "validation": Parser(
+            validation.decode,
+            [*map(validation.encode, (validation.Findings("a", (("fine", "b"),)), validation.Account("a", True, 1.5)))],
+        ),
         "stuck": Parser(stuck.decode, [*map(stuck.encode, (evidence, stuck.Fencing(2, "b", stuck.Cause.DISK)))]),
         "health": Parser(health.decode, [*map(health.encode, probes)]),
         "dlm_tool": Parser(lambda data: dlm_tool.parse(data[:size].ljust(size, b"\0")), [request], bad_message),

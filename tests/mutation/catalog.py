@@ -6,6 +6,7 @@ from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import OF_FENCING
 from tests.mutation.stuck import OF_STUCK_NODES
+from tests.mutation.validation import OF_VALIDATION
 
 KERNEL_CALLS = "ocfs2_controld/group/kernel_calls.py"
 DRIVER = "ocfs2_controld/drivers/links/driver.py"
@@ -777,4 +778,5 @@ MUTATIONS: tuple[Mutation, ...] = (
     *OF_FENCING,
     *OF_STUCK_NODES,
     *OF_ADMINISTRATION,
+    *OF_VALIDATION,
 )

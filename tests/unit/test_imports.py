@@ -109,6 +109,9 @@ SHELLS = {
     "ocfs2_controld.plugins.stuck.kernel",
     "ocfs2_controld.plugins.stuck.plugin",
     "ocfs2_controld.plugins.stuck.report",
+    "ocfs2_controld.plugins.validation.disks",
+    "ocfs2_controld.plugins.validation.plugin",
+    "ocfs2_controld.plugins.validation.turn_runner",
     "ocfs2_controld.plugins.peer_check",
     "ocfs2_controld.plugins.quorum_device",
 }

@@ -59,7 +59,7 @@ def load(run_dir: Path | None) -> Record | None:
         own, cluster = data["own"], data["cluster"]
         nodes = tuple(Node(**{name: _as_set(value) for name, value in node.items()}) for node in cluster["nodes"])
         disks, lost, blank = frozenset(own["disks"]), frozenset(own["lost"]), frozenset(own.get("blank", ()))
-        registration = Registration(own["key"], disks, lost, own["fenced"], blank)
+        registration = Registration(own["key"], disks, lost, own["fenced"], blank, own.get("offered", False))
         absent = frozenset(data.get("locked_out", ())), frozenset(data.get("returned", ()))
         return Record(data["boot"], registration, Cluster(**cluster | {"nodes": nodes}), *absent)
     except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):

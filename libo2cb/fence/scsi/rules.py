@@ -12,6 +12,7 @@ the disk would let it register again. Hence the rules:
    for any other reason calls for the operator, and the node fences nobody.
 4. A node registers only with quorum, and never by itself in a boot that has lost its key. An answer with neither
    keys nor a reservation is forgiven, if the key is then listed again and passes the test of its connection.
+   The one exception is a node's turn in `ocfs2_ctl validate`; ocfs2_controld/plugins/validation/turn.py has its rules.
 5. A disk is reserved only after every node with a mount has registered, and every node of the ring has said
    whether it has one. That includes a node whose corosync is restarting.
 6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
@@ -75,6 +76,7 @@ class Registration:
         lost: those of them on which it has been missing since.
         fenced: the disk that has shown this node to be fenced; empty if none has. Final.
         blank: those of the lost that have shown nothing at all whenever it was missing.
+        offered: it has agreed to lose its key for a validation. These rules see that only if it was interrupted.
     """
 
     key: int
@@ -82,6 +84,7 @@ class Registration:
     lost: frozenset[str] = frozenset()
     fenced: str = ""
     blank: frozenset[str] = frozenset()
+    offered: bool = False
 
 
 @frozen
@@ -295,6 +298,8 @@ def _register_anew(
 
 
 def _disk_problem(own: Registration, readings: Sequence[Reading]) -> Fenced | Blocked | None:
+    if own.offered:
+        return Fenced("ocfs2_ctl validate was interrupted while this node had given up its key")
     if own.fenced:
         return Fenced(f"another node has removed this node's key {own.key:#x} from {own.fenced}")
     trouble = unreadable(readings)

@@ -56,6 +56,8 @@ class Reservations(Plugin):
         self._returned = ReturnedKeys(context)
         self._writer = Worker("reservations")
         self._wake = asyncio.Event()
+        self.reading = asyncio.Lock()
+        """Held by the task while it works on the disks. A turn of `ocfs2_ctl validate` takes it instead."""
         self._server: asyncio.Server | None = None
         self._requests: dict[asyncio.StreamWriter, bool] = {}  # whether each is an operator's
         self._state: State | None = None
@@ -96,10 +98,10 @@ class Reservations(Plugin):
         if self._has_key and (clash := self._clash()):
             yield clash.why, clash.do
         if self._survey is not None:
-            yield from self._returned.faults(self._cluster())
+            yield from self._returned.faults(self.cluster())
             overdue = asyncio.get_running_loop().time() - MISSING_KEY_SECONDS
             missing = (why for why, since in self._missing_keys.items() if since <= overdue)
-            for why in list(sharing.differences(self._cluster(), self._exchange.present)) or missing:
+            for why in list(sharing.differences(self.cluster(), self._exchange.present)) or missing:
                 yield why, sharing.SAME_DISKS
 
     async def on_failure(self) -> None:
@@ -119,7 +121,8 @@ class Reservations(Plugin):
 
     # The view of the cluster, and the record.
 
-    def _cluster(self) -> rules.Cluster:
+    def cluster(self) -> rules.Cluster:
+        """The nodes and their keys. It needs a survey."""
         assert self._state is not None  # noqa: S101 (for the type checker)
         assert self._survey is not None  # noqa: S101 (likewise)
         keys, exchange, positional = self._survey.keys, self._exchange, self._survey.positional
@@ -152,13 +155,13 @@ class Reservations(Plugin):
         if self._survey is not None and self._own.key:
             self._save().add_done_callback(lambda saving: saving.cancelled() or saving.exception())
         state = self._state
-        seen = (inputs(state), state.kernel_read, view.last_join(state), self._survey and self._cluster())
+        seen = (inputs(state), state.kernel_read, view.last_join(state), self._survey and self.cluster())
         if seen != self._seen:
             self._seen = seen
             self._wake.set()
 
     def _save(self) -> asyncio.Future[None]:
-        new = record.Record(self._boot, self._own, self._cluster(), self._watched(), self._returned.names)
+        new = record.Record(self._boot, self._own, self.cluster(), self._watched(), self._returned.names)
         return self._writer.do(partial(self._write, new))
 
     def _watched(self) -> frozenset[int]:
@@ -176,7 +179,7 @@ class Reservations(Plugin):
     @property
     def _registered(self) -> bool:
         on_all = self._survey is not None and self._own.disks >= self._survey.disks.keys()
-        return on_all and not self._own.lost and not self._connections.refused
+        return on_all and not (self._own.lost or self._own.offered or self._connections.refused)
 
     async def _restore(self) -> None:
         """Take over from the previous daemon of this boot."""
@@ -196,23 +199,28 @@ class Reservations(Plugin):
     async def _watch(self) -> None:
         await self._restore()
         while True:
-            self._wake.clear()
-            state, requests = self._state, dict(self._requests)
-            if state is not None and state.kernel_read and state.engine.known(state.engine.local):
-                join = view.last_join(state)
-                self._connections.begin_pass(join, requested=bool(requests))
-                step = await self._attempt(state, operator=any(requests.values()))
-                self._report(step)
-                if self._survey is not None:
-                    self.context.post(DisksTested(join))
-                self._answer(list(requests), step)
-                if self._survey is None and isinstance(step, rules.Done):
-                    self._writer.end()
-                    return
+            async with self.reading:
+                self._wake.clear()
+                state = self._state
+                if state is not None and state.kernel_read and state.engine.known(state.engine.local):
+                    step = await self._one_pass(state)
+                    if self._survey is None and isinstance(step, rules.Done):
+                        self._writer.end()
+                        return
             urgent = state is not None and state.table is not None and (state.table.begun or needs_fence(state.table))
             with suppress(TimeoutError):
                 async with asyncio.timeout(URGENT_READ_SECONDS if urgent else READ_SECONDS):
                     await self._wake.wait()
+
+    async def _one_pass(self, state: State) -> rules.UnfenceStep:
+        requests, join = dict(self._requests), view.last_join(state)
+        self._connections.begin_pass(join, requested=bool(requests))
+        step = await self._attempt(state, operator=any(requests.values()))
+        self._report(step)
+        if self._survey is not None:
+            self.context.post(DisksTested(join))
+        self._answer(list(requests), step)
+        return step
 
     async def _attempt(self, state: State, *, operator: bool) -> rules.UnfenceStep:
         try:
@@ -242,7 +250,7 @@ class Reservations(Plugin):
 
     async def _unfence(self, found: Survey, *, operator: bool) -> rules.UnfenceStep:
         """Read and act until there is nothing more to do. No step is tried twice."""
-        cluster = self._cluster()
+        cluster = self.cluster()
         if not self._own.disks:  # once it is registered, a key stays for the rest of the boot
             self._own = rules.Registration((cluster.mounted and found.noted) or found.keys[cluster.local])
         if all(named_disks(disk.agent.options) for disk in found.disks.values()):  # otherwise LVM may merely lack one
@@ -254,7 +262,7 @@ class Reservations(Plugin):
         tried: dict[rules.UnfenceStep, DeviceError | None] = {}
         while True:
             readings = await self._read(found)
-            step = rules.unfence_step(self._own, readings, self._cluster(), operator=operator)
+            step = rules.unfence_step(self._own, readings, self.cluster(), operator=operator)
             if not isinstance(step, rules.Fenced) and not self._has_key and (clash := self._clash()):
                 return clash
             if not isinstance(step, rules.Register | rules.Reserve):
@@ -271,8 +279,8 @@ class Reservations(Plugin):
         readings = await self._connections.read(found.disks.values(), self._own)
         self._own = rules.observe(self._own, readings)
         if self._own.fenced:  # before anything that could fail or wait
-            self._report(rules.unfence_step(self._own, readings, self._cluster()))
-        if adopted := rules.adoptable(self._own, readings, self._cluster()):
+            self._report(rules.unfence_step(self._own, readings, self.cluster()))
+        if adopted := rules.adoptable(self._own, readings, self.cluster()):
             self._own = rules.registered(self._own, adopted)
             return await self._read(found)  # again, with a test of their connections
         registering = not self._registered
@@ -280,12 +288,12 @@ class Reservations(Plugin):
         ours = Announcement(self._own.key, registering, identities, found.uncovered, any(it.split for it in readings))
         self._initiators = await in_thread(partial(initiators.in_use_for, found.disks), "reservations")
         ours = replace(ours, initiators=self._initiators, devices=tuple(found.disks), in_use=found.in_use)
-        await self._exchange.announce(self._cluster().local, ours)
+        await self._exchange.announce(self.cluster().local, ours)
         now, missing = asyncio.get_running_loop().time(), self._missing_keys
-        absent = sharing.missing_keys(readings, self._cluster(), self._exchange.present)
+        absent = sharing.missing_keys(readings, self.cluster(), self._exchange.present)
         self._missing_keys = {why: missing.get(why, now) for why in absent}
         if not rules.unreadable(readings):
-            cluster = self._cluster()
+            cluster = self.cluster()
             returned = self._returned.find(watched & self._watched(), readings, cluster)
             self.context.post(KeysRead(*rules.presence(readings, cluster), bool(self._own.lost), returned))
         await self._save()
@@ -319,6 +327,40 @@ class Reservations(Plugin):
                 self.context.post(FencingReadiness(METHOD, why, do, may_fence))
             case _:
                 self.context.post(FencingReadiness(METHOD))
+
+    # For `ocfs2_ctl validate`. The caller of a coroutine holds `reading`.
+
+    @property
+    def disks(self) -> list[Disk]:
+        """The fence disks, in the order that all nodes share."""
+        return list(self._survey.disks.values()) if self._survey else []
+
+    @property
+    def key(self) -> int:
+        """This node's key."""
+        return self._own.key
+
+    async def offer_key(self) -> None:
+        """Record that this node counts as fenced until `end_turn`, and tell the others that its key will be missing."""
+        self._own, local = replace(self._own, offered=True), self.cluster().local
+        await self._save()
+        await self._exchange.announce(local, replace(self._exchange.announced[local], registering=True))
+
+    async def register_again(self, disk: Disk) -> None:
+        """Register with a disk from which a peer has removed the offered key. Raises DeviceError."""
+        reading = await in_thread(disk.read, "reservations")
+        if trouble := await self._carry_out(rules.Register((disk.path,)), [(disk, reading)]):
+            raise trouble
+
+    async def end_turn(self, *, fenced: bool) -> None:
+        """Return to the ordinary rules. If the key stays offered, they take this node for fenced."""
+        if fenced:
+            self._report(rules.unfence_step(self._own, (), self.cluster()))
+        elif self._own.offered:
+            self._own = replace(self._own, offered=False)
+            with suppress(OSError):  # the task tries again, and reports it
+                await self._save()
+        self._wake.set()
 
     # Requests of `ocfs2_ctl fence unfence`.
 

@@ -80,7 +80,7 @@ def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[st
     unexplained = any(block.uncovered(device, disks) for _, device in volumes)
     devices = ((disk, block.in_sysfs(disk.path)) for disk in disks.values())
     used = (disk for disk, it in devices if (not leaves.isdisjoint(block.leaves(it)) if it else unexplained))
-    return tuple(disk.identity or disk.path for disk in used)
+    return tuple(disk.name for disk in used)
 
 
 def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:

@@ -1,0 +1,54 @@
+"""Which fence disks `ocfs2_ctl validate` has tested, in a file that outlasts a reboot.
+
+Every daemon notes the result of every node's turn, so a validation counts wherever the command was run.
+"""
+
+import json
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from libo2cb.choose import in_sandbox
+from libo2cb.config import STATE_DIR, Config
+from libo2cb.files import replace_file, sync
+from protocol.validation import Verdict
+
+FILE: Final = "validated-disks.json"
+VERSION: Final = 1
+
+Results: TypeAlias = Mapping[str, Mapping[str, bool]]
+"""By the disk's name and then the victim's: True if it was refused, False if it could write without its key."""
+
+
+def directory(config: Config) -> Path:
+    """Where a node keeps the results of validations."""
+    return config.sockets.run if in_sandbox(config) else STATE_DIR
+
+
+def load(state_dir: Path) -> Results:
+    """The results; none if the file is missing or damaged."""
+    with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        data = json.loads((state_dir / FILE).read_bytes())
+        if data["version"] == VERSION:
+            return {disk: {node: it is True for node, it in nodes.items()} for disk, nodes in data["disks"].items()}
+    return {}
+
+
+def of_nodes(results: Results, disk: str, nodes: Collection[str]) -> dict[str, bool]:
+    """The results of a disk for these victims. That of a node that has left the cluster could never be corrected."""
+    return {node: refused for node, refused in results.get(disk, {}).items() if node in nodes}
+
+
+def note(state_dir: Path, victim: str, verdict: Verdict) -> None:
+    """Add the result of a turn.
+
+    Raises:
+        OSError: the file cannot be written.
+    """
+    results = dict(load(state_dir))
+    for disk in (*verdict.passed, *verdict.failed):
+        results[disk] = {**results.get(disk, {}), victim: disk not in verdict.failed}
+    state_dir.mkdir(mode=0o755, exist_ok=True)
+    replace_file(state_dir / FILE, json.dumps({"version": VERSION, "disks": results}), mode=0o644)
+    sync(state_dir / FILE, state_dir)

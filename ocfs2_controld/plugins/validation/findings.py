@@ -1,0 +1,89 @@
+"""What the writes of a victim show about each disk, as lines of `ocfs2_ctl validate`. Pure."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from libo2cb.status.check_line import CheckLine, failed, passed, skipped
+from protocol.frozen import EMPTY, frozen
+from protocol.validation import Removed, Verdict
+
+TOPIC: Final = "storage"
+AGAIN: Final = "run ocfs2_ctl validate again"
+_OTHER_METHOD: Final = (
+    "do not rely on reservations with this storage: ask its vendor, or fence by a power device or sbd"
+)
+_BY_HAND: Final = "repair that path; if the storage lacks the command, test with: ocfs2_ctl fence now NODE"
+
+Write: TypeAlias = bool | str
+"""Whether a path has accepted a write, or why that is not known."""
+
+
+@frozen
+class DiskTest:
+    """The writes on one disk, each by path.
+
+    Attributes:
+        name: by which all nodes know it.
+        path: as it is configured here.
+        chosen_by_kernel: it has several paths, and no way to choose one.
+        before: with the victim's key.
+        fenced: without it; empty if the key was not removed.
+        after: after its new registration; empty if there was none.
+    """
+
+    name: str
+    path: str
+    chosen_by_kernel: bool
+    before: Mapping[str, Write]
+    fenced: Mapping[str, Write] = EMPTY
+    after: Mapping[str, Write] = EMPTY
+
+    @property
+    def is_testable(self) -> bool:
+        """Whether a refusal would mean anything."""
+        return True in self.before.values() and False not in self.before.values()
+
+    @property
+    def is_unsafe(self) -> bool:
+        """Whether the victim could write without its key."""
+        return True in self.fenced.values()
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether each path has accepted, refused and accepted."""
+        stages = (self.before, self.fenced, self.after)
+        paths = {path for stage in stages for path in stage}
+        return bool(paths) and all([stage.get(path) for stage in stages] == [True, False, True] for path in paths)
+
+
+def verdict(tests: Sequence[DiskTest]) -> Verdict:
+    """What all nodes keep of a turn."""
+    return Verdict(tuple(it.name for it in tests if it.has_passed), tuple(it.name for it in tests if it.is_unsafe))
+
+
+def lines(victim: str, peer: str, tests: Sequence[DiskTest], removed: Removed | None) -> Iterator[CheckLine]:
+    """A line for each disk, and one for a problem of the peer."""
+    if removed and removed.problem:
+        what = f"{peer} could not fence {victim}: {removed.problem}"
+        yield failed(TOPIC, what, removed.do) if removed.do else skipped(TOPIC, what, AGAIN)
+    yield from (_line(victim, peer, test) for test in tests)
+
+
+def _line(victim: str, peer: str, test: DiskTest) -> CheckLine:
+    def on(stage: Mapping[str, Write], result: bool) -> str:
+        return " ".join(path for path, write in stage.items() if write is result)
+
+    if paths := on(test.fenced, True):
+        what = f"{test.path} accepts writes of {victim} on {paths} after {peer} has removed its key, so a fence fails"
+        return failed(TOPIC, what, _OTHER_METHOD)
+    if paths := on(test.before, False) or on(test.after, False):
+        what = f"{test.path} refuses writes of {victim} on {paths} although it has registered its key"
+        return failed(TOPIC, what, f"on {victim}: ocfs2_ctl fence unfence; ocfs2_ctl check")
+    if test.has_passed:
+        paths = "the path that the kernel has chosen" if test.chosen_by_kernel else on(test.fenced, False)
+        return passed(TOPIC, f"{test.path} refuses {victim} while {peer} has removed its key, on {paths}")
+    stages = (test.before, test.fenced, test.after)
+    for path, why in ((path, it) for stage in stages for path, it in stage.items() if isinstance(it, str)):
+        return skipped(TOPIC, f"a write of {victim} to {test.path} could not be tried on {path}: {why}", _BY_HAND)
+    why = "its paths have changed meanwhile" if test.after else "the turn has ended early"
+    return skipped(TOPIC, f"{test.path} was not tested with {victim} as the victim: {why}", AGAIN)

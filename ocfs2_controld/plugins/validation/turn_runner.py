@@ -1,0 +1,162 @@
+"""Carries out the actions of turn.py, with the help of the plugin that watches the reservations."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import partial
+from itertools import count
+from typing import Final
+
+from libo2cb.errors import O2cbError
+from libo2cb.events import Event, log
+from libo2cb.fence.scsi.disk import Disk
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel.disk_users import user_of
+from libo2cb.status.check_line import CheckLine, Grade, failed, note, skipped
+from libo2cb.threads import in_thread
+from ocfs2_controld.core.events import FencingReadiness
+from ocfs2_controld.core.plugin import PluginContext
+from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.reservations.plugin import Reservations
+from ocfs2_controld.plugins.validation import disks, findings, turn
+from ocfs2_controld.plugins.validation.findings import AGAIN, TOPIC, DiskTest
+from protocol.frozen import replace
+from protocol.validation import Message, Removed, Verdict
+
+_TICK_SECONDS: Final = 1.0
+_LATER: Final = "run this again when that has changed; a node that is in use can be tested with ocfs2_ctl fence now"
+_HELD: Final = FencingReadiness(turn.HOLD, "ocfs2_ctl validate is testing the fence of this node")
+_Work = turn.TryWrites | turn.Agree | turn.TryFencedWrites | turn.Register
+
+
+class TurnRunner:
+    """This daemon as victim, member and peer.
+
+    Args:
+        send: multicasts a message.
+    """
+
+    def __init__(self, context: PluginContext, state: State, send: Callable[[Message], None]) -> None:
+        self._context, self._state, self._send = context, state, send
+        self._trial = turn.Trial()
+        self._serials = count(1)
+        self._work: asyncio.Queue[_Work | turn.End] | None = None  # exists during this node's own turn
+        self._tests: dict[str, DiskTest] = {}
+        self._removed: Removed | None = None
+        self._peer = 0
+
+    def update(self, state: State) -> None:
+        """Follow the controller. This runs after each of its steps, so it does nothing outside a validation."""
+        self._state = state
+        if self._trial.turn or self._trial.consents:
+            self.handle(None)
+
+    def handle(self, event: turn.Event) -> None:
+        """Take one step of the state machine."""
+        self._trial, actions = turn.step(self._trial, turn.situation(self._state), self._context.now(), event)
+        self._peer = self._trial.turn.peer if self._trial.turn else self._peer
+        for action in actions:
+            if isinstance(action, turn.Hold):
+                self._context.post(_HELD)
+            elif isinstance(action, turn.RemoveKey):
+                self._context.spawn(self._remove_key(action))
+            elif not isinstance(action, _Work | turn.End):
+                self._send(action)
+            elif self._work is not None:
+                self._work.put_nowait(action)
+
+    def _reservations(self) -> Reservations | None:
+        plugin = self._context.plugin("reservations")
+        return plugin if isinstance(plugin, Reservations) else None
+
+    # The peer.
+
+    async def _remove_key(self, action: turn.RemoveKey) -> None:
+        result = turn.KeyRemoved(False, "it does not watch the reservations", "see ocfs2_ctl status there")
+        if (reservations := self._reservations()) and reservations.disks:
+            disk = next((each for each in reservations.disks if each.name == action.disk), None)
+            arguments = (action.victim, reservations.key, reservations.cluster(), self._context.config.sockets.run)
+            result = await in_thread(partial(disks.remove_key, disk, *arguments), "validate")
+        name, cause = self._state.engine.name(action.victim), result.problem
+        self._context.logger.write(log(Event.VALIDATION, "warning", name=name, device=action.disk, cause=cause))
+        self.handle(result)
+
+    # The victim.
+
+    async def take_turn(self) -> tuple[list[CheckLine], bool]:
+        """Be the victim. Returns the result, and whether this node is fenced now."""
+        me, reservations = self._state.engine.name(self._state.engine.local), self._reservations()
+        if self._work is not None:
+            return [skipped(TOPIC, f"{me} is taking its turn for another validation", AGAIN)], False
+        # A fault that the daemon has found by itself, such as paths that disagree, is the result of this test too.
+        if (obstacle := self._state.fencing.join_obstacle) and obstacle.do:
+            return [failed(TOPIC, f"{me} cannot be tested: {obstacle.why}", obstacle.do)], False
+        if reservations is None or not reservations.disks:
+            return [note(TOPIC, f"{me} is not fenced by reservations", "test its fence with --crash")], False
+        self._work, self._tests, self._removed, self._peer = asyncio.Queue(), {}, None, 0
+        try:
+            async with reservations.reading:
+                end = await self._run(reservations, self._work)
+                await reservations.end_turn(fenced=end.fenced)
+        finally:
+            self._work = None
+            self._context.post(FencingReadiness(turn.HOLD))
+        return self._result(me, end), end.fenced
+
+    async def _run(self, reservations: Reservations, work: asyncio.Queue[_Work | turn.End]) -> turn.End:
+        patience = turn.PROMPT_SECONDS + 2 * self._context.config.fencing.timeout
+        self.handle(turn.Begin(next(self._serials), patience))
+        while True:
+            try:
+                async with asyncio.timeout(_TICK_SECONDS):
+                    action = await work.get()
+            except TimeoutError:
+                self.handle(None)
+                continue
+            if isinstance(action, turn.End):
+                return action
+            if self._trial.turn:  # otherwise its End follows
+                self.handle(await _finished(self._carry_out(reservations, action)))
+
+    async def _carry_out(self, reservations: Reservations, action: _Work) -> turn.Finished:
+        own = {disk.name: disk for disk in reservations.disks}
+        match action:
+            case turn.TryWrites():
+                for disk in own.values():
+                    if user := await in_thread(partial(user_of, disk.path), "validate"):
+                        return turn.Finished(problem=f"{disk.path} is in use there: {user}")
+                for name, disk in own.items():
+                    self._tests[name] = DiskTest(name, disk.path, disk.hides_paths, await _writes(disk))
+                return turn.Finished(tuple(name for name, test in self._tests.items() if test.is_testable))
+            case turn.Agree():
+                await reservations.offer_key()
+            case turn.TryFencedWrites(removed):
+                self._removed = removed
+                for name in own.keys() & removed.disks:
+                    self._tests[name] = replace(self._tests[name], fenced=await _writes(own[name]))
+            case turn.Register(names):
+                # The membership can change between two disks.
+                for name in (name for name in own if name in names and self._trial.turn):
+                    await reservations.register_again(own[name])
+                    self._tests[name] = replace(self._tests[name], after=await _writes(own[name]))
+        return turn.Finished()
+
+    def _result(self, me: str, end: turn.End) -> list[CheckLine]:
+        tests = list(self._tests.values())
+        verdict = findings.verdict(tests)
+        self._send(Verdict((), verdict.failed) if end.why else verdict)
+        found = list(findings.lines(me, self._state.engine.name(self._peer), tests, self._removed))
+        if end.fenced:
+            what = f"{me} is fenced, because its turn was interrupted while its key was given up: {end.why}"
+            return [*(it for it in found if it.grade is Grade.WRONG), failed(TOPIC, what, f"reboot {me}, and {AGAIN}")]
+        return [skipped(TOPIC, f"{me} was not the victim: {end.why}", _LATER)] if end.why else found
+
+
+async def _writes(disk: Disk) -> dict[str, findings.Write]:
+    return await in_thread(partial(disks.try_writes, disk), "validate")
+
+
+async def _finished(work: Coroutine[None, None, turn.Finished]) -> turn.Finished:
+    try:
+        return await work
+    except (DeviceError, O2cbError, OSError) as error:
+        return turn.Finished(problem=str(error))

@@ -1,0 +1,37 @@
+"""Seeded runs with the turns of `ocfs2_ctl validate`, and checks that they find a removed rule."""
+
+from collections import Counter
+
+import pytest
+
+from tests.search.mutate import apply_mutations
+from tests.simulation.many import everywhere
+from tests.simulation.shrink import failure_of
+from tests.simulation.validation import ValidationRun
+
+
+def test_no_seed_violates_an_invariant_and_turns_end_in_every_way():
+    ends = Counter()
+    for run in map(ValidationRun, range(10)):
+        run.go()
+        ends.update((end.why, end.fenced) for end in run.cluster.ends)
+    assert {("", False), ("the membership has changed", True), ("a real fence of it has begun", True)} <= ends.keys()
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize(
+    ("edit", "invariant"),
+    [
+        ("a-real-fence-does-not-end-a-turn", "invariant 23"),
+        ("an-interrupted-turn-is-forgotten", "invariant 2"),
+        ("a-victim-may-join", "invariant 24"),
+    ],
+)
+def test_random_runs_find_a_removed_rule(monkeypatch, edit, invariant):
+    apply_mutations(monkeypatch, [edit])
+    assert any(invariant in str(failure_of(ValidationRun(seed))) for seed in range(100))
+
+
+@pytest.mark.apart
+def test_a_thousand_seeds_violate_no_invariant():
+    assert list(everywhere(0, 1000, ValidationRun)) == []

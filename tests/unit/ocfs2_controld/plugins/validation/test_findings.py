@@ -1,0 +1,34 @@
+"""What the three writes on each path say about a disk."""
+
+import pytest
+
+from ocfs2_controld.plugins.validation.findings import DiskTest, lines, verdict
+from protocol.validation import Removed, Verdict
+
+BOTH, NEITHER = {"sda": True, "sdb": True}, {"sda": False, "sdb": False}
+
+
+@pytest.mark.parametrize(
+    ("stages", "grade", "text"),
+    [
+        ((BOTH, NEITHER, BOTH), "fine", "refuses n1 while n2 has removed its key, on sda sdb"),
+        ((BOTH, {"sda": False, "sdb": True}), "wrong", "accepts writes of n1 on sdb after n2 has removed its key"),
+        (({"sda": True, "sdb": False},), "wrong", "refuses writes of n1 on sdb although it has registered"),
+        ((BOTH, NEITHER, {"sda": False, "sdb": True}), "wrong", "refuses writes of n1 on sda although"),
+        ((BOTH, {"sda": False, "sdb": "timed out"}, BOTH), "skipped", "could not be tried on sdb: timed out"),
+        (({"sda": "Invalid opcode"},), "skipped", "could not be tried on sda: Invalid opcode"),
+        ((BOTH, {"sda": False}, BOTH), "skipped", "its paths have changed"),
+        ((BOTH,), "skipped", "the turn has ended early"),
+        (({},), "skipped", "was not tested"),
+    ],
+)
+def test_a_disk_passes_only_if_every_path_accepts_refuses_and_accepts(stages, grade, text):
+    test = DiskTest("naa.1", "/dev/mapper/a", False, *stages)
+    (line,) = lines("n1", "n2", [test], Removed(1, 1, ("naa.1",)))
+    assert (line.grade, text in line.what, bool(line.do)) == (grade, True, grade != "fine")
+    assert verdict([test]) == Verdict(("naa.1",) * (grade == "fine"), ("naa.1",) * ("accepts" in text))
+
+
+def test_a_namespace_does_not_claim_paths_that_could_not_be_chosen():
+    test = DiskTest("uuid.1", "/dev/nvme0n1", True, {"a": True}, {"a": False}, {"a": True})
+    assert next(lines("n1", "n2", [test], None)).what.endswith("on the path that the kernel has chosen")
