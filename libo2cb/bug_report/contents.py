@@ -34,6 +34,12 @@ def own_commands(config: Path) -> dict[str, str]:
     }
 
 
+def validation_commands(state_dir: Path) -> dict[str, str]:
+    """The results of the last validation and of the last drill, and the disks that have been validated."""
+    files = " ".join(f"{shlex.quote(str(state_dir))}/{name}" for name in ("last-*.json", "validated-disks.json"))
+    return {"validation.txt": f"{_SHOW} {files} || true"}
+
+
 def sandbox_commands(home: Path) -> dict[str, str]:
     """The logs and the simulated kernel of a sandbox node."""
     log = shlex.quote(str(home / "log"))

@@ -17,7 +17,9 @@ from libo2cb.check.mounts import check_mounts
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.stuck import check_stuck
+from libo2cb.check.validation import check_validated
 from libo2cb.choose import in_sandbox
+from libo2cb.client.messages import answers_peer_check
 from libo2cb.config import Config, ConfigError, find_config
 from libo2cb.ctl import fence_test
 from libo2cb.ctl.check_output import print_lines
@@ -47,10 +49,11 @@ def check(option: str | None, *, as_json: bool) -> int:
         option: the value of --config.
         as_json: print one JSON object instead of lines.
     """
-    return print_lines(_lines(option), as_json=as_json)
+    return print_lines(lines(option), as_json=as_json)
 
 
-def _lines(option: str | None) -> Iterator[CheckLine]:
+def lines(option: str | None) -> Iterator[CheckLine]:
+    """The results, as they become known. `option` is the value of --config."""
     try:
         config = common.configuration(option)
     except ConfigError as error:
@@ -104,6 +107,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         local = names.get(engine.local if engine else 0) or socket.gethostname()
         yield from check_fence_disks(config.fencing, local, config.sockets.run)
         yield from check_keys(config.fencing, local, config.sockets.run)
+        yield from check_validated(config, local, names.values()) if engine and answers_peer_check(config) else ()
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)

@@ -52,7 +52,8 @@ def run(options: argparse.Namespace) -> int:
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(words)}\n"
             f"Then on every node:    {then}\n"
-            f"To prove it:           {COMMAND} fence now NODE, and power NODE on again"
+            f"Then on one node:      {COMMAND} validate, and on an empty volume {COMMAND} validate --crash\n"
+            f"For a cluster in use:  {COMMAND} fence now NODE, and power NODE on again"
         )
         advise_detour(config)
     return 0

@@ -47,7 +47,8 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join(plan.disks)}\n"
             f"Then on every node:    {then}\n"
-            f"To prove it:           {COMMAND} fence now NODE, and reboot NODE"
+            f"Then on one node:      {COMMAND} validate\n"
+            f"For a cluster in use:  {COMMAND} fence now NODE, and reboot NODE"
         )
         advise_detour(config)
     return 0

@@ -27,6 +27,7 @@ COMMAND: Final = "ocfs2_ctl"
 SUBCOMMANDS: Final = {
     "status": "show whether I/O can proceed; if not, why, and what to do",
     "check": "check that this node can mount, and can recover from a failure",
+    "validate": "prove the storage, the network and the fence on this hardware",
     "ok-to-stop": "say whether the others would keep running without a node",
     "config": "print the configuration, and whether the daemons use it",
     "fence": "set up, test and run fencing",

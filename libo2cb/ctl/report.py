@@ -16,10 +16,11 @@ from libo2cb.bug_report import contents
 from libo2cb.bug_report.collect import run_all
 from libo2cb.bug_report.secrets import Censor
 from libo2cb.client.report import Unanswered, ask_dump, server_uids
-from libo2cb.config import Config, ConfigError, find_config, load
+from libo2cb.config import STATE_DIR, Config, ConfigError, find_config, load
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.ctl.usage.report import DIRECTORY
+from libo2cb.fence.scsi import validated
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 
@@ -56,6 +57,7 @@ def _gather(config_path: Path, days: int, timeout: int) -> dict[str, str]:
         commands |= contents.sandbox_commands(choose.sandbox_home(config))
     else:
         commands |= contents.system_commands(days)
+    commands |= contents.validation_commands(STATE_DIR if config is None else validated.directory(config))
     files = dict(_log_buffers(config)) if config is not None else {}
     outputs = run_all(commands, timeout)
     files |= {name: output.text for name, output in outputs.items()}

@@ -223,7 +223,9 @@ def _next_steps(report: Ocfs2Report, request: volume.Request, wanted: boot_entry
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if report.fencing.kind == "command":
-        steps.append(f"Then prove fencing once, before the volume holds data:  {COMMAND} fence now NODE")
+        drill = shlex.join((COMMAND, "validate", "--crash", str(request.mount_point)))
+        steps.append(f"Then prove fencing while the volume is empty:  {drill}")
+        steps.append(f"Or, in a cluster that is in use:               {COMMAND} fence now NODE")
     else:
         steps.append(f"Then set up fencing (see {COMMAND} fence setup --help), and prove it:  {COMMAND} fence now NODE")
     if proxmox.is_installed():

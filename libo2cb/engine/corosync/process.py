@@ -28,6 +28,13 @@ def signals_exit(fd: int) -> bool:
         return connection.type == socket.SOCK_STREAM
 
 
+def corosync_pid() -> int:
+    """Return the process id of the corosync that is listening now. Raises OSError."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
+        listener.connect(_NAME)
+        return peer_credentials(listener)[0]
+
+
 class ProcessWatch:
     """Signals when the corosync that is listening now exits. It is a Source, like a Handle.
 
@@ -41,9 +48,7 @@ class ProcessWatch:
 
     def __init__(self) -> None:
         try:
-            with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
-                listener.connect(_NAME)
-                self._fd = os.pidfd_open(peer_credentials(listener)[0])
+            self._fd = os.pidfd_open(corosync_pid())
         except OSError as error:
             if shortage(error.errno):
                 raise

@@ -74,6 +74,10 @@ class PacemakerMethod(FenceMethod):
         """Pacemaker's storage devices leave the node running, and we cannot ask them."""
         return OPAQUE if pacemaker.fence_setup(self.fencing.timeout).storage_devices else STOPS
 
+    def longest_attempt(self, node: str) -> float:  # noqa: ARG002 (the same for all)
+        """The time-out that Pacemaker is given for a device."""
+        return max(self.fencing.timeout, MIN_DEVICE_TIMEOUT)
+
     def fence(self, target: Target) -> FenceResult:
         """Look in the history, and else ask. Pacemaker merges our request with one of its own that is under way."""
         begun = time.monotonic()
@@ -84,7 +88,7 @@ class PacemakerMethod(FenceMethod):
             if not self.context.is_wanted():
                 why = f"Pacemaker was not asked: {target.name} is back or fenced, or quorum is lost"
                 return FenceResult(None, why, time.monotonic() - begun, "not fenced")
-            pacemaker.reboot(target.name, max(self.fencing.timeout, MIN_DEVICE_TIMEOUT))
+            pacemaker.reboot(target.name, self.longest_attempt(target.name))
         except DeviceError as trouble:
             return FenceResult(None, str(trouble), time.monotonic() - begun, "not fenced")
         return FenceResult(0, "fenced by Pacemaker", time.monotonic() - begun)

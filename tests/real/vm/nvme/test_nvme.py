@@ -4,6 +4,7 @@ import pytest
 
 from tests.real.vm.lab.writers import Writers
 from tests.real.vm.nvme.lab import cluster_on_nvme
+from tests.real.vm.validation.lab import settled, validate
 
 
 @pytest.mark.long
@@ -18,6 +19,18 @@ def test_a_node_that_is_cut_off_and_still_writes_is_fenced() -> None:
         writers.go_on(1)
         writers.end()
         assert writers.check(1)
+        cluster.umount_all()
+        cluster.fsck()
+
+
+@pytest.mark.apart
+def test_validation_has_each_controller_refuse_a_flush() -> None:
+    with cluster_on_nvme() as cluster:
+        settled(cluster)
+        result = validate(cluster, 1)
+        assert [line.count("/dev/nvme") for line in result.having("fine", "storage")] == [2, 2]
+        assert result.having("wrong") == result.having("wrong", "clocks")  # the lab sets them only roughly
+        cluster.mount_all()
         cluster.umount_all()
         cluster.fsck()
 

@@ -1,0 +1,34 @@
+"""Reports the fence disks that `ocfs2_ctl validate` has not proved, or has found to let a fenced node write."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Final
+
+from libo2cb.config import Config
+from libo2cb.fence.scsi import validated
+from libo2cb.fence.scsi.disk import agents_of, disks_of
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.status.human import listed, some
+
+TOPIC: Final = "validate"
+
+
+def check_validated(config: Config, node: str, nodes: Collection[str]) -> Iterator[CheckLine]:
+    """Nothing for a disk that has refused some victim, and has let none write.
+
+    Args:
+        node: this node's name.
+        nodes: the names of all nodes.
+    """
+    results, untested = validated.load(validated.directory(config)), []
+    with suppress(DeviceError):  # the test of the devices reports it
+        for disk in disks_of(agents_of(config.fencing, node), config.fencing.timeout):
+            victims = validated.of_nodes(results, disk.name, nodes)
+            if writers := [name for name, refused in victims.items() if not refused]:
+                what = f"in the last validation, {disk.path} accepted writes of {listed(writers)} without a key"
+                yield failed(TOPIC, what, "fence by a power device or sbd; or repair the storage: ocfs2_ctl validate")
+            untested += [] if victims else [disk.path]
+    if untested:
+        what = f"it has never been tested whether a fenced node can write to {some(untested)}"
+        yield note(TOPIC, what, "ocfs2_ctl validate, while some node does not use the shared disks")

@@ -1,0 +1,117 @@
+"""`ocfs2_ctl validate --crash`: this node writes, falls silent for corosync, and waits to be fenced.
+
+Usually the fence ends this program, and drill_report.py takes over after the next boot.
+"""
+
+import os
+import shutil
+import signal
+import sys
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from typing import Final
+
+from libo2cb.config import Config
+from libo2cb.ctl.validation import journal, records, silence
+from libo2cb.ctl.validation.daemons import Daemons
+from libo2cb.ctl.validation.drill_conditions import lockspace_for_drill
+from libo2cb.ctl.validation.journal import Drill, Kind
+from libo2cb.ctl.validation.output import Output
+from libo2cb.engine.corosync.process import corosync_pid
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.scsi import validated
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.check_line import CheckLine, failed
+from libo2cb.status.human import clean, until
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+from libo2cb.wording import os_error_text
+from protocol.validation import Account, Step
+
+MARGIN_SECONDS: Final = 15.0
+_AFTERWARDS: Final = "it resets if the others have recovered it. Then, or else now, run ocfs2_ctl validate"
+
+
+def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure: bool) -> Iterator[CheckLine]:
+    """Run the drill. There is a line only if this node outlives it.
+
+    Raises:
+        Failure: it is refused, cannot be set up, or is interrupted.
+    """
+    point, name = os.path.realpath(argument), daemons.name(daemons.engine.local)
+    drill = _plan(config, daemons, point)
+    _warn(name, drill)
+    if not sure:
+        _confirm(name)
+        drill = _plan(config, daemons, point)  # anything may have been mounted or written while the question stood
+    directory = validated.directory(config)
+    signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # a suspended tracer would keep corosync stopped
+    with ExitStack() as running:
+        try:
+            notes = journal.Writer(directory, drill)
+            output.progress(f"writing to {drill.scratch}")
+            records.prepare(drill)
+            _have_it_watched(daemons, drill)
+            notes.start_clock()
+            running.enter_context(records.writing(drill, notes))
+            released = running.enter_context(silence.stopped(corosync_pid(), drill.seconds))
+        except BaseException as error:
+            running.close()
+            shutil.rmtree(drill.scratch, ignore_errors=True)
+            if not isinstance(error, FileExistsError):  # that is the journal of another drill
+                (directory / journal.FILE).unlink(missing_ok=True)
+            if isinstance(error, OSError):
+                why = f"{error.filename or 'corosync cannot be stopped'}: {os_error_text(error)}"
+                raise Failure(f"the drill has not begun, and nobody is fenced: {why}") from error
+            raise
+        try:
+            notes.note(Kind.SILENT)
+            output.progress(f"{name} is silent, and waits up to {until(drill.seconds)} to be fenced")
+            released.wait()
+        except KeyboardInterrupt:
+            raise Failure(f"interrupted, so corosync runs again on {name}; {_AFTERWARDS}") from None
+        finally:
+            with suppress(OSError):
+                notes.note(Kind.RESUMED)
+    what = f"no fence has stopped {name} within {until(drill.seconds)}, so corosync runs again"
+    yield failed("drill", what, f"{_AFTERWARDS}, which shows the cause")
+
+
+def _plan(config: Config, daemons: Daemons, point: str) -> Drill:
+    facts, engine = common.facts(config, common.REPORT_TIMEOUT), daemons.engine
+    lockspace = lockspace_for_drill(config, daemons, facts, point)
+    context = FenceContext.of(config, engine.local, engine.nodes, daemons.members.members)
+    method, delay = method_for(config.fencing, context), config.fencing.survivor_delay * engine.two_node
+    try:
+        seconds = engine.detection + delay + method.longest_attempt(context.local) + MARGIN_SECONDS
+        may_survive = method.effect().askable
+    except DeviceError as trouble:
+        raise Failure(f"{trouble}; {trouble.do}") from trouble
+    boot = facts.ocfs2.boot if facts.ocfs2 else ""
+    return Drill(point, lockspace, uuid.uuid4().hex[:8], boot, seconds, may_survive)
+
+
+def _warn(name: str, drill: Drill) -> None:
+    sys.stderr.write(
+        clean(f"{name} will be fenced while it writes to {drill.mount_point}.") + "\n"
+        "All its guests and programs will end, as in a power failure. If the fence does not work, the volume\n"
+        "will be damaged. Power this node on again if it stays off, and then run: ocfs2_ctl validate\n"
+    )
+
+
+def _confirm(name: str) -> None:
+    if not sys.stdin.isatty():
+        raise Failure("cannot ask for confirmation: stdin is not a terminal. Use --yes-i-am-sure")
+    sys.stderr.write("Type this node's name to go on: ")
+    sys.stderr.flush()
+    if sys.stdin.readline().rstrip("\n") != name:
+        raise Failure(f"that is not {name}: nothing was done")
+
+
+def _have_it_watched(daemons: Daemons, drill: Drill) -> None:
+    """The others begin to time the fence, and this node's daemon promises to fence nobody."""
+    answers = daemons.ask_all(Step.WATCH, Account, drill.boot)
+    if answers.keys() != set(daemons.members.members):
+        raise Failure("the drill has not begun, because the membership has changed or a daemon does not answer")

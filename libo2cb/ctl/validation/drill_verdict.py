@@ -1,0 +1,90 @@
+"""What a drill has shown, from this node's journal and the accounts of the others. Pure.
+
+No clocks are compared. Each node counts seconds from the announcement of the drill, and this node began last. So
+whatever it did at a later time than another node reports has really happened later.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from libo2cb.ctl.validation.journal import Entry, Journal, Kind
+from libo2cb.status.check_line import CheckLine, failed, passed, skipped
+from libo2cb.status.human import counted, listed, took
+from protocol.validation import Account
+
+TOPIC: Final = "drill"
+AGAIN: Final = "repeat the drill"
+SLACK_SECONDS: Final = 5.0
+"""By which this node's last sign of life may precede its end, because its local disk is slow."""
+_DAMAGED: Final = (
+    "do not use this cluster until its fence is repaired; then format the volume anew, and repeat the drill"
+)
+
+
+def fence_lines(node: str, journal: Journal, accounts: Mapping[str, Account]) -> Iterator[CheckLine]:
+    """The fence, and the time for which the others waited."""
+    seen = {name: account for name, account in accounts.items() if account.watched}
+    silent = journal.of(Kind.SILENT)
+    if not silent:
+        yield skipped(TOPIC, f"{node} has ended before it fell silent", AGAIN)
+    elif not seen:
+        yield skipped(TOPIC, "no node can report on the fence, because all daemons have restarted since", AGAIN)
+    elif fences := sorted((it.fenced, name) for name, it in seen.items() if it.fenced is not None):
+        at, fencer = fences[0]
+        yield _fence(node, journal, fencer, seen[fencer], at - silent[0].time)
+        yield _pause(node, seen, silent[0].time)
+    else:
+        yield _no_fence(node, journal, seen)
+
+
+def _fence(node: str, journal: Journal, fencer: str, account: Account, after: float) -> CheckLine:
+    at, last = account.fenced or 0.0, max(entry.time for entry in journal.entries)
+    claim = f'{fencer} has reported {node} as fenced ("{account.result}")'
+    if late := [entry for entry in journal.of(Kind.BLOCK, Kind.FILE) if entry.time > at]:
+        what = f"{claim}, but {node} wrote {counted(len(late), 'record')} in the {took(late[-1].time - at)} after that"
+        return failed(TOPIC, what, _DAMAGED)
+    if last > at and not journal.drill.may_survive and not journal.of(Kind.ERROR):
+        return failed(TOPIC, f"{claim}, but {node} kept running for {took(last - at)}", _DAMAGED)
+    # A node that ends by itself, or resets when its corosync runs again, makes any fence look good.
+    if after > journal.drill.seconds:
+        what = f"{claim} only after {took(after)}, when {node} had given up waiting"
+        return failed(TOPIC, what, f"ocfs2_ctl history on {fencer} shows where the time went")
+    if any(entry.time < at for entry in journal.of(Kind.RESUMED)) or last < (account.lost or 0.0) - SLACK_SECONDS:
+        return skipped(TOPIC, f"{claim}, but {node} or its drill had ended before", AGAIN)
+    return passed(TOPIC, f"{fencer} fenced {node} {took(after)} after it fell silent: {account.result}")
+
+
+def _pause(node: str, seen: Mapping[str, Account], silent: float) -> CheckLine:
+    times = {name: (it.resumed, it.stopped) for name, it in seen.items() if it.resumed and it.stopped is not None}
+    if not times:
+        return skipped(TOPIC, "no node reports that the volume has run again without this one", "see ocfs2_ctl history")
+    resumed, stopped = max(times.values())
+    return passed(
+        TOPIC,
+        f"the volume was frozen on {listed(sorted(times))} for {took(stopped)}; with corosync's detection, the locks of"
+        f" {node} were held up for {took(resumed - silent)}",
+    )
+
+
+def _no_fence(node: str, journal: Journal, seen: Mapping[str, Account]) -> CheckLine:
+    for name, account in seen.items():
+        if account.result:
+            what = f"{name} could not fence {node}: {account.result}"
+            return failed(TOPIC, what, f"repair that, run ocfs2_ctl fence test on {name}, and {AGAIN}")
+    lasted = max(entry.time for entry in journal.entries) - journal.of(Kind.SILENT)[0].time
+    if lasted < journal.drill.seconds - SLACK_SECONDS:
+        return skipped(
+            TOPIC, f"{node} or its drill has ended after {took(lasted)}, before any fence was confirmed", AGAIN
+        )
+    what = f"no node has fenced {node}, although it was silent for {took(lasted)}"
+    return failed(TOPIC, what, f"ocfs2_ctl history on {listed(sorted(seen), 'or')} shows what the fence has waited for")
+
+
+def records_line(journal: Journal, lost: Sequence[Entry]) -> CheckLine:
+    """Whether the volume has every acknowledged record."""
+    count, point = len(journal.of(Kind.BLOCK, Kind.FILE)), journal.drill.mount_point
+    if lost:
+        return failed(TOPIC, f"{point} has lost {len(lost)} of {counted(count, 'acknowledged record')}", _DAMAGED)
+    if not count:
+        return skipped(TOPIC, f"no record was written to {point}", AGAIN)
+    return passed(TOPIC, f"{point} has all of {counted(count, 'acknowledged record')}")

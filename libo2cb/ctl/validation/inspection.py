@@ -1,0 +1,72 @@
+"""The tests that a node makes of itself for a validation. Its ocfs2_controld runs this program.
+
+It takes no arguments, and prints the lines as one JSON array.
+"""
+
+import asyncio
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import astuple, replace
+
+from libo2cb.check import validation
+from libo2cb.check.cluster import ask_engine
+from libo2cb.choose import in_sandbox
+from libo2cb.config import ConfigError, Fencing
+from libo2cb.ctl import check
+from libo2cb.ctl.validation.latency import measure_latency
+from libo2cb.ctl.validation.network import probe_network
+from libo2cb.errors import O2cbError
+from libo2cb.fence.methods import is_testable
+from libo2cb.status.check_line import CheckLine, Grade, passed, skipped
+from libo2cb.status.human import counted
+from libo2cb.tools import common
+
+
+def inspect() -> Iterator[CheckLine]:
+    """Test the network, the fence devices, all that the check does, and the disks' latency."""
+    config = common.configuration(None)
+    asked = asyncio.run(ask_engine(config))
+    if isinstance(asked, CheckLine):
+        raise common.Failure(asked.what)
+    engine, members = asked
+    node = next((each.name for each in engine.nodes if each.number == engine.local), f"nodeid {engine.local}")
+    yield from asyncio.run(probe_network(engine, members.members, config.cluster.port))
+    yield from summarize(node, list(check.lines(None)), config.fencing)
+    if not in_sandbox(config):
+        yield from asyncio.run(measure_latency(config, node))
+
+
+def summarize(node: str, checked: Sequence[CheckLine], fencing: Fencing) -> Iterator[CheckLine]:
+    """One line for the fence devices and one for the rest of the check, or else each line that is not fine. Pure."""
+    lines = [line for line in checked if line.topic != validation.TOPIC]  # this validation is about to settle those
+    devices = list(_remaining(node, "devices", [line for line in lines if line.topic == "fencing"]))
+    if not is_testable(fencing):
+        do = "--crash tests it" if fencing.mode == "command" else "ocfs2_ctl fence setup --help"
+        yield skipped("devices", f'{node} has fencing.kind "{fencing.kind}", and so no device to ask', do)
+    elif not devices:
+        yield passed("devices", f"the fence devices of all other nodes answer {node}")
+    yield from devices
+    notes = sum(line.grade is Grade.NOTE for line in lines)
+    if others := list(_remaining(node, "check", [line for line in lines if line.topic != "fencing"])):
+        yield from others
+    elif not devices:
+        yield passed("check", f"ocfs2_ctl check passes on {node}" + f", with {counted(notes, 'note')}" * bool(notes))
+
+
+def _remaining(node: str, topic: str, lines: Sequence[CheckLine]) -> Iterator[CheckLine]:
+    unproved = (line for line in lines if line.grade in {Grade.WRONG, Grade.SKIPPED})
+    return (replace(line, topic=topic, what=f"on {node}: {line.what}") for line in unproved)
+
+
+def main() -> int:
+    """The daemon reports the last line of the output if it is not JSON."""
+    try:
+        common.print_result(json.dumps([astuple(line) for line in inspect()]))
+    except (common.Failure, ConfigError, O2cbError, OSError) as error:
+        common.print_result(" ".join(str(error).split()))
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

@@ -1,0 +1,99 @@
+"""Measures how long this node's shared disks take for a read, and compares that with the time-outs."""
+
+import asyncio
+import mmap
+import os
+import random
+import statistics
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from libo2cb.check.volumes import fstab_devices
+from libo2cb.config import Config, ConfigError
+from libo2cb.fence import sbd
+from libo2cb.fence.scsi.disk import agents_of, disks_of, named_disks
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
+from libo2cb.status.check_line import CheckLine, failed, note, passed
+from libo2cb.status.human import counted, listed
+from libo2cb.threads import in_thread
+from libo2cb.volumes import table
+from libo2cb.wording import os_error_text
+
+READS: Final = 20
+SLOW_SHARE: Final = 0.1
+"""A read at rest that takes more of a time-out than this leaves too little for a loaded array."""
+_BLOCK_BYTES: Final = 4096
+_PATIENCE_SECONDS: Final = 20.0
+
+
+async def measure_latency(config: Config, node: str) -> list[CheckLine]:
+    """Read from each fence disk, and from each volume that is mounted or in fstab."""
+    disks = [disk for disk in dict.fromkeys(_disks(config, node)) if block.in_sysfs(disk)]
+    if not disks:
+        return [note("latency", f"{node} has neither a fence disk nor a volume yet", "run this again when it has one")]
+    limits, times, lines = dict(_time_outs(config, node)), {}, []
+    for disk in disks:
+        try:
+            async with asyncio.timeout(_PATIENCE_SECONDS):
+                times[disk] = await in_thread(partial(_read, disk))
+        except OSError as error:
+            why = f"no answer within {_PATIENCE_SECONDS:g} s" if error.errno is None else os_error_text(error)
+            lines.append(failed("latency", f"{node} cannot read {disk}: {why}", "repair its paths to that disk"))
+    return [*lines, *([judge(node, times, limits)] if times else [])]
+
+
+def _disks(config: Config, node: str) -> Iterator[str]:
+    """The check reports those that cannot be listed."""
+    fencing = config.fencing
+    with suppress(DeviceError):
+        yield from (disk.path for disk in disks_of(agents_of(fencing, node), fencing.timeout))
+    yield from (disk for it in fencing.devices_of(node) if it.is_sbd for disk in named_disks(dict(it.options)))
+    with suppress(ConfigError, OSError):
+        entries = (*table.mounted().values(), *table.read_table())
+        yield from map(os.path.realpath, fstab_devices(entry for entry in entries if entry.is_cluster_volume))
+
+
+def _time_outs(config: Config, node: str) -> Iterator[tuple[str, float]]:
+    yield "fencing.timeout", config.fencing.timeout
+    if config.timeouts.stuck is not None:
+        yield "timeouts.stuck", config.timeouts.stuck
+    for options in (dict(it.options) for it in config.fencing.devices_of(node) if it.is_sbd):
+        with suppress(DeviceError):
+            program = sbd.Sbd(options.get("sbd_path") or sbd.PROGRAM, config.fencing.timeout)
+            for disk in named_disks(options)[:1]:
+                yield "sbd's watchdog", program.header(disk).watchdog
+
+
+def _read(disk: str) -> list[float]:
+    """Seconds for each of some reads at random places, past this node's cache."""
+    times: list[float] = []
+    descriptor = os.open(disk, os.O_RDONLY | os.O_DIRECT)
+    try:
+        blocks = max(1, os.lseek(descriptor, 0, os.SEEK_END) // _BLOCK_BYTES)
+        with mmap.mmap(-1, _BLOCK_BYTES) as aligned:
+            while len(times) < READS and sum(times) < _PATIENCE_SECONDS / 4:
+                where, begun = random.randrange(blocks) * _BLOCK_BYTES, time.monotonic()  # noqa: S311 (no secret)
+                os.preadv(descriptor, [aligned], where)
+                times.append(time.monotonic() - begun)
+    finally:
+        os.close(descriptor)
+    return times
+
+
+def judge(node: str, times: Mapping[str, Sequence[float]], limits: Mapping[str, float]) -> CheckLine:
+    """One line for all disks of a node. Pure."""
+    disk = max(times, key=lambda it: max(times[it]))
+    usual, longest = statistics.median(it for each in times.values() for it in each), max(times[disk])
+    what = (
+        f"{node} reads from {counted(len(times), 'disk')} in {usual * 1000:.1f} ms, at most {longest * 1000:.1f} ms;"
+        f" the time-outs are {listed([f'{name} {seconds:g} s' for name, seconds in limits.items()])}"
+    )
+    shortest = min(limits, key=lambda it: limits[it])
+    if longest <= SLOW_SHARE * limits[shortest]:
+        return passed("latency", what)
+    grade = failed if longest >= limits[shortest] else note
+    return grade("latency", what, f"find out why {disk} is slow, or raise {shortest}")

@@ -1,0 +1,93 @@
+"""Prints the progress and the results of a validation, and keeps the results."""
+
+import json
+import shutil
+import sys
+import time
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from pathlib import Path
+from typing import Final, Self
+
+from libo2cb.ctl.parser import COMMAND
+from libo2cb.files import replace_file, sync
+from libo2cb.status.check_line import EXIT_FAILED, CheckLine, Grade
+from libo2cb.status.human import clean, counted
+from libo2cb.status.schema import utc_text
+from libo2cb.tools import common
+
+LAST_RESULT: Final = "last-validation.json"
+LAST_DRILL: Final = "last-drill.json"
+
+
+class Output:
+    """Progress goes to stderr. On a terminal, the next line replaces it."""
+
+    def __init__(self, *, as_json: bool) -> None:
+        self._as_json = as_json
+        self._redraws = sys.stderr.isatty()
+        self._drawn = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._erase()
+
+    def progress(self, text: str) -> None:
+        """Say what is being done."""
+        self._erase()
+        line = clean(f"{text} ...")
+        self._write(line[: shutil.get_terminal_size().columns - 1] if self._redraws else f"{line}\n")
+        self._drawn = self._redraws
+
+    def show(self, found: Iterable[CheckLine], record: Path) -> int:
+        """Print each line as soon as it is known, or all as one JSON object. Keep them, and return the exit code."""
+        lines = []
+        for line in found:
+            lines.append(line)
+            self._erase()
+            if not self._as_json:
+                common.print_result(str(line))
+        grades = {line.grade for line in lines}
+        code = EXIT_FAILED if Grade.WRONG in grades else 0
+        head = {"schema": 1, "exit": code, "passed": grades <= {Grade.FINE, Grade.NOTE}, "at": utc_text(time.time())}
+        document = json.dumps({**head, "lines": [asdict(line) for line in lines]})
+        self._erase()
+        try:
+            record.parent.mkdir(mode=0o755, exist_ok=True)
+            replace_file(record, f"{document}\n", mode=0o600)
+            sync(record, record.parent)
+        except OSError as error:
+            common.print_stderr(COMMAND, f"the result is not kept, because {record} cannot be written: {error}")
+        common.print_result(document if self._as_json else summary(lines))
+        return code
+
+    def _erase(self) -> None:
+        if self._drawn:
+            self._write("\r\x1b[K")
+        self._drawn = False
+
+    def _write(self, text: str) -> None:
+        with suppress(OSError, ValueError):
+            sys.stderr.write(text)
+            sys.stderr.flush()
+
+
+def summary(lines: Sequence[CheckLine]) -> str:
+    """The last line."""
+    fine, wrong, left = (sum(it.grade is grade for it in lines) for grade in (Grade.FINE, Grade.WRONG, Grade.SKIPPED))
+    parts = [
+        f"{counted(fine, 'test')} passed",
+        f"{wrong} failed" * bool(wrong),
+        f"{left} could not be made" * bool(left),
+    ]
+    return f"{'FAILED' if wrong else 'INCOMPLETE' if left else 'PASSED'}: {', '.join(filter(None, parts))}"
+
+
+def has_failed(record: Path) -> bool:
+    """Whether the result that is kept in this file has a failure."""
+    with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
+        return bool(json.loads(record.read_bytes())["exit"])
+    return False

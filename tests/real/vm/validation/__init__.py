@@ -1,0 +1,1 @@
+"""`ocfs2_ctl validate` on real kernels, targets and fence methods."""

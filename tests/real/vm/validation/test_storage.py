@@ -1,0 +1,111 @@
+"""`ocfs2_ctl validate` on LIO and tgt: storage that fences, and storage and networks that do not."""
+
+import hashlib
+
+import pytest
+
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.scsi import lab as scsi
+from tests.real.vm.scsi.lab import Storage, cluster_on
+from tests.real.vm.scsi.target import Target
+from tests.real.vm.validation.lab import VALIDATE, settled, validate
+
+pytestmark = pytest.mark.apart
+
+
+def content(cluster):
+    with cluster.disks[0].image.open("rb") as image:
+        return hashlib.file_digest(image, "sha256").digest()
+
+
+@pytest.mark.usefixtures("uml")
+@pytest.mark.parametrize("paths", [1, 2])
+def test_every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(paths):
+    with cluster_on(Storage(paths=paths), nodes=3) as cluster:
+        settled(cluster)
+        before = content(cluster)
+        assert "has never been tested" in cluster.run(3, "ours ocfs2_ctl check").check()
+        result = validate(cluster, 1)
+        assert result.passed
+        assert [line.count("/dev/sd") for line in result.having("fine", "storage")] == [paths] * 3
+        assert content(cluster) == before
+        assert "has never been tested" not in cluster.run(3, "ours ocfs2_ctl check").check()
+        print(cluster.run(2, VALIDATE).check())
+
+        cluster.mount(1).check()
+        writer = cluster.begin(
+            1, "sh -c 'while dd if=/dev/zero of=/mnt/0/f bs=4k count=1 conv=fsync; do :; done'", "dd"
+        )
+        cluster.begin(2, f"sh -c 'exec sleep 600 <>{cluster.disks[0].device}'", "user")
+        result = validate(cluster, 1)
+        assert (result.exit, result.passed, len(result.having("fine", "storage"))) == (0, False, 1)
+        mounted, opened = result.having("skipped")
+        assert "mounted volume" in mounted
+        assert "sleep (pid" in opened
+        assert "rror" not in writer.read_text()
+        cluster.run(1, "pkill -f 'while dd'; pkill -x dd; until umount /mnt/0; do sleep 0.2; done")
+
+        cluster.mount_all()
+        cluster.power_off(3)
+        cluster.replayed(3)
+        cluster.umount_all()
+        cluster.fsck()
+
+
+@pytest.mark.usefixtures("uml")
+def test_a_wrong_mtu_a_wrong_clock_and_a_dead_path_are_named():
+    with cluster_on(Storage(paths=2), nodes=2) as cluster:
+        settled(cluster)
+        cluster.run(2, "ip link set eth0 mtu 9000 && date -s '+20 seconds'").check()
+        cluster.target.cut([1], 2)
+        cluster.until("the path is down", lambda: "faulty" in cluster.run(1, "multipath -ll").out)
+        result = validate(cluster, 1)
+        clock, mtu = result.having("wrong")
+        assert "the clock of n2 is " in clock
+        assert "packets of 9000 bytes, the MTU, are lost from n2 to n1" in mtu
+        assert "those of 1500 bytes arrive" in mtu
+        assert ["could not be tried" in line for line in result.having("skipped")] == [True]
+
+
+@pytest.mark.usefixtures("uml")
+def test_two_gateways_with_separate_keys_fail():
+    with cluster_on(Storage(paths=2, gateways=True), nodes=2) as cluster:
+        for number in cluster.on:
+            cluster.until(
+                "both have read the disk", lambda n=number: "disagree" in cluster.run(n, "ours ocfs2_ctl status").out
+            )
+        result = validate(cluster, 1)
+        assert ["disagree, so a fenced node could still write" in it for it in result.having("wrong", "storage")] == [
+            True
+        ] * 2
+
+
+class OnTgt(StockCluster):
+    """tgt has reservations, but no PREEMPT AND ABORT."""
+
+    def __init__(self, lab, rig):
+        super().__init__(lab, rig)
+        self.target = Target(lab.home, [disk.image for disk in self.disks])
+
+    def _hardware(self, number):
+        return self.target.attach(super()._hardware(number))
+
+    def _prepare(self, number):
+        super()._prepare(number)
+        self.run(number, "modprobe -a virtio_scsi sd_mod; until [ -b /dev/sda ]; do sleep 0.2; done").check()
+
+    def close(self):
+        super().close()
+        self.target.close()
+
+
+def test_tgt_fails_and_no_node_is_left_fenced():
+    table = 'agent = "fence_scsi"\noptions = { devices = "/dev/sda", key_value = "hash" }'
+    fencing = f'kind = "agents"\ntimeout = 300\n[[fencing.device]]\n{table}'
+    with stock(Rig(packages=scsi.PACKAGES, fencing=fencing), OnTgt) as cluster:
+        cluster.mount_all()
+        cluster.umount_all()
+        result = validate(cluster, 1)
+        assert ["does not support PREEMPT AND ABORT" in it for it in result.having("wrong", "storage")] == [True] * 2
+        cluster.mount_all()
+        cluster.umount_all()

@@ -1,0 +1,83 @@
+"""The lines for clocks, network, latency and the check, from given measurements."""
+
+import pytest
+
+from libo2cb.config import Fencing
+from libo2cb.ctl.validation import clocks, inspection, latency, network, output
+from libo2cb.ctl.validation.clocks import UNKNOWN, Offset
+from libo2cb.engine.port import ConfiguredNode
+from libo2cb.status.check_line import failed, note, passed, skipped
+
+N1, N2, N3 = (ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
+
+
+@pytest.mark.parametrize(
+    ("other", "grade", "text"),
+    [
+        (Offset(0.010, 0.0115), "fine", "within 13 ms"),
+        (Offset(-7.1, -7.0), "wrong", "the clock of n1 is 7.0 s ahead of that of n2"),
+        (Offset(0.2, 1.9), "skipped", "taken too long"),
+        (UNKNOWN, "skipped", "taken too long"),
+    ],
+)
+def test_clocks_pass_or_fail_only_beyond_the_error_of_the_measurement(other, grade, text):
+    line = clocks.judge({"n1": Offset(-0.001, 0.001), "n2": other})
+    assert (line.grade, text in line.what) == (grade, True)
+
+
+@pytest.mark.parametrize(
+    ("passing", "grade", "text"),
+    [
+        ({1500, 1280, 100, 0}, "wrong", "9000 bytes, the MTU, are lost from n1 to n2 at 10.0.0.2; those of 1500"),
+        (set(), "wrong", "no packet gets from n1 to n2"),
+        ({0}, "skipped", "a firewall drops the test packets"),
+    ],
+)
+def test_the_smaller_packets_tell_why_the_full_one_is_lost(passing, grade, text):
+    paths = {N2: network.Path(9000, frozenset(passing)), N3: network.Path(9000, frozenset({9000}))}
+    bad, good = network.judge(N1, paths, 7777)
+    assert (bad.grade, text in bad.what, bool(bad.do)) == (grade, True, True)
+    assert good == passed("network", "n1 reaches n3 with full-sized packets of 9000 bytes")
+
+
+@pytest.mark.parametrize(("longest", "grade"), [(0.004, "fine"), (2.0, "note"), (15.0, "wrong")])
+def test_the_slowest_read_is_compared_with_the_shortest_time_out(longest, grade):
+    line = latency.judge("n1", {"a": [0.001] * 3, "b": [0.001, longest]}, {"fencing.timeout": 60, "the watchdog": 15})
+    assert line.grade == grade
+    assert "in 1.0 ms" in line.what
+    assert "fencing.timeout 60 s and the watchdog 15 s" in line.what
+    assert line.do == ("" if grade == "fine" else "find out why b is slow, or raise the watchdog")
+
+
+def summarized(kind, *checked):
+    return [(it.grade, it.topic, it.what) for it in inspection.summarize("n2", checked, Fencing(kind=kind))]
+
+
+def test_a_check_is_summed_up_without_its_note_that_nothing_was_validated():
+    checked = passed("fencing", "it answers"), note("volumes", "no slots"), failed("validate", "last time", "again")
+    assert summarized("pacemaker", *checked) == [
+        ("fine", "devices", "the fence devices of all other nodes answer n2"),
+        ("fine", "check", "ocfs2_ctl check passes on n2, with 1 note"),
+    ]
+
+
+def test_what_a_check_has_failed_or_skipped_never_counts_as_passed():
+    assert summarized("pacemaker", failed("fencing", "no route", "repair it")) == [
+        ("wrong", "devices", "on n2: no route")
+    ]
+    assert [it[:2] for it in summarized("manual", skipped("ports", "no socket"))] == [
+        ("skipped", "devices"),
+        ("skipped", "check"),
+    ]
+
+
+def test_a_skipped_test_makes_the_result_incomplete_and_the_result_is_kept(tmp_path, capsys):
+    def show(*lines):
+        return output.Output(as_json=False).show(lines, tmp_path / "last"), capsys.readouterr().out.splitlines()[-1]
+
+    assert show(passed("a", "b"), note("a", "b")) == (0, "PASSED: 1 test passed")
+    assert show(passed("a", "b"), skipped("a", "b")) == (0, "INCOMPLETE: 1 test passed, 1 could not be made")
+    assert '"passed": false' in (tmp_path / "last").read_text()
+    assert not output.has_failed(tmp_path / "last")
+    assert show(failed("a", "b", "c")) == (2, "FAILED: 0 tests passed, 1 failed")
+    assert output.has_failed(tmp_path / "last")
