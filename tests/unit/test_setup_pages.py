@@ -74,6 +74,7 @@ def test_each_block_of_commands_is_run_by_a_test() -> None:
         "real/vm/scsi/test_manual.py",
         "real/vm/scsi/lab.py",
         "real/vm/nvme/lab.py",
+        "real/vm/validation/lab.py",
     )
     code = "".join((ROOT / "tests" / test).read_text() for test in tests)
     names = [info.removeprefix("sh ") for info, _ in BLOCKS if info.startswith("sh") and "pacemaker" not in info]
