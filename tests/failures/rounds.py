@@ -189,11 +189,14 @@ def failure_during_lock_recovery(context: RoundContext) -> None:
     """A missing connection keeps a mount in the DLM's exchange of slots, so that GFS2 has to be kept stopped."""
     cluster, (victim, joiner, other, *_) = context.cluster, context.nodes
     rule = "ip rule {} blackhole ipproto tcp dport $(cat /sys/kernel/config/dlm/cluster/tcp_port) to 10.9.0.{}"
+    table = cluster.run(other.number, f"blkid -p -o value -s LABEL {cluster.volumes.all[0].device}").check()
+    status = f"/sys/kernel/dlm/{table.strip().partition(':')[2]}/recover_status"
+    cluster.run(other.number, f"test -e {status}").check()
     cluster.end_work(joiner)
     for boot, peer in ((victim, joiner), (joiner, victim)):
         cluster.run(boot.number, rule.format("add", peer.number)).check()
     cluster.in_background(joiner, cluster.begin_work)
-    cluster.run(other.number, "until [ $(cat /sys/kernel/dlm/v0/recover_status) = 1 ]; do sleep 0.2; done").check()
+    cluster.run(other.number, f"until [ $(cat {status}) = 1 ]; do sleep 0.2; done").check()
     context.power_off(victim)
     cluster.run(joiner.number, rule.format("del", victim.number)).check()
 
