@@ -25,7 +25,7 @@ The fast path sends before it replies, and 2 lies between these.
 """
 SERIALS = int.from_bytes(b"SN") << 40
 """Marks a number as a serial, for the search."""
-FAULTS = ("kill", "die", "cut", "engine", "leave", "signal", "ring")
+FAULTS = ("kill", "die", "cut", "engine", "leave", "signal", "ring", "close")
 
 
 class OlderManager(LockManager):
@@ -38,8 +38,8 @@ class OlderManager(LockManager):
 class LockNode:
     """A machine. `manager` is None while its daemon is down."""
 
-    def __init__(self):
-        self.kernel = PlockKernel()
+    def __init__(self, cancels):
+        self.kernel = PlockKernel(cancels)
         self.manager = None
         self.journal = []
         self.now = 0.0
@@ -59,12 +59,13 @@ class LockCluster:
         before: the first calls, without faults or timers: a text like "1:W0 2.3:W1". After a dot is the process.
         skew: by node, how many seconds its time of day is ahead.
         ofd: the locks belong to open files, and not to processes.
+        new_kernels: nodes whose kernel is known by its version to cancel a wait.
         faults: how often each of FAULTS may happen.
     """
 
-    def __init__(self, *programs, outside=(), older=(), before="", skew=None, ofd=False, **faults):
-        self.older, self.skew = older, skew or {}
-        self.nodes = {n: LockNode() for n in range(1, len(programs) + 1)}
+    def __init__(self, *programs, outside=(), older=(), before="", skew=None, ofd=False, new_kernels=(), **faults):
+        self.older, self.skew, self.new_kernels = older, skew or {}, new_kernels
+        self.nodes = {n: LockNode(n in new_kernels or None) for n in range(1, len(programs) + 1)}
         self.todo = {
             (n, owner): text.split()
             for n in self.nodes
@@ -133,6 +134,8 @@ class LockCluster:
             waiters = [owner for owner, call in kernel.calls.items() if call.kind in "RW" and not call.cancelled]
             kinds = (False, True) if kernel.cancels is None else (not kernel.cancels,)
             more += [("signal", n, owner, fatal) for owner in waiters for fatal in kinds]
+            if n in self.new_kernels and node.manager and not kernel.unread:
+                more += [("close", n, owner) for owner in waiters]
         return due + [move for move in more if self.faults[move[0]]]
 
     def do(self, move):
@@ -168,6 +171,11 @@ class LockCluster:
 
     def _signal(self, _n, node, owner, fatal):
         (node.kernel.kill_waiter if fatal else node.kernel.interrupt)(owner)
+
+    def _close(self, n, node, owner):
+        """It is read at once. If the wait were granted first, the close would end that lock too, as on Linux."""
+        node.kernel.close_beside(owner)
+        self._read(n, node)
 
     # A daemon's steps, as service.py makes them.
 
@@ -239,6 +247,7 @@ class LockCluster:
             kind(table, n, SERIALS | n << 32 | node.starts << 24, epoch=self.skew.get(n, 0.0)),
             False,
         )
+        node.manager.interruptions.kernel_cancels = n in self.new_kernels
         drain(node.manager.resume(node.now), node.kernel)
         self._act(n, node, point)
 
@@ -298,7 +307,8 @@ class LockCluster:
         self._engine(n, node)
 
     def _die(self, n, node):
-        node.manager, node.on, node.kernel, node.journal = None, False, PlockKernel(), []
+        node.manager, node.on, node.journal = None, False, []
+        node.kernel = PlockKernel(n in self.new_kernels or None)
         self._engine(n, node, Reason.NODEDOWN)
 
     def _ring(self, n, node):

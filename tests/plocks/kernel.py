@@ -71,14 +71,17 @@ class PlockKernel:
         holds: (owner, file, byte) to whether it is for writing: from the return of a lock to the call that ends it.
         releasing: the same, for what a call in progress is giving up.
         lagging: the write locks that the kernel still lists, because their process has not run since its downgrade.
-        cancels: whether it is a kernel that cancels a wait; None until a signal has decided that.
+        cancels: whether it is a kernel that cancels a wait. If None, the first signal decides that.
         errors: each owner and error with which a wait has ended.
+        for_lockd: waits are cancelled for NFS clients, and not by signals.
     """
 
-    def __init__(self):
+    for_lockd = False
+
+    def __init__(self, cancels=None):
         self.unread, self.read = [], []
         self.calls, self.holds, self.releasing = {}, {}, {}
-        self.lagging, self.cancels, self.errors = set(), None, []
+        self.lagging, self.cancels, self.errors = set(), cancels, []
 
     def busy(self, owner):
         if any(key[0] == owner for key in self.lagging):
@@ -96,7 +99,7 @@ class PlockKernel:
 
     def answer(self, question):
         if isinstance(question, IsSignalled):
-            return True
+            return not self.for_lockd
         found = {file: [] for file in question.files}
         for (owner, number, cell), mode in self.listed().items():
             is_ofd = owner >= FIRST_OFD
@@ -139,6 +142,11 @@ class PlockKernel:
             close = record("c", owner, number=call.number)
             self.unread.append(close[:16] + pid.to_bytes(4, sys.byteorder) + close[20:])
 
+    def close_beside(self, owner):
+        """Let another thread of a waiting process close the file. That ends its locks, but not the wait."""
+        self.releasing = {key: mode for key, mode in self.releasing.items() if key[0] != owner}
+        self.call("c", owner, number=self.calls[owner].number)
+
     def interrupt(self, owner):
         """End a wait as Linux 6.12 does."""
         call = self.calls[owner]
@@ -163,7 +171,7 @@ class PlockKernel:
         if raw[12] == CANCEL:
             assert (result == 0) == (owner in self.calls), "a waiter is both granted and cancelled, or neither"
             if result == 0:
-                self.errors.append((owner, errno.EINTR))
+                assert self.for_lockd, "a wait ends with EINTR, even after Ctrl-Z or with SA_RESTART"
                 self.read.remove(self.calls[owner].raw)
                 self._returned(owner, done=False)
             return

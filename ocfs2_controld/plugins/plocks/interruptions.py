@@ -58,7 +58,6 @@ class Interruptions:
             yield
         if question.answer and (kept := file.listed_ranges(r.owner, question.answer[r.fsid, r.number])):
             self._table.decide(r, r.result(-errno.EAGAIN))
-            yield from file.unlock_all_but(r.owner, kept)  # it may have been granted its lock as it died
-            return True
+            return (yield from file.unlock_all_but(r.owner, kept))  # it may have been granted its lock as it died
         yield from file.unlock(r, b"")
         return False

@@ -30,6 +30,8 @@ class Killed(BaseException):
 class Wired(PlockKernel):
     """The model of the kernel as the device's file. What writev(2) sends arrives through a socket."""
 
+    for_lockd = True
+
     def __init__(self, path):
         super().__init__()
         self.ours, self.theirs = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
