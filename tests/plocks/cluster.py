@@ -9,7 +9,7 @@ from collections import Counter
 from itertools import permutations
 
 from libo2cb.engine.port import ChannelMember, ChannelMembers, Reason
-from ocfs2_controld.plugins.plocks import spans
+from ocfs2_controld.plugins.plocks import lockspaces, messages, spans
 from ocfs2_controld.plugins.plocks.file import TURN
 from ocfs2_controld.plugins.plocks.held import REMOTE
 from ocfs2_controld.plugins.plocks.manager import GRANTED, LockManager
@@ -199,17 +199,17 @@ class LockCluster:
             node.view = tuple(sorted({*node.view, sender} if came else set(node.view) - {sender}))
             change = ((ChannelMember(sender, 1), what),)
             drain(
-                node.manager.handle_members(
-                    ChannelMembers(_daemons(node), change * came, change * (not came)), node.now
+                messages.handle_members(
+                    node.manager, ChannelMembers(_daemons(node), change * came, change * (not came)), node.now
                 ),
                 node.kernel,
             )
-        elif rest := node.manager.try_fast_message(sender, *encode([LockRecord(*word) for word in what])):
+        elif rest := messages.try_fast_message(node.manager, sender, *encode([LockRecord(*word) for word in what])):
             words = decode(rest)
             while node.kernel.unread and any(word.verb == Verb.ASK and not word.wait for word in words):
                 self._act(n, node)
                 self._read(n, node)
-            drain(node.manager.handle_message(sender, words, node.now), node.kernel)
+            drain(messages.handle_message(node.manager, sender, words, node.now), node.kernel)
         self._act(n, node, point)
 
     def _tick(self, n, node):
@@ -225,8 +225,8 @@ class LockCluster:
         node.informed = True
         outside = {FSID: None} if n % 2 else {}  # a node that has left may be about to mount again
         drain(
-            node.manager.set_groups(
-                {FSID: tuple(sorted(self.members - {n}))} if n in self.members else outside, node.now
+            lockspaces.set_groups(
+                node.manager, {FSID: tuple(sorted(self.members - {n}))} if n in self.members else outside, node.now
             ),
             node.kernel,
         )
@@ -284,8 +284,8 @@ class LockCluster:
         node.view = tuple(sorted((n, *self._reached(n))))
         self._send(n, Reason.JOIN)
         drain(
-            node.manager.handle_members(
-                ChannelMembers(_daemons(node), ((ChannelMember(n, 1), Reason.JOIN),), ()), node.now
+            messages.handle_members(
+                node.manager, ChannelMembers(_daemons(node), ((ChannelMember(n, 1), Reason.JOIN),), ()), node.now
             ),
             node.kernel,
         )
@@ -298,7 +298,7 @@ class LockCluster:
         for m in self.nodes.keys() - {n}:
             self.queues[m, n].clear()
         if node.manager:
-            node.manager.disconnected()
+            messages.disconnected(node.manager)
 
     def _kill(self, n, node, point=None, step=None):
         if step:
@@ -313,7 +313,7 @@ class LockCluster:
 
     def _ring(self, n, node):
         """The daemon learns of a new ring, which changes nothing else."""
-        drain(node.manager.resync(node.now), node.kernel)
+        drain(messages.resync(node.manager, node.now), node.kernel)
         self._act(n, node)
 
     def _boot(self, _n, node):

@@ -1,12 +1,12 @@
 """Simulation and search of POSIX locks, and checks that they fail when a rule is removed from the lock manager."""
 
 import inspect
-import sys
 import textwrap
 from graphlib import CycleError
 
 import pytest
 
+from ocfs2_controld.plugins.plocks import lockspaces, messages
 from ocfs2_controld.plugins.plocks.file import LockedFile
 from ocfs2_controld.plugins.plocks.interruptions import Interruptions
 from ocfs2_controld.plugins.plocks.lane import Lane
@@ -25,9 +25,9 @@ BREAKS = {
     "a downgrade wakes nobody": (LockedFile, "_serve_local", "if held:", "if False:"),
     "only the first on a byte is woken": (LockedFile, "run_queue", "if key is not None:", "if False:"),
     "a crowd has no next leader": (WaitQueue, "_leave_crowd", "elif was_first:", "elif False:"),
-    "rights outlive a leave": (LockManager, "set_groups", "file.rights.pop(node, None)", "pass"),
-    "a cut is a daemon's end": (LockManager, "handle_members", "Reason.LEAVE", "Reason.NODEDOWN"),
-    "nobody asks a new daemon": (LockManager, "_void_asks", "file.withdraw(ours, asked)", "pass"),
+    "rights outlive a leave": (lockspaces, "set_groups", "file.rights.pop(node, None)", "pass"),
+    "a cut is a daemon's end": (messages, "handle_members", "Reason.LEAVE", "Reason.NODEDOWN"),
+    "nobody asks a new daemon": (messages, "_void_asks", "file.withdraw(ours, asked)", "pass"),
     "a close leaves the waiter": (Interruptions, "close", "if waiter.pid == r.pid", "if False"),
     "a killed child ends its parent's locks": (Interruptions, "close", "if question.answer and", "if False and"),
     "a killed child's unread request is not suspected": (LockManager, "try_fast_path", "if flags and", "if False and"),
@@ -63,10 +63,10 @@ BREAKS = {
     "a lane closes without its remote waiters": (Lane, "close", "in self.owed.items()", "in ()"),
     "a lane gives what it has asked for": (Lane, "_give", "(file.last_range, *self._loans)", "self._loans"),
     "a lane keeps the right that it gives": (Lane, "_give", "reading=True", "reading=False"),
-    "an F_SETLK waits in a lane": (LockManager, "try_fast_message", "exclusive and wait and", "exclusive and"),
+    "an F_SETLK waits in a lane": (messages, "try_fast_message", "exclusive and wait and", "exclusive and"),
     "a lane serves a local reader": (LockManager, "try_fast_path", "wait and exclusive and", "wait and"),
-    "a lane outlives a HELLO": (LockManager, "handle_message", "yield from self._close_lanes(now)", "pass"),
-    "a lane outlives a change of members": (LockManager, "set_groups", "yield from self._close_lanes(now)", "pass"),
+    "a lane outlives a HELLO": (messages, "handle_message", "yield from manager.close_lanes(now)", "pass"),
+    "a lane outlives a change of members": (lockspaces, "set_groups", "yield from manager.close_lanes(now)", "pass"),
     "a snapshot lacks a lane's waiter": (LockTable, "open_requests", "in self.lane_waiters.values()", "in ()"),
     "a lane's waiter keeps its serial": (LockTable, "renumber", "self.lane_waiters[key] = serial, user, raw", "pass"),
     "a lane's grant is not stored": (LockTable, "grant_lane_waiter", "self.entries.append(", "bool("),
@@ -127,7 +127,7 @@ def test_a_removed_rule_is_detected(monkeypatch, name):
     kind, method, old, new = BREAKS[name]
     source, made = textwrap.dedent(inspect.getsource(getattr(kind, method))), {}
     assert source.count(old) == 1
-    exec(source.replace(old, new), vars(sys.modules[kind.__module__]), made)  # noqa: S102 (our own source)
+    exec(source.replace(old, new), vars(inspect.getmodule(kind)), made)  # noqa: S102 (our own source)
     monkeypatch.setattr(kind, method, made[method])
     with pytest.raises((AssertionError, CycleError, KeyError)):
         search(RARE[name]) if name in RARE else sum(map(simulate, range(600)))

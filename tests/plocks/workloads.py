@@ -7,6 +7,7 @@ import sys
 from collections import deque
 from itertools import pairwise
 
+from ocfs2_controld.plugins.plocks import lockspaces, messages
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.table import LockTable
 from protocol.plocks import HEAD, LAST_BYTE, decode
@@ -99,7 +100,7 @@ def steps(name, n):
     managers = {node: LockManager(LockTable(), node, node << 32) for node in (1, 2)}
     for node, manager in managers.items():
         manager.table.quota.user_of = lambda _: 1000
-        drain(manager.set_groups({FSID: (3 - node,)}, 0.0))
+        drain(lockspaces.set_groups(manager, {FSID: (3 - node,)}, 0.0))
     for now, (node, call) in enumerate(WORKLOADS[name](n)):
         if not managers[node].try_fast_path(raw := record(*call), now):
             yield from managers[node].handle_request(raw, now)
@@ -107,7 +108,7 @@ def steps(name, n):
         senders = deque([node])
         while senders and managers[sender := senders.popleft()].out.due:
             message = HEAD + b"".join(managers[sender].out.take())
-            yield from managers[3 - sender].handle_message(sender, decode(message), now)
+            yield from messages.handle_message(managers[3 - sender], sender, decode(message), now)
             senders.append(3 - sender)
         for manager in managers.values():
             for done in (manager.table.entries, manager.table.writes):

@@ -12,7 +12,7 @@ from termios import FIONREAD
 
 import pytest
 
-from ocfs2_controld.plugins.plocks import device, journal
+from ocfs2_controld.plugins.plocks import device, journal, lockspaces, messages
 from ocfs2_controld.plugins.plocks.device import LockDevice
 from ocfs2_controld.plugins.plocks.journal import SLOT, Journal, JournalDamaged, JournalMissing
 from ocfs2_controld.plugins.plocks.manager import LockManager
@@ -89,7 +89,7 @@ class Recorder(Wired):
     def restart(self):
         self.results = []
         super().restart()
-        self.run(self.manager.set_groups({FSID: ()}, 0.0))
+        self.run(lockspaces.set_groups(self.manager, {FSID: ()}, 0.0))
 
     def calls_return(self, calls):
         self.results, self.unread = [], [record(*call) for call in calls]
@@ -118,7 +118,7 @@ def scenario(kernel, rounds):
     kernel.restart()
     while True:
         kernel.serve()
-        kernel.run(kernel.manager.set_groups({FSID: ()}, 0.0))
+        kernel.run(lockspaces.set_groups(kernel.manager, {FSID: ()}, 0.0))
         if not rounds:
             return
         rounds.pop(0)()
@@ -179,7 +179,7 @@ def test_no_more_is_read_than_one_write_answers(tmp_path):
         kernel.restart()
         kernel.serve()
         assert len(kernel.unread) == 5
-        kernel.run(kernel.manager.set_groups({FSID: ()}, 0.0))
+        kernel.run(lockspaces.set_groups(kernel.manager, {FSID: ()}, 0.0))
         kernel.serve()
         assert not kernel.calls
 
@@ -284,9 +284,9 @@ def hand_over(path, kill_at=None):
 
     def start():
         kernel.restart()
-        kernel.run(kernel.manager.set_groups({FSID: (2,)}, 0.0))
+        kernel.run(lockspaces.set_groups(kernel.manager, {FSID: (2,)}, 0.0))
         kernel.serve()
-        kernel.run(kernel.manager.handle_message(2, answers(), 0.0))
+        kernel.run(messages.handle_message(kernel.manager, 2, answers(), 0.0))
 
     with closing(Wired(path)) as kernel:
         kernel.call("W", 1, 0, 0)
@@ -296,7 +296,7 @@ def hand_over(path, kill_at=None):
         sys.settrace(trace)
         with suppress(Killed):
             assert kernel.device.read_one(kernel.manager, 0.0) is None
-            assert not kernel.manager.try_fast_message(2, *encode(answers()))
+            assert not messages.try_fast_message(kernel.manager, 2, *encode(answers()))
             kernel.device.flush_grants()
             survived = True
         sys.settrace(before)

@@ -8,7 +8,7 @@ from io import FileIO
 
 import pytest
 
-from ocfs2_controld.plugins.plocks import device, lane, listing, service
+from ocfs2_controld.plugins.plocks import device, lane, listing, messages, service
 from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.plugin import _unanswered
 from ocfs2_controld.plugins.plocks.records import RECORD, RESULT
@@ -131,7 +131,7 @@ def test_an_unexpected_answer_grants_nothing_in_a_lane(change):
     (serial,) = manager.lanes[FSID, 0]._asked
     give = LockRecord(Verb.GIVE, 1, FSID, serial, exclusive=True)
     (message,) = encode([give._replace(**change), give])
-    assert manager.try_fast_message(2, message) == message
+    assert messages.try_fast_message(manager, 2, message) == message
     assert not manager.table.writes
 
 
@@ -140,7 +140,7 @@ def test_a_loan_ends_when_a_third_node_asks_for_its_range():
     manager = cluster.nodes[1].manager
     assert (0, 0) in manager.lanes[FSID, 0]._loans
     (message,) = encode([LockRecord(Verb.ASK, 1, FSID, 1, exclusive=True, wait=True)])
-    assert manager.try_fast_message(3, message) == message
+    assert messages.try_fast_message(manager, 3, message) == message
 
 
 def test_a_loan_does_not_replace_the_dropped_right_of_another_node():

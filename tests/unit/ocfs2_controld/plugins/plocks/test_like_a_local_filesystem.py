@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from ocfs2_controld.plugins.plocks import deadlock_watch, listing, procfs
+from ocfs2_controld.plugins.plocks import deadlock_watch, listing, lockspaces, procfs
 from ocfs2_controld.plugins.plocks.deadlock_watch import DeadlockWatch
 from ocfs2_controld.plugins.plocks.file import TURN
 from ocfs2_controld.plugins.plocks.manager import LockManager
@@ -40,7 +40,7 @@ def holders(cluster):
 
 def results(*requests, kernel=None):
     manager = LockManager(LockTable(), 1, 0)
-    drain(manager.set_groups({FSID: ()}, 0.0))
+    drain(lockspaces.set_groups(manager, {FSID: ()}, 0.0))
     for raw in requests:
         drain(manager.handle_request(raw, 0.0), kernel)
     return [RESULT.unpack(reply)[0] for replies in manager.table.writes for reply in replies]
@@ -223,7 +223,7 @@ def test_a_signal_that_an_old_kernel_ignores_is_found_if_it_must_be_the_waiters(
 
 def test_such_a_signal_ends_the_wait_unless_that_has_ended_meanwhile():
     manager = LockManager(LockTable(), 1, 0)
-    drain(manager.set_groups({FSID: ()}, 0.0))
+    drain(lockspaces.set_groups(manager, {FSID: ()}, 0.0))
     for raw in (record("w", 1), record("W", 2), record("W", 3)):
         drain(manager.handle_request(raw, 0.0))
     signalled = list(manager.table.waiters.values())

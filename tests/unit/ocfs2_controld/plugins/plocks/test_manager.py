@@ -6,7 +6,7 @@ from itertools import permutations
 
 import pytest
 
-from ocfs2_controld.plugins.plocks import held
+from ocfs2_controld.plugins.plocks import held, lockspaces
 from ocfs2_controld.plugins.plocks import manager as managers
 from ocfs2_controld.plugins.plocks.file import GAP, TURN
 from ocfs2_controld.plugins.plocks.manager import LockManager
@@ -31,7 +31,7 @@ def holders(cluster):
 
 def alone():
     manager = LockManager(LockTable(Quota(lambda pid: pid // 100)), 1, 0)
-    drain(manager.set_groups({FSID: ()}, 0.0))
+    drain(lockspaces.set_groups(manager, {FSID: ()}, 0.0))
     return manager
 
 
