@@ -13,11 +13,10 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, identifiers
+from libo2cb.kernel import block, gfs2_sysfs, identifiers
 from libo2cb.kernel.mounts import KernelMounts
 from protocol.backing import MAX_DISKS, Backing, BackingDisk
 
-GFS2: Final = Path("/sys/fs/gfs2")
 _OCFS2_LOCKSPACE: Final = re.compile(r"[0-9A-F]{32}")
 _IDENTIFIABLE: Final = ("sd", "nvme", "dm-")
 """Nothing can be proved about any other device."""
@@ -49,10 +48,8 @@ def devices_of(
 
 
 def _gfs2_devices(lockspace: str) -> list[Path]:
-    """GFS2 makes this directory before it joins."""
-    tables = (table for table in GFS2.glob("*:*") if table.name.partition(":")[2] == lockspace)
-    clustered = (table for table in tables if block.attribute(table, "lock_module/proto_name") != "lock_nolock")
-    return [(block.BY_NUMBER / number).resolve() for table in clustered if (number := block.attribute(table, "id"))]
+    numbers = (block.attribute(directory, "id") for directory in gfs2_sysfs.directories(lockspace))
+    return [(block.BY_NUMBER / number).resolve() for number in numbers if number]
 
 
 def _mounted(points: Collection[str]) -> list[Path]:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.lockspaces import is_volume
 from ocfs2_controld.plugins.health.sample import Filesystem
@@ -84,8 +84,7 @@ class MountFinder:
     def _gfs2_is_in_service(self, lockspace: str) -> bool:
         """Linux before 5.15 has no such file, and so gets the benefit of the doubt."""
         with suppress(OSError):
-            for table in (self._root / "sys/fs/gfs2").iterdir():
-                if table.name.partition(":")[2] == lockspace:
-                    flags = (line.partition(":") for line in (table / "status").read_text().splitlines())
-                    return any(name in _GFS2_IN_SERVICE and value.strip() == "1" for name, _, value in flags)
+            for directory in gfs2_sysfs.directories(lockspace, self._root):
+                flags = (line.partition(":") for line in (directory / "status").read_text().splitlines())
+                return any(name in _GFS2_IN_SERVICE and value.strip() == "1" for name, _, value in flags)
         return True

@@ -8,6 +8,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
+from libo2cb.kernel import gfs2_sysfs
 from libo2cb.kernel.mounts import parse_mountinfo
 from ocfs2_controld.plugins.plocks.questions import File, KernelLock, ListLocks
 from protocol.plocks import LAST_BYTE
@@ -59,9 +60,8 @@ def _lines(pids: Collection[int], proc: Path) -> Generator[bytes, None, None]:
 
 
 def _device(lockspace: str, mount_points: tuple[str, ...], root: Path) -> int | None:
-    for table in (root / "sys/fs/gfs2").glob("*:*"):
-        if table.name.partition(":")[2] == lockspace:
-            return os.makedev(*map(int, (table / "id").read_text().split(":")))
+    if gfs2 := gfs2_sysfs.directories(lockspace, root):
+        return os.makedev(*map(int, (gfs2[0] / "id").read_text().split(":")))
     mounts = parse_mountinfo((root / "proc/self/mountinfo").read_bytes())
     return next((mount.device.device for mount in mounts if mount.mount_point in mount_points), None)
 
