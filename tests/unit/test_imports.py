@@ -64,6 +64,7 @@ SHELLS = {
     "ocfs2_controld.plugins.plocks.device",
     "ocfs2_controld.plugins.plocks.fallback",
     "ocfs2_controld.plugins.plocks.jobs",
+    "ocfs2_controld.plugins.plocks.priority",
     "ocfs2_controld.plugins.plocks.procfs",
     "ocfs2_controld.plugins.plocks.remote_deadlocks",
     "ocfs2_controld.plugins.plocks.journal",

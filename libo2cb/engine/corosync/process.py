@@ -1,4 +1,4 @@
-"""Detects the exit of corosync's process when its connections do not show it.
+"""corosync's process: its priority, and its exit when its connections do not show that.
 
 With `qb_ipc_type: socket` in corosync.conf, a connection's descriptor is a datagram socket, which signals nothing when
 the peer dies (measured). In that case the process itself is watched. With shared memory, the default, the descriptor is
@@ -9,6 +9,7 @@ import errno
 import os
 import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from libo2cb.engine.corosync.errors import LIBRARY, CorosyncError
@@ -33,6 +34,14 @@ def corosync_pid() -> int:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         listener.connect(_NAME)
         return peer_credentials(listener)[0]
+
+
+def real_time_priority(fd: int) -> int:
+    """Return that of the process behind a connection; 0 if it has none, or is not known."""
+    with suppress(OSError), socket.socket(fileno=os.dup(fd)) as connection:
+        if pid := peer_credentials(connection)[0]:
+            return os.sched_getparam(pid).sched_priority
+    return 0
 
 
 class ProcessWatch:

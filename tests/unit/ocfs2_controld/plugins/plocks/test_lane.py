@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import socket
 from contextlib import AsyncExitStack
 from io import FileIO
@@ -282,6 +283,9 @@ def test_ping_pong_on_real_corosync_excludes_and_survives_compactions_and_a_rest
     monkeypatch.setattr(service, "LINGER_MS", 5)
     holders, fetched = {0: 0, 1: 1}, []
 
+    def priority(pid=0):
+        return os.sched_getparam(pid).sched_priority
+
     async def fcntl(kernel, kind, byte):
         kernel.send(record(kind, 1, byte % 3, byte % 3))
         assert RESULT.unpack(await asyncio.get_running_loop().sock_recv(kernel, RECORD.size)) == (0,)
@@ -301,14 +305,16 @@ def test_ping_pong_on_real_corosync_excludes_and_survives_compactions_and_a_rest
     async def scenario():
         async with running_corosync(2) as engine, AsyncExitStack() as stack, asyncio.timeout(3 * PATIENCE):
             nodes = [await serving(stack, engine, node, tmp_path) for node in (1, 2)]
+            of_corosync = priority(engine.cluster.seats[1].corosync.pid)
             for byte, (locks, kernel) in enumerate(nodes):
                 await fcntl(kernel, "W", byte)
                 source = locks._pollable.source
-                locks._pollable.source = lambda source=source: fetched.append(source()) or fetched[-1]
+                locks._pollable.source = lambda source=source: fetched.append((source(), priority())) or fetched[-1][0]
             await asyncio.gather(*(chase(kernel, first, engine) for first, (_, kernel) in enumerate(nodes)))
             await eventually(
                 lambda: not any(locks.device.table.quota.total or locks.manager.lanes for locks, _ in nodes)
             )
-        assert any(fetched)
+        assert {during for source, during in fetched if source} == {of_corosync}
+        assert priority() == 0
 
     asyncio.run(scenario())
