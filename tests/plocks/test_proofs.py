@@ -43,7 +43,7 @@ BREAKS = {
     "every close ends a wait": (LockManager, "_release", " and not self.interruptions.kernel_cancels", ""),
     "a reader overtakes a downgrade": (LockedFile, "_serve_local", "if self.downgraders and", "if False and"),
     "a restart forgets a downgrade": (LockManager, "resume", "self.table.replayed):", "()):"),
-    "no deadlock is found": (LockManager, "_serve", "len(self.table.waiters) > 1", "False"),
+    "no deadlock is found": (LockManager, "_serve", "may_close_cycle(self.table, r)", "False"),
     "an absent daemon has no locks": (Peers, "is_exempt", " and number not in uses.numbers", ""),
     "old answers are written again": (LockTable, "replay", "self.writes.clear()", "pass"),
     "a lane takes over a reader": (Lane, "fits", "r.exclusive and ", ""),

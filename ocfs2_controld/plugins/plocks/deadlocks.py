@@ -4,13 +4,20 @@ from collections.abc import Generator
 from itertools import islice
 from typing import Final
 
-from ocfs2_controld.plugins.plocks.held import HeldLock
+from ocfs2_controld.plugins.plocks.held import MAX_COMPARED, HeldLock
 from ocfs2_controld.plugins.plocks.questions import File, ListLocks
 from ocfs2_controld.plugins.plocks.records import LocalRequest
 from ocfs2_controld.plugins.plocks.table import LockTable
 
 MAX_WAITERS: Final = 32
 """That are followed for one request. Linux follows ten."""
+
+
+def may_close_cycle(table: LockTable, request: LocalRequest) -> bool:
+    """A quick test that spares most requests the search: usually nobody who holds a lock on their file waits."""
+    if len(table.waiters) == 1 or (locks := table.locks.get(request.fsid, {}).get(request.number)) is None:
+        return False
+    return len(locks.owners) > MAX_COMPARED or not table.waiters.keys().isdisjoint(locks.owners)
 
 
 def closes_cycle(table: LockTable, request: LocalRequest) -> Generator[ListLocks, None, bool]:

@@ -10,6 +10,12 @@ from ocfs2_controld.plugins.plocks.records import ERESTARTSYS, LocalRequest, Ste
 from ocfs2_controld.plugins.plocks.table import LockTable
 
 
+def may_be_a_kill(file: LockedFile, close: LocalRequest) -> bool:
+    """Whether a close may stand for a killed waiter: its owner waits, or has locks of another process."""
+    held = file.locks.owners.get(close.owner)
+    return bool((held and held[2] != close.pid) or file.queue.waiting_for(close.owner))
+
+
 class Interruptions:
     """Handles both kinds of request. The caller runs the file's queue afterwards.
 
@@ -40,17 +46,17 @@ class Interruptions:
         self._table.decide(r, reply)
 
     def close(self, file: LockedFile, r: LocalRequest) -> Generator[Any, None, bool]:
-        """Handle a close on a kernel that also reports a killed waiter in that way.
+        """Handle a close that `may_be_a_kill`, on a kernel that reports a killed waiter in that way.
 
         That waiter may share an open file with its parent, whose locks must stay. After a real close the kernel no
-        longer lists the owner's locks. It is asked unless the only process that has used this owner closes it.
+        longer lists the owner's locks.
 
         Returns:
             Whether the locks have changed in a way that the journal does not show.
         """
-        waiters, held = tuple(file.queue.waiting_for(r.owner).values()), file.locks.owners.get(r.owner)
+        waiters = tuple(file.queue.waiting_for(r.owner).values())
         question = ListLocks(frozenset({(r.fsid, r.number)}))
-        if held and (waiters or held[2] != r.pid):
+        if r.owner in file.locks.owners:
             yield question
         for waiter in (waiter for waiter in waiters if waiter.pid == r.pid):
             # Usually it was killed, and the kernel drops this reply. But it may be a thread beside one that closes.
