@@ -9,21 +9,21 @@ import signal
 import sys
 import uuid
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
 from libo2cb.config import Config
-from libo2cb.ctl.validation import journal, records, silence
+from libo2cb.ctl.validation import drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.daemons import Daemons
 from libo2cb.ctl.validation.drill_conditions import lockspace_for_drill
-from libo2cb.ctl.validation.journal import Drill, Kind
+from libo2cb.ctl.validation.journal import Drill, Journal, Kind
 from libo2cb.ctl.validation.output import Output
 from libo2cb.engine.corosync.process import corosync_pid
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import validated
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.status.check_line import CheckLine, failed
+from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean, until
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
@@ -31,7 +31,6 @@ from libo2cb.wording import os_error_text
 from protocol.validation import Account, Step
 
 MARGIN_SECONDS: Final = 15.0
-_AFTERWARDS: Final = "it resets if the others have recovered it. Then, or else now, run ocfs2_ctl validate"
 
 
 def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure: bool) -> Iterator[CheckLine]:
@@ -49,34 +48,39 @@ def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure
     directory = validated.directory(config)
     signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # a suspended tracer would keep corosync stopped
     with ExitStack() as running:
-        try:
-            notes = journal.Writer(directory, drill)
+        with ExitStack() as undo:
+            with _failing_as(f"{directory} cannot be written"):
+                notes = journal.Writer(directory, drill)
+            undo.callback((directory / journal.FILE).unlink)
+            undo.callback(shutil.rmtree, drill.scratch, ignore_errors=True)
+            undo.callback(running.close)
             output.progress(f"writing to {drill.scratch}")
-            records.prepare(drill)
-            _have_it_watched(daemons, drill)
-            notes.start_clock()
-            running.enter_context(records.writing(drill, notes))
-            released = running.enter_context(silence.stopped(corosync_pid(), drill.seconds))
-        except BaseException as error:
-            running.close()
-            shutil.rmtree(drill.scratch, ignore_errors=True)
-            if not isinstance(error, FileExistsError):  # that is the journal of another drill
-                (directory / journal.FILE).unlink(missing_ok=True)
-            if isinstance(error, OSError):
-                why = f"{error.filename or 'corosync cannot be stopped'}: {os_error_text(error)}"
-                raise Failure(f"the drill has not begun, and nobody is fenced: {why}") from error
-            raise
+            with _failing_as(f"{drill.scratch} cannot be written"):
+                records.prepare(drill)
+                _have_it_watched(daemons, drill)
+                notes.start_clock()
+                running.enter_context(records.writing(drill, notes))
+            with _failing_as("corosync cannot be stopped through ptrace"):
+                released = running.enter_context(silence.stopped(corosync_pid(), drill.seconds))
+            undo.pop_all()
         try:
             notes.note(Kind.SILENT)
             output.progress(f"{name} is silent, and waits up to {until(drill.seconds)} to be fenced")
             released.wait()
         except KeyboardInterrupt:
-            raise Failure(f"interrupted, so corosync runs again on {name}; {_AFTERWARDS}") from None
+            raise Failure(f"interrupted, so corosync runs again on {name}; {drill_verdict.AFTERWARDS}") from None
         finally:
             with suppress(OSError):
                 notes.note(Kind.RESUMED)
-    what = f"no fence has stopped {name} within {until(drill.seconds)}, so corosync runs again"
-    yield failed("drill", what, f"{_AFTERWARDS}, which shows the cause")
+    yield drill_verdict.outlived(name, journal.read(directory) or Journal(drill, ()))
+
+
+@contextmanager
+def _failing_as(what: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise Failure(f"the drill has not begun, and nobody is fenced: {what}: {os_error_text(error)}") from error
 
 
 def _plan(config: Config, daemons: Daemons, point: str) -> Drill:

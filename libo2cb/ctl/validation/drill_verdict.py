@@ -14,8 +14,9 @@ from protocol.validation import Account
 
 TOPIC: Final = "drill"
 AGAIN: Final = "repeat the drill"
+AFTERWARDS: Final = "it resets if the others have recovered it. Then, or else now, run ocfs2_ctl validate"
 SLACK_SECONDS: Final = 5.0
-"""By which this node's last sign of life may precede its end, because its local disk is slow."""
+"""By which the last entry of a writer may precede its end, because a disk is slow."""
 _DAMAGED: Final = (
     "do not use this cluster until its fence is repaired; then format the volume anew, and repeat the drill"
 )
@@ -37,8 +38,24 @@ def fence_lines(node: str, journal: Journal, accounts: Mapping[str, Account]) ->
         yield _no_fence(node, journal, seen)
 
 
+def outlived(node: str, journal: Journal) -> CheckLine:
+    """The line of a drill that has waited to its end. Only the other nodes know what they have done meanwhile."""
+    waited, do = took(journal.drill.seconds), f"{AFTERWARDS}, which shows what has happened"
+    if journal.drill.may_survive and _last_write(journal) < _last_sign(journal) - SLACK_SECONDS:
+        return skipped(TOPIC, f"{node} cannot write any more, but still runs after {waited}; corosync runs again", do)
+    return failed(TOPIC, f"no fence has stopped {node} within {waited}, so corosync runs again", do)
+
+
+def _last_sign(journal: Journal) -> float:
+    return max((entry.time for entry in journal.entries), default=0.0)
+
+
+def _last_write(journal: Journal) -> float:
+    return max((entry.time for entry in journal.of(Kind.BLOCK)), default=0.0)
+
+
 def _fence(node: str, journal: Journal, fencer: str, account: Account, after: float) -> CheckLine:
-    at, last = account.fenced or 0.0, max(entry.time for entry in journal.entries)
+    lost, at, last = account.lost or 0.0, account.fenced or 0.0, _last_sign(journal)
     claim = f'{fencer} has reported {node} as fenced ("{account.result}")'
     if late := [entry for entry in journal.of(Kind.BLOCK, Kind.FILE) if entry.time > at]:
         what = f"{claim}, but {node} wrote {counted(len(late), 'record')} in the {took(late[-1].time - at)} after that"
@@ -49,8 +66,8 @@ def _fence(node: str, journal: Journal, fencer: str, account: Account, after: fl
     if after > journal.drill.seconds:
         what = f"{claim} only after {took(after)}, when {node} had given up waiting"
         return failed(TOPIC, what, f"ocfs2_ctl history on {fencer} shows where the time went")
-    if any(entry.time < at for entry in journal.of(Kind.RESUMED)) or last < (account.lost or 0.0) - SLACK_SECONDS:
-        return skipped(TOPIC, f"{claim}, but {node} or its drill had ended before", AGAIN)
+    if any(entry.time < at for entry in journal.of(Kind.RESUMED)) or _last_write(journal) < lost - SLACK_SECONDS:
+        return skipped(TOPIC, f"{claim}, but {node} or its writes had ended before", AGAIN)
     return passed(TOPIC, f"{fencer} fenced {node} {took(after)} after it fell silent: {account.result}")
 
 
@@ -71,7 +88,7 @@ def _no_fence(node: str, journal: Journal, seen: Mapping[str, Account]) -> Check
         if account.result:
             what = f"{name} could not fence {node}: {account.result}"
             return failed(TOPIC, what, f"repair that, run ocfs2_ctl fence test on {name}, and {AGAIN}")
-    lasted = max(entry.time for entry in journal.entries) - journal.of(Kind.SILENT)[0].time
+    lasted = _last_sign(journal) - journal.of(Kind.SILENT)[0].time
     if lasted < journal.drill.seconds - SLACK_SECONDS:
         return skipped(
             TOPIC, f"{node} or its drill has ended after {took(lasted)}, before any fence was confirmed", AGAIN

@@ -84,8 +84,12 @@ class Writer:
         directory.mkdir(mode=0o755, exist_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND | os.O_DSYNC
         self._descriptor = os.open(directory / FILE, flags, 0o600)  # open until the process ends, as its threads may be
-        self._append({"version": VERSION, **asdict(drill)})
-        sync(directory)
+        try:
+            self._append({"version": VERSION, **asdict(drill)})
+            sync(directory)
+        except OSError:
+            (directory / FILE).unlink()
+            raise
         self.start_clock()
 
     def start_clock(self) -> None:

@@ -1,22 +1,23 @@
 """The records that a drill writes to the volume, and their check.
 
-There are two kinds. A new file needs the journal, whose replay is thereby tested, but also new locks, which are not
-granted once the others have stopped the volume. A block of an existing file needs none. So with those the node really
-writes until the fence stops it.
+There are two kinds. New files test the replay of the journal. They are written only before the node falls silent:
+once the others have stopped the volume, a create waits for a lock while it holds the journal's transaction, and every
+fsync would wait behind it. A block of an existing file needs no new lock. So with those the node really writes until
+the fence stops it.
 """
 
 import hashlib
 import os
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from typing import Final
 
 from libo2cb.ctl.validation.journal import Drill, Entry, Journal, Kind, Writer
 from libo2cb.files import sync
 
 RECORD_BYTES: Final = 4096
+FILES: Final = 20
 PAUSE_SECONDS: Final = 0.2
 _SPARE_SECONDS: Final = 60.0
 _BLOCKS: Final = "blocks"
@@ -39,47 +40,45 @@ def prepare(drill: Drill) -> None:
     sync(drill.scratch / _BLOCKS, drill.scratch, drill.scratch.parent)
 
 
-def _write(path: Path, flags: int, content: bytes, offset: int) -> None:
-    descriptor = os.open(path, os.O_WRONLY | flags, 0o600)
-    try:
-        if os.pwrite(descriptor, content, offset) != len(content):
-            raise OSError("a short write")
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+def _write(descriptor: int, content: bytes, offset: int) -> None:
+    if os.pwrite(descriptor, content, offset) != len(content):
+        raise OSError("a short write")
+    os.fsync(descriptor)
 
 
-def _write_block(drill: Drill, record: int) -> None:
-    _write(drill.scratch / _BLOCKS, 0, _content(drill, Kind.BLOCK, record), record * RECORD_BYTES)
-
-
-def _write_file(drill: Drill, record: int) -> None:
-    _write(drill.scratch / str(record), os.O_CREAT | os.O_EXCL, _content(drill, Kind.FILE, record), 0)
-    sync(drill.scratch)
+def _add_files(drill: Drill, journal: Writer) -> None:
+    for record in range(FILES):
+        begun = journal.now()
+        with (drill.scratch / str(record)).open("xb") as file:
+            _write(file.fileno(), _content(drill, Kind.FILE, record), 0)
+        sync(drill.scratch)
+        journal.note(Kind.FILE, begun, record)
 
 
 @contextmanager
 def writing(drill: Drill, journal: Writer) -> Iterator[None]:
-    """Write a first record of each kind, and then more within the block. The writers may hang, and are not awaited.
+    """Write the files and a first block, and then more blocks within this block. A writer that hangs is not awaited.
 
     Raises:
-        OSError: the first records cannot be written.
+        OSError: those first records cannot be written.
     """
+    _add_files(drill, journal)
     stop = threading.Event()
+    blocks = (drill.scratch / _BLOCKS).open("r+b")
 
-    def add(kind: Kind, write: Callable[[Drill, int], None], record: int) -> None:
+    def add_block(record: int) -> None:
         begun = journal.now()
-        write(drill, record)
-        journal.note(kind, begun, record)
+        _write(blocks.fileno(), _content(drill, Kind.BLOCK, record), record * RECORD_BYTES)
+        journal.note(Kind.BLOCK, begun, record)
 
-    def keep_writing(kind: Kind, write: Callable[[Drill, int], None]) -> None:
-        for record in range(1, _capacity(drill)):
-            if stop.wait(PAUSE_SECONDS):
-                return
-            try:
-                add(kind, write, record)
-            except OSError:
-                with suppress(OSError):
+    def keep_writing() -> None:
+        with suppress(OSError), blocks:
+            for record in range(1, _capacity(drill)):
+                if stop.wait(PAUSE_SECONDS):
+                    return
+                try:
+                    add_block(record)
+                except OSError:
                     journal.note(Kind.ERROR, record=record)
 
     def keep_alive() -> None:
@@ -88,10 +87,9 @@ def writing(drill: Drill, journal: Writer) -> Iterator[None]:
                 journal.note(Kind.ALIVE)
 
     try:
-        for kind, write in ((Kind.BLOCK, _write_block), (Kind.FILE, _write_file)):
-            add(kind, write, 0)
-            threading.Thread(target=keep_writing, args=(kind, write), name=kind, daemon=True).start()
-        threading.Thread(target=keep_alive, name="alive", daemon=True).start()
+        add_block(0)
+        for work in (keep_writing, keep_alive):
+            threading.Thread(target=work, daemon=True).start()
         yield
     finally:
         stop.set()

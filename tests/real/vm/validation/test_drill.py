@@ -82,6 +82,10 @@ def test_a_power_agent_passes_after_all_that_is_refused():
         cluster.run(1, cluster.volumes.all[0].mount).check()
         assert "mount /mnt/0 there too" in refusal(cluster, 1)
         cluster.run(3, cluster.volumes.all[0].mount).check()
+        cluster.begin(1, "strace -e trace=none -p $(pidof corosync)", "strace")
+        cluster.run(1, "while grep -q 'TracerPid:.0$' /proc/$(pidof corosync)/status; do sleep 0.1; done").check()
+        assert "cannot be stopped through ptrace" in refusal(cluster, 1)
+        cluster.run(1, "pkill -x strace; while pgrep -x -r R,S strace; do sleep 0.1; done").check()
         passes(cluster, 1, "off by")
 
 

@@ -47,7 +47,7 @@ def test_each_lost_or_changed_record_is_found_and_a_torn_entry_is_ignored(tmp_pa
     notes = journal.Writer(tmp_path / "state", drill)
     records.prepare(drill)
     with records.writing(drill, notes):
-        until("more is written", lambda: len(journal.read(tmp_path / "state").of(Kind.FILE)) > 1)
+        until("more is written", lambda: len(journal.read(tmp_path / "state").of(Kind.BLOCK)) > 1)
     with (tmp_path / "state" / journal.FILE).open("ab") as file:
         file.write(b'["file", 9.0, 99')
     found = journal.read(tmp_path / "state")
@@ -79,6 +79,7 @@ WAITING = Account("", True, lost=7.0)
         ("block 8.1, block 20", FENCED, True, "wrong", "n2 wrote 2 records in the 12.0 s after that"),
         ("block 7.5, alive 50", FENCED, False, "wrong", "n2 kept running for 42.0 s"),
         ("block 7.5, resumed 7.6", FENCED, False, "skipped", "had ended before"),
+        ("block 1.5, alive 50", FENCED, True, "skipped", "had ended before"),
         ("block 1.5", FENCED, False, "skipped", "had ended before"),
         ("resumed 61", Account("", True, 7.0, 70.0), False, "wrong", "only after 69.0 s"),
         ("resumed 61", Account("", True, 7.0, result="no route"), False, "wrong", "n1 could not fence n2: no route"),
@@ -98,3 +99,12 @@ def test_a_fence_passes_only_if_it_has_stopped_the_writes_before_it_was_confirme
     if account is FENCED:
         assert "frozen on n1 for 2.5 s" in others[0].what
         assert "held up for 8.5 s" in others[0].what
+
+
+@pytest.mark.parametrize(
+    ("last_write", "may_survive", "grade"), [(60.0, True, "wrong"), (8.0, False, "wrong"), (8.0, True, "skipped")]
+)
+def test_a_node_that_outlives_its_drill_has_failed_unless_only_its_storage_may_be_gone(last_write, may_survive, grade):
+    drill = Drill("/srv/vm", "F", "token", "boot", 60.0, may_survive)
+    notes = Journal(drill, (Entry(Kind.BLOCK, last_write), Entry(Kind.RESUMED, 61.0)))
+    assert drill_verdict.outlived("n2", notes).grade == grade
