@@ -32,7 +32,8 @@ _PATIENCE_SECONDS: Final = 20.0
 
 async def measure_latency(config: Config, node: str) -> list[CheckLine]:
     """Read from each fence disk, and from each volume that is mounted or in fstab."""
-    disks = [disk for disk in dict.fromkeys(_disks(config, node)) if block.in_sysfs(disk)]
+    by_device = {block.in_sysfs(disk): disk for disk in _disks(config, node)}  # a volume may be a fence disk too
+    disks = [disk for device, disk in by_device.items() if device]
     if not disks:
         return [note("latency", f"{node} has neither a fence disk nor a volume yet", "run this again when it has one")]
     limits, times, lines = dict(_time_outs(config, node)), {}, []
@@ -54,7 +55,7 @@ def _disks(config: Config, node: str) -> Iterator[str]:
     yield from (disk for it in fencing.devices_of(node) if it.is_sbd for disk in named_disks(dict(it.options)))
     with suppress(ConfigError, OSError):
         entries = (*table.mounted().values(), *table.read_table())
-        yield from map(os.path.realpath, fstab_devices(entry for entry in entries if entry.is_cluster_volume))
+        yield from fstab_devices(entry for entry in entries if entry.is_cluster_volume)
 
 
 def _time_outs(config: Config, node: str) -> Iterator[tuple[str, float]]:

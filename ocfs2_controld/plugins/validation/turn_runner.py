@@ -1,7 +1,7 @@
 """Carries out the actions of turn.py, with the help of the plugin that watches the reservations."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from itertools import count
 from typing import Final
@@ -121,12 +121,7 @@ class TurnRunner:
         own = {disk.name: disk for disk in reservations.disks}
         match action:
             case turn.TryWrites():
-                for disk in own.values():
-                    if user := await in_thread(partial(user_of, disk.path), "validate"):
-                        return turn.Finished(problem=f"{disk.path} is in use there: {user}")
-                for name, disk in own.items():
-                    self._tests[name] = DiskTest(name, disk.path, disk.hides_paths, await _writes(disk))
-                return turn.Finished(tuple(name for name, test in self._tests.items() if test.is_testable))
+                return await self._first_writes(reservations.disks)
             case turn.Agree():
                 await reservations.offer_key()
             case turn.TryFencedWrites(removed):
@@ -139,6 +134,16 @@ class TurnRunner:
                     await reservations.register_again(own[name])
                     self._tests[name] = replace(self._tests[name], after=await _writes(own[name]))
         return turn.Finished()
+
+    async def _first_writes(self, own: Sequence[Disk]) -> turn.Finished:
+        if len({disk.name for disk in own}) < len(own):
+            return turn.Finished(problem="two of its fence disks have the same identifier")
+        for disk in own:
+            if user := await in_thread(partial(user_of, disk.path), "validate"):
+                return turn.Finished(problem=f"{disk.path} is in use there: {user}")
+        for disk in own:
+            self._tests[disk.name] = DiskTest(disk.name, disk.path, disk.hides_paths, await _writes(disk))
+        return turn.Finished(tuple(name for name, test in self._tests.items() if test.is_testable))
 
     def _result(self, me: str, end: turn.End) -> list[CheckLine]:
         tests = list(self._tests.values())
