@@ -312,4 +312,13 @@ NOTICED: dict[str, str] = {
     "a-returned-key-stays": "unit ocfs2_controld/fence/test_returned_keys",
     "a-key-is-removed-again-without-a-round-trip": "unit ocfs2_controld/fence/test_returned_keys",
     "a-new-boot-stays-locked-out": "unit ocfs2_controld/fence/test_returned_keys",
+    "a-victim-may-join": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-join-slips-in-before-the-hold": "unit ocfs2_controld/plugins/validation/test_turn",
+    "an-interrupted-turn-is-forgotten": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-real-fence-does-not-end-a-turn": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-turn-ends-with-its-registration": "unit ocfs2_controld/plugins/validation/test_turn",
+    "the-peer-alone-consents": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-silent-disk-has-refused": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-paused-peer-acts": "unit ocfs2_controld/plugins/validation/test_turn",
+    "an-offered-key-is-an-ordinary-one": "unit ocfs2_controld/plugins/validation/test_turn",
 }

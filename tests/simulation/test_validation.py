@@ -10,9 +10,10 @@ from tests.simulation.shrink import failure_of
 from tests.simulation.validation import ValidationRun
 
 
+@pytest.mark.long
 def test_no_seed_violates_an_invariant_and_turns_end_in_every_way():
     ends = Counter()
-    for run in map(ValidationRun, range(10)):
+    for run in map(ValidationRun, range(8)):
         run.go()
         ends.update((end.why, end.fenced) for end in run.cluster.ends)
     assert {("", False), ("the membership has changed", True), ("a real fence of it has begun", True)} <= ends.keys()

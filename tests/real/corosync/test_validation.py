@@ -5,17 +5,19 @@ import subprocess
 import sys
 import tarfile
 from contextlib import contextmanager
-from unittest.mock import ANY
 
 import pytest
 
 from libo2cb.fence.scsi.tables import NVME, SCSI
 from tests.process.lab import OCFS2, until
 from tests.real.corosync.lab import RealLab, Settings
+from tests.real.fence.persist import ILLEGAL_REQUEST
 from tests.real.fence.storage import Storage
+from tests.simulation.older import NoHistory, unpack
 from tests.support.fence_agents import configure, until_action
 
 pytestmark = pytest.mark.process
+LAST_WITHOUT_VALIDATION = "1a9a91a3"
 
 
 @contextmanager
@@ -140,7 +142,42 @@ def test_a_node_whose_mtu_is_larger_than_the_network_s_fails(tmp_path):
     with cluster(Storage(tmp_path), 2) as (lab, _):
         script = "ip -o link | awk -F '[:@] ?' '$2 != \"lo\" {print $2}' | xargs -I % ip link set % mtu 9000"
         lab.cluster.run(2, ("sh", "-c", script)).check_returncode()
+        address = lab["n1"].o2cb().nodes[0].address
         assert lines(begin(lab["n1"], "validate", "--json"), "network")[1] == [
             ("fine", "n1 reaches n2 with full-sized packets of 1500 bytes"),
-            ("wrong", ANY),
+            (
+                "wrong",
+                f"packets of 9000 bytes, the MTU, are lost from n2 to n1 at {address}; those of 1500 bytes arrive",
+            ),
         ]
+
+
+@pytest.mark.long
+def test_no_node_is_the_victim_beside_one_of_the_last_release(tmp_path):
+    """Its daemon could fence the victim, and would not object to the victim's registration."""
+    try:
+        unpack(tmp_path / "old", LAST_WITHOUT_VALIDATION)
+    except NoHistory as why:
+        pytest.skip(str(why))
+    with RealLab.of(2, Settings(driver="dlm"), daemons=False) as lab:
+        for daemon in ("o2cb_controld", OCFS2):
+            lab["n1"].start(daemon)
+            lab["n2"].start(daemon, source=tmp_path / "old")
+        for node in lab.nodes.values():
+            node.ready()
+        document = json.loads(begin(lab["n1"], "validate", "--json").communicate()[0])
+        left_out = [it["what"] for it in document["lines"] if it["grade"] == "skipped"]
+        assert not document["passed"]
+        assert "older than release 0.4" in left_out[0]
+        assert left_out[-1] == "n1 was not the victim: that needs the consent of n2"
+
+
+@pytest.mark.long
+def test_a_peer_that_cannot_remove_the_key_fails_the_turn_and_leaves_the_victim_as_it_was(tmp_path):
+    storage = Storage(tmp_path)
+    with cluster(storage, 2) as (lab, volume):
+        storage.luns[0].set(fails={"preempt": ILLEGAL_REQUEST})
+        code, found = lines(begin(lab["n1"], "validate", "--json"))
+        assert (code, [grade for grade, _ in found]) == (2, ["wrong", "skipped"] * 2)
+        assert "does not support PREEMPT AND ABORT" in found[0][1]
+        lab["n1"].mount(volume, "/vm")

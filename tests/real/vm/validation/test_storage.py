@@ -1,6 +1,7 @@
-"""`ocfs2_ctl validate` on LIO and tgt: storage that fences, and storage and networks that do not."""
+"""`ocfs2_ctl validate` on LIO and tgt: storage that fences, and storage that does not."""
 
 import hashlib
+from dataclasses import replace
 
 import pytest
 
@@ -32,18 +33,23 @@ def test_every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(paths)
         assert "has never been tested" not in cluster.run(3, "ours ocfs2_ctl check").check()
         print(cluster.run(2, VALIDATE).check())
 
+
+@pytest.mark.usefixtures("uml")
+def test_nodes_that_use_the_disk_are_left_out_and_undisturbed_and_a_real_fence_works_afterwards():
+    with cluster_on(Storage(), nodes=3) as cluster:
+        settled(cluster)
         cluster.mount(1).check()
-        writer = cluster.begin(
-            1, "sh -c 'while dd if=/dev/zero of=/mnt/0/f bs=4k count=1 conv=fsync; do :; done'", "dd"
-        )
+        loop = "until [ -e /run/stop ]; do dd if=/dev/zero of=/mnt/0/f bs=4k count=1 conv=fsync; sleep 0.5; done"
+        writer = cluster.begin(1, f"sh -c '{loop}'", "dd")
         cluster.begin(2, f"sh -c 'exec sleep 600 <>{cluster.disks[0].device}'", "user")
         result = validate(cluster, 1)
         assert (result.exit, result.passed, len(result.having("fine", "storage"))) == (0, False, 1)
         mounted, opened = result.having("skipped")
         assert "mounted volume" in mounted
         assert "sleep (pid" in opened
+        assert "from 1 disk " in result.having("fine", "latency")[0]
         assert "rror" not in writer.read_text()
-        cluster.run(1, "pkill -f 'while dd'; pkill -x dd; until umount /mnt/0; do sleep 0.2; done")
+        cluster.run(1, "touch /run/stop; until umount /mnt/0; do sleep 0.2; done").check()
 
         cluster.mount_all()
         cluster.power_off(3)
@@ -53,17 +59,15 @@ def test_every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(paths)
 
 
 @pytest.mark.usefixtures("uml")
-def test_a_wrong_mtu_a_wrong_clock_and_a_dead_path_are_named():
+def test_a_wrong_clock_and_a_dead_path_are_named():
     with cluster_on(Storage(paths=2), nodes=2) as cluster:
         settled(cluster)
-        cluster.run(2, "ip link set eth0 mtu 9000 && date -s '+20 seconds'").check()
+        cluster.run(2, "date -s '+20 seconds'").check()
         cluster.target.cut([1], 2)
         cluster.until("the path is down", lambda: "faulty" in cluster.run(1, "multipath -ll").out)
         result = validate(cluster, 1)
-        clock, mtu = result.having("wrong")
+        (clock,) = result.having("wrong")
         assert "the clock of n2 is " in clock
-        assert "packets of 9000 bytes, the MTU, are lost from n2 to n1" in mtu
-        assert "those of 1500 bytes arrive" in mtu
         assert ["could not be tried" in line for line in result.having("skipped")] == [True]
 
 
@@ -81,10 +85,11 @@ def test_two_gateways_with_separate_keys_fail():
 
 
 class OnTgt(StockCluster):
-    """tgt has reservations, but no PREEMPT AND ABORT."""
+    """tgt has reservations, but neither PREEMPT AND ABORT nor COMPARE AND WRITE."""
 
     def __init__(self, lab, rig):
         super().__init__(lab, rig)
+        self.disks = [replace(self.disks[0], device="/dev/sda")]
         self.target = Target(lab.home, [disk.image for disk in self.disks])
 
     def _hardware(self, number):
@@ -106,6 +111,7 @@ def test_tgt_fails_and_no_node_is_left_fenced():
         cluster.mount_all()
         cluster.umount_all()
         result = validate(cluster, 1)
-        assert ["does not support PREEMPT AND ABORT" in it for it in result.having("wrong", "storage")] == [True] * 2
+        assert ["does not support PREEMPT AND ABORT" in it for it in result.having("wrong", "devices")] == [True] * 2
+        assert ["Invalid opcode" in it for it in result.having("skipped", "storage")] == [True] * 2
         cluster.mount_all()
         cluster.umount_all()

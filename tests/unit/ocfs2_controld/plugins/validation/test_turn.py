@@ -13,6 +13,7 @@ from ocfs2_controld.plugins.validation import turn
 from protocol.validation import Offer, Poll, Removed, TurnMessage, Vote
 
 VICTIM, LATER = 1, 1e6
+FAULTS = ("fence now", "membership", "time-out", "kill", "silent disk")
 
 
 class Node(NamedTuple):
@@ -182,8 +183,14 @@ def test_a_mount_or_a_second_command_at_any_moment_costs_no_node(kind):
     assert all(map(is_whole, search(2, 1, kind)))
 
 
-@pytest.mark.parametrize("size", [2, pytest.param(3, marks=pytest.mark.long)])
-@pytest.mark.parametrize("kind", ["fence now", "membership", "time-out", "kill", "silent disk"])
+@pytest.mark.parametrize(
+    ("kind", "size"),
+    [
+        *((kind, 2) for kind in FAULTS),
+        ("fence now", 3),  # by a node that is not the peer
+        *(pytest.param(kind, 3, marks=(pytest.mark.slow, pytest.mark.apart)) for kind in FAULTS[1:]),
+    ],
+)
 def test_after_a_fault_the_victim_either_has_all_its_keys_or_knows_that_it_is_fenced(kind, size):
     final = search(size, 1, kind)
     assert all(is_whole(w) or w.node(VICTIM).fenced or kind == "fence now" for w in final)
@@ -192,9 +199,11 @@ def test_after_a_fault_the_victim_either_has_all_its_keys_or_knows_that_it_is_fe
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize(("size", "budget"), [(2, 2), pytest.param(3, 2, marks=pytest.mark.apart)])
-def test_no_combination_of_faults_lets_a_fenced_node_back_in(size, budget):
-    assert search(size, 2, "fence now, membership, time-out, mount, kill, silent disk", budget)
+@pytest.mark.parametrize(
+    ("size", "luns"), [(2, 1), pytest.param(2, 2, marks=pytest.mark.apart), pytest.param(3, 1, marks=pytest.mark.apart)]
+)
+def test_no_two_faults_let_a_fenced_node_back_in(size, luns):
+    assert search(size, luns, ", ".join((*FAULTS, "mount")), budget=2)
 
 
 def test_a_peer_that_was_paused_after_its_consent_removes_nothing():
