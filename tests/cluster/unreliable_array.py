@@ -85,6 +85,9 @@ class UnreliableArray(Reservations):
         self.doubted = self.doubted.put(number, self._read_paths(number)[1])
 
     def _register(self, number, names):
+        """The writes of a node's previous boot are assumed to have ended by now, as after any reset."""
+        if not self.san.own[number].disks:
+            self.writing_until = self.writing_until.without(number)
         if self.gateway is not None and self.gateway.disk in names:
             self.gateway = replace(self.gateway, keys=self.gateway.keys | {number})
         super()._register(number, names)
