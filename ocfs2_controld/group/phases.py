@@ -21,7 +21,7 @@ from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.status.reasons import name_of, title
 from protocol.frozen import FrozenMap
-from protocol.group import Group, Join, Phase, Refuse, Slow, Stopped, Withdraw
+from protocol.group import Group, Identify, Join, Phase, Refuse, Slow, Stopped, Withdraw
 from protocol.identity import Life, NodeIdentity
 
 MAX_ERRNO = 4095
@@ -215,6 +215,10 @@ def _lock_answer(s: Step, fs: str, g: Group) -> None:
             by, whom = shown(state.engine.name(state.engine.local), _MAX_NAME), shown(identity.name, _MAX_NAME)
             s.send(Refuse(fs, g.joiner, errno, f"{by} cannot link {whom}: {reason}"))
             return
+    if g.joiner == state.me and any(isinstance(message, Identify) for message in state.in_flight):
+        # Its own lock is for the address that it is giving up. The members would link it at the new one, for which it
+        # may never get a lock, and their lock recovery would wait for it (invariant 4).
+        return
     expected = len(g.members) + 1 if g.joiner == state.me else 1
     locked = len(needs) >= expected and all(x.key in state.locks.held for x in needs)
     if locked and not state.driver.delays_join(s, fs, g) and (answer := state.driver.lock_answer(s, fs, g, g.joiner)):

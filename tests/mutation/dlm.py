@@ -30,6 +30,13 @@ OF_DLM = (
     ),
     Mutation("join-a-held-lockspace", "invariant 20, rule slots", GROUPWORK, "if state.local(fs).held:", "if False:"),
     Mutation(
+        "confirm-a-lock-for-the-old-address",
+        "invariant 4",
+        GROUPWORK,
+        "isinstance(message, Identify) for",
+        "False for",
+    ),
+    Mutation(
         "any-table-has-missed-nobody",
         "invariant 11, rule member",
         RECONCILE_GROUP,

@@ -11,6 +11,7 @@ NOTICED: dict[str, str] = {
     "start-without-a-slot": "unit ocfs2_controld/drivers/dlm/test_slots",
     "a-silent-log-is-good-news": "unit ocfs2_controld/drivers/dlm/test_slots",
     "join-a-held-lockspace": "unit ocfs2_controld/drivers/dlm/test_slots",
+    "confirm-a-lock-for-the-old-address": "transcript dlm/new_address_during_a_join",
     "remove-a-linked-node": "transcript pair/05_two_filesystems",
     "check-links-before-the-lock": "transcript ordering/00_the_race_as_written",
     "take-a-busy-lock-for-ours": "transcript ordering/00_the_race_as_written",

@@ -150,6 +150,8 @@ class SearchModel(Machines):
                 yield Option(("off", me, ""), False, "off")
                 if b.unreceived:
                     yield Option(("off", me, "unreceived"), False, "off")
+            if b.reload:
+                yield Option(("reload", me), False, "reload")
             if b.late and node.ocfs2 is not None and not node.ocfs2_todo and node.ocfs2.evictions:
                 yield Option(("late", me), False, "late")
             if b.cut and not any(e.side for e in self.engine.engines.values()):
@@ -270,6 +272,8 @@ class SearchModel(Machines):
                     self.budget = self.budget.spend("move")
                     self.engine.readdress(n, f"10.0.1.{10 + n}")
                 self.power_on(n)
+            case ("reload", me):
+                self.engine.readdress(int(me), f"10.0.1.{10 + int(me)}")
             case ("off", me, unreceived):
                 self.power_off(int(me), unreceived=(int(me),) if unreceived else ())
             case ("cut", me, unreceived):
@@ -444,7 +448,10 @@ class SearchModel(Machines):
         up = set(self.engine.engines[node.number].members)
         standing = {x.number: x.address for x in node.kernel.nodes if x.complete}
         exclusive = any(f.exclusive for f in node.kernel.flocks)
-        return not exclusive and standing == {x.number: x.address for x in self.engine.nodes if x.number in up}
+        wanted = {x.number: x.address for x in self.engine.nodes if x.number in up}
+        if self.scenario.budget.reload:  # a member keeps its address until it has left (invariant 1)
+            return not exclusive and standing.keys() == wanted.keys()
+        return not exclusive and standing == wanted
 
 
 __all__ = ["SearchModel"]

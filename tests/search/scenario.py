@@ -30,6 +30,7 @@ class Budget(NamedTuple):
         stop: a node's engine is stopped cleanly, and restarts before the others have waited long.
         wipe: the storage loses its reservations; operators then do what status advises.
         down: a node without a filesystem is shut down cleanly.
+        reload: the configuration gives a running node a new address.
     """
 
     off: int = 0
@@ -52,6 +53,7 @@ class Budget(NamedTuple):
     stop: int = 0
     wipe: int = 0
     down: int = 0
+    reload: int = 0
 
     def spend(self, name: str) -> "Budget":
         """Return the budget with one use of this event deducted."""

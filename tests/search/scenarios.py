@@ -268,6 +268,15 @@ _ONLY_DLM = (
         (1,),
         parked=False,
     ),
+    Scenario(
+        "reload",
+        "n2 mounts, and the configuration changes its address",
+        2,
+        Budget(mount=1, reload=1, deadline=1),
+        (1,),
+        full=frozenset((2,)),
+        victims=(2,),
+    ),
     Scenario("withdraw", "GFS2 withdraws, a daemon is killed", 2, Budget(umount=1, kill_c=1), (1, 2), withdrawing=True),
     Scenario(
         "last",
