@@ -19,6 +19,7 @@ README: Final = SOURCE / "README.md"
 MARGIN: Final = 10
 """Seconds by which a pause may exceed the configured times without an explanation."""
 UNEXPLAINED: Final = "**Not explained yet.**"
+FAILED: Final = "The round failed; its cause is given below."
 SLOW_AGENT: Final = "The fence agent itself took that much longer."
 _PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
 _AROUND: Final = "Start of a series, and its fsck"
@@ -65,6 +66,8 @@ def _pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
 
 
 def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
+    if played.outcome == "failed":
+        return FAILED
     if played.name in ROUNDS and ROUNDS[played.name].prolonged:
         return ROUNDS[played.name].prolonged
     configured = 0 if record.method.startswith("sbd") else record.fence  # msgwait passes within the call

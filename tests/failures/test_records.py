@@ -149,6 +149,11 @@ def test_an_agent_explains_a_pause_only_by_its_time_beyond_msgwait(agent, why):
     assert why in tables.tables([replace(SERIES, rounds=[ROUNDS[1]._replace(agent=agent)])])
 
 
+def test_the_pause_of_a_failed_round_is_not_excused_by_its_kind():
+    failed = ROUNDS[1]._replace(name="power-loss-of-most", outcome="failed")
+    assert tables.FAILED in tables.tables([replace(SERIES, rounds=[failed])])
+
+
 def test_a_failed_fsck_is_not_counted_as_a_failed_round():
     rounds = [ROUNDS[1], ROUNDS[1]._replace(name="fsck", outcome="failed")]
     text = tables.summary([replace(SERIES, rounds=rounds)])
