@@ -243,7 +243,7 @@ NOTICED: dict[str, str] = {
     "stuck-fencer-has-a-fault": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-hub-is-singled-out": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-gfs2-recovery-is-interrupted": "unit ocfs2_controld/plugins/stuck/test_rule",
-    "stuck-discard-is-a-fault": "unit ocfs2_controld/plugins/stuck/test_rule",
+    "stuck-discard-is-a-fault": "unit ocfs2_controld/plugins/stuck/test_evidence",
     "stuck-slow-disk-is-a-fault": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-full-queue-is-a-lost-disk": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-late-answers-count": "unit ocfs2_controld/plugins/stuck/test_rule",

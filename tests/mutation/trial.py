@@ -35,6 +35,7 @@ UNITS = (
     "ocfs2_controld/fence/test_administration",
     "test_ancestor_bugs",
     "ocfs2_controld/plugins/stuck/test_rule",
+    "ocfs2_controld/plugins/stuck/test_evidence",
     "ocfs2_controld/plugins/validation/test_turn",
 )
 """Unit tests of the controllers that take a second or two each."""
