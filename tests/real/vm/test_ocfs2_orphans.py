@@ -1,7 +1,8 @@
 """A fault of recent kernels, with either daemon: OCFS2 cannot read a file that is deleted, but not yet freed.
 
-A deleted file waits in the orphan directory, with a link count of 0, until its space is freed. Linux 7.2 rejects such an
-inode when it reads it from the disk (ocfs2_validate_inode_block), so only the node that has deleted it can use or free it.
+A deleted file waits in the orphan directory, with a link count of 0, until its space is freed. Linux 7.2 rejects
+such an inode when it reads it from the disk (ocfs2_validate_inode_block), so only the node that has deleted it can
+use or free it.
 """
 
 import pytest
