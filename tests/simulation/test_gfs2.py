@@ -20,6 +20,10 @@ def test_without_the_rule_a_journal_is_skipped(monkeypatch):
     assert any("GFS2 skips the journal" in str(failure_of(Gfs2Run(seed))) for seed in SEEDS)
 
 
+def test_a_new_daemon_takes_nobody_for_a_newcomer_from_a_log_with_a_gap():
+    assert failure_of(Gfs2Run(700112)) is None
+
+
 @pytest.mark.apart
 def test_a_thousand_seeds_violate_no_invariant():
     assert list(everywhere(0, 1000, Gfs2Run)) == [], "python -m tests.simulation --driver gfs2 --seed N"

@@ -36,12 +36,14 @@ class Slots:
         unsettled: a recovery has begun, and it is not known yet what it has done to the slots.
         newcomers: the members that have never had a slot, and hence have no journal.
         held: the lockspace must not start.
+        awaits_line: the log has shown the beginning of a recovery, but not its end.
     """
 
     erased: bool = False
     unsettled: bool = False
     newcomers: frozenset[int] = frozenset()
     held: bool = False
+    awaits_line: bool = False
 
     @property
     def doubtful(self) -> bool:
@@ -61,13 +63,15 @@ def logged(slots: Slots, line: str) -> Slots:
     if found is None:
         return slots
     if found["begun"]:
-        return replace(slots, unsettled=True)
+        # If the log was off when the previous recovery ended, the members that it added may have got slots.
+        newcomers = frozenset[int]() if slots.awaits_line else slots.newcomers
+        return replace(slots, unsettled=True, newcomers=newcomers, awaits_line=True)
     if found["added"]:
         return linked(slots, int(found["added"]))
     if found["untouched"]:
-        return replace(slots, unsettled=False)
+        return replace(slots, unsettled=False, awaits_line=False)
     if found["erased"]:
-        return replace(slots, erased=True, unsettled=False)
+        return replace(slots, erased=True, unsettled=False, awaits_line=False)
     return Slots(held=slots.held)
 
 
