@@ -5,7 +5,6 @@ former is noted in the file's mapping, but one of the header is not (gfs2_end_lo
 gfs2_log_flush returns nothing. Here one block of the disk fails instead, and no cluster takes part.
 """
 
-import struct
 from contextlib import suppress
 
 import pytest
@@ -13,6 +12,7 @@ import pytest
 from libo2cb.check import barriers
 from tests.failures.volumes import PACKAGES
 from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2_journal import BLOCK, log_headers
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
@@ -20,18 +20,12 @@ from tests.real.vm.scsi.lab import Storage, cluster_on
 
 pytestmark = pytest.mark.apart
 
-BLOCK = 4096
-LOG_HEADER = struct.pack(">II", 0x01161970, 8)
-SEQUENCE = slice(24, 32)
 PANIC = "panic requested"
 
 
 def next_commit_sector(image):
     """After the newest log header come a descriptor and the inode, which holds the data of a small file."""
-    with image.open("rb") as disk:
-        blocks = enumerate(iter(lambda: disk.read(BLOCK), b""))
-        _, newest = max((block[SEQUENCE], number) for number, block in blocks if block.startswith(LOG_HEADER))
-    return (newest + 3) * BLOCK // 512
+    return (log_headers(image.read_bytes())[-1] + 3 * BLOCK) // 512
 
 
 def mount_with_a_fault(cluster, option, blocks, target):

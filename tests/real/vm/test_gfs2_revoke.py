@@ -16,26 +16,23 @@ import pytest
 
 from tests.failures.volumes import Volume
 from tests.real.vm.lab import cache
+from tests.real.vm.lab.gfs2_journal import BLOCK, DESCRIPTOR, log_headers
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 
 pytestmark = pytest.mark.apart
 
-BLOCK = 4096
-LOG_HEADER, DESCRIPTOR = (struct.pack(">II", 0x01161970, kind) for kind in (8, 9))
 METADATA, REVOKES = 300, 301
 TRIALS = 20_000
 COPY = Volume("gfs2", "/dev/vdb", "/mnt/1")
 MOUNT_COPY = f"set -e; blockdev --flushbufs {COPY.device}; {COPY.mount}"
+COUNT_X_IN_OLD_FILES = f"{MOUNT_COPY}; cat /mnt/1/old? | tr -cd x | wc -c; umount /mnt/1"
 FREE_BUT_USED = "was 'free', should be data"
 
 
 def revokes_its_own_blocks(disk):
     """Whether the newest commit does. One that wraps around the journal's end is passed over."""
-    headers = sorted(
-        (disk[at + 24 : at + 32], at) for at in range(0, len(disk), BLOCK) if disk[at : at + 8] == LOG_HEADER
-    )
-    (_, previous), (_, newest) = headers[-2:]
+    previous, newest = log_headers(disk)[-2:]
     listed = {METADATA: set(), REVOKES: set()}
     for at in range(previous, newest, BLOCK):
         if disk[at : at + 8] == DESCRIPTOR:
@@ -79,13 +76,8 @@ def test_a_power_loss_after_a_discard_gives_one_block_to_two_files(suite):
         else:
             pytest.fail(f"no block was both free and used in {TRIALS} trials; the kernel may have been repaired")
 
-        def count(bytes_, files):
-            return int(
-                guest.run(f"{MOUNT_COPY}; cat /mnt/1/{files} | tr -cd '{bytes_}' | wc -c; umount /mnt/1").check()
-            )
-
         guest.run(f"pkill -f '^{writers}'")
-        assert count("x", "old?") == 0
+        assert int(guest.run(COUNT_X_IN_OLD_FILES).check()) == 0
         # Small writes, because a large one fails while some blocks are still free.
         guest.run(f"{MOUNT_COPY}; tr '\\0' x </dev/zero | dd of=/mnt/1/new bs=4k || sync; umount /mnt/1").check()
-        assert count("x", "old?") >= BLOCK, "an old file shows data of the new one"
+        assert int(guest.run(COUNT_X_IN_OLD_FILES).check()) >= BLOCK, "an old file shows data of the new one"
