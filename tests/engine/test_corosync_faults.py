@@ -18,6 +18,7 @@ from tests.engine.real_ports import channel, descriptors, has, membership
 from tests.engine.recorder import PATIENCE
 from tests.real.corosync.cluster import Member
 from tests.shortage import no_descriptors
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -96,12 +97,14 @@ def test_shutdown_answer_leaks_nothing_and_does_not_veto_the_next_request() -> N
             await engine.patience(1, 120)
             async with membership(engine) as (port, recorder):
                 await refused(engine, port, recorder)
-            before = descriptors(), connections(engine)
+            before = descriptors()
             for _ in range(3):
                 async with membership(engine) as (port, recorder):
                     for _ in range(3):
                         await refused(engine, port, recorder)
-            assert (descriptors(), connections(engine)) == before
+            assert descriptors() == before
+            # corosync frees a connection only when it notices that the client has closed it.
+            await eventually(lambda: not connections(engine), "corosync has no connection left")
             async with membership(engine) as (port, recorder):
                 stopping = asyncio.create_task(engine.ask_shutdown(1, 120))
                 (asked,) = await recorder.until(has(ShutdownAsked))
@@ -147,7 +150,7 @@ def mapped() -> int:
 def connections(engine: Corosync) -> int:
     """The number of connections for which corosync has shared memory."""
     listed = engine.cluster.run(1, ("sh", "-c", "ls -d /dev/shm/qb-*-*-*-*"))
-    return len(listed.stdout.split())
+    return sum("blackbox" not in name for name in listed.stdout.split())
 
 
 # Descriptors that the libraries close.
