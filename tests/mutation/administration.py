@@ -175,7 +175,7 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "holds-are-not-passed-on",
         "invariant 24",
         COORDINATOR,
-        "    timing.adopt_holds(s, statements, is_new=is_first)\n",
+        "    timing.adopt_holds(s, statements)\n",
         "",
     ),
     Mutation(
@@ -189,8 +189,22 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "a-node-that-left-unobserved-is-fenced-at-once",
         "invariant 24",
         COORDINATOR,
-        "        handover.hold_unobserved(s, statements)",
-        "        pass",
+        "    handover.hold_unobserved(s, statements)\n",
+        "",
+    ),
+    Mutation(
+        "only-a-new-daemon-waits-for-an-unobserved-node",
+        "invariant 24",
+        HANDOVER,
+        "if seconds and not inherited.rebooted:",
+        "if seconds and not inherited.rebooted and state.channel.statements[state.member].table is None:",
+    ),
+    Mutation(
+        "only-a-new-daemon-takes-over-a-hold",
+        "invariant 24",
+        "ocfs2_controld/fence/timing.py",
+        "held.node not in s.state.last_ring:",
+        "s.state.channel.statements[s.state.member].table is None:",
     ),
     Mutation(
         "a-fenced-node-is-fenced-again-after-a-restart",
