@@ -5,9 +5,9 @@ multipathd registers it again for a path that has returned. C can now write to a
 
 No mount group waits for this second fence, so it cannot be announced in the table like an ordinary one. The
 announcement has another purpose, though: it proves that the fencer's quorum is current. A's corosync may hang while C
-reboots, joins B and registers its key by right. So A first multicasts a message that changes nothing, and fences only
-if that is delivered without a membership change in between. While the device is being called, a new boot of C does not
-mount (calls.py).
+reboots, joins B and registers its key by right. So A first multicasts a message that changes nothing, twice, and
+fences only if both are delivered without a membership change in between. While the device is being called, a new boot
+of C does not mount (calls.py).
 """
 
 from collections.abc import Collection
@@ -42,7 +42,7 @@ def keys_returned(s: Step, nodes: Collection[int]) -> None:
 
 
 def settle(s: Step) -> None:
-    """Begin the second fence once the test message has come back, if the membership is still the same.
+    """Begin the second fence once the test messages have come back, if the membership is still the same.
 
     Also stop watching the keys of nodes that have rejoined corosync, since a new boot may register its key.
     """
@@ -53,7 +53,12 @@ def settle(s: Step) -> None:
         return
     state.fencing = replace(state.fencing, refence=None)
     current = asked.change == state.channel.change and not timing.is_outdated(state, asked.since, s.now)
-    if current and _may_begin(state, asked.node, s.now):
+    if not (current and _may_begin(state, asked.node, s.now)):
+        return
+    if asked.round_trips < timing.ROUND_TRIPS:
+        s.send(ROUND_TRIP)
+        state.fencing = replace(state.fencing, refence=replace(asked, round_trips=asked.round_trips + 1))
+    else:
         coordinator.fence_again(s, Life(asked.node, UNKNOWN_BOOT))
 
 

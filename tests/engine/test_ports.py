@@ -320,6 +320,26 @@ def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
     asyncio.run(run())
 
 
+def test_paused_node_completes_only_one_round_trip_in_its_old_ring(make: Make) -> None:
+    """The premise of `ROUND_TRIPS` in ocfs2_controld/fence/timing.py."""
+    unless_o2cb(make, "a node never has a ring of its own: it reads that it was removed, and its ports go down")
+
+    async def run() -> None:
+        async with listeners(make) as cluster:
+            (_, recorder), (port, paused) = await cluster.channel(1), await cluster.channel(3)
+            await recorder.until(bool)
+            await cluster.engine.do(3, "hang")
+            await recorder.until(ring_of(1, 2))
+            port.send(b"first")
+            await cluster.engine.do(3, "resume")
+            received = await paused.last(Delivered(me(3), b"first"))
+            port.send(b"second")
+            received += await paused.last(second := Delivered(me(3), b"second"))
+            assert left(Reason.NODEDOWN, 1)(received[: received.index(second)])
+
+    asyncio.run(run())
+
+
 def test_evicted_node_leaves_the_ring_and_its_ports_go_down(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:

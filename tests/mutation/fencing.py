@@ -195,8 +195,13 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "an-empty-answer-is-a-fence", "invariant 24", RULES, "if not each.keys and not each.reserved}", "if False}"
     ),
+    Mutation("a-returned-key-stays", "invariant 23", RETURNED_KEYS, "if not (current and ", "if not (False and "),
     Mutation(
-        "a-returned-key-stays", "invariant 23", RETURNED_KEYS, "if current and _may_begin(", "if False and _may_begin("
+        "a-key-is-removed-again-after-one-round-trip",
+        "invariant 24",
+        RETURNED_KEYS,
+        "if asked.round_trips < timing.ROUND_TRIPS:",
+        "if False:",
     ),
     Mutation(
         "a-key-is-removed-again-without-a-round-trip",

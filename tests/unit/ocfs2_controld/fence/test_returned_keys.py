@@ -8,6 +8,7 @@ from libo2cb.fence.proof import Proof
 from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
+from tests.cluster.simulated import OCFS2
 from tests.cluster.unreliable_array import UnreliableArray
 from tests.simulation.administration import Administration
 from tests.simulation.scheduler import begin
@@ -73,14 +74,19 @@ def test_a_new_boot_keeps_its_key_when_it_leaves(fenced):
     assert (keys(fenced), fenced.fences()) == ({1, 2, 3}, [])
 
 
-def test_a_node_whose_corosync_hangs_leaves_the_key_of_a_boot_that_it_has_not_met(fenced):
+@pytest.mark.parametrize("hang_lasts", [1, 10])
+def test_a_node_whose_corosync_hangs_leaves_the_key_of_a_boot_that_it_has_not_met(fenced, hang_lasts):
+    """When it resumes, corosync delivers the waiting message in the old ring."""
     fenced.on_suspend(1)
     fenced.cluster.engine.cut([[1], [2, 3]])
     fenced.cluster.held.discard("n3 poll")
     fenced.cluster.power_off(3)
     fenced.on_boot(3)
-    fenced.on_seconds(10)
+    fenced.on_seconds(hang_lasts)
     assert fenced.cluster.nodes[1].ocfs2.fencing.refence is not None
+    fenced.on_resume(1, singleton=True)
+    fenced.cluster.do(("deliver", "1", OCFS2, "channel"))
+    fenced.on_seconds(1)
     assert (3 in keys(fenced), [line for line in fenced.fences() if line.startswith("n1")]) == (True, [])
 
 
