@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from ocfs2_controld.core import answers, crossing
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
-from ocfs2_controld.fence import storage
+from ocfs2_controld.fence import self_check, storage
 from ocfs2_controld.group import views
 from ocfs2_controld.status.waits import waiting_since
 
@@ -23,6 +23,8 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     yield from (due for due in (crossing.statement_due(state), storage.keyless_deadline(state)) if due is not None)
     if views.awaits_fence_effect(state):
         yield state.channel.since + views.DEVICE_SECONDS
+    if self_check.asks_first(state):
+        yield self_check.ask_first_deadline(state)
     yield from state.driver.deadlines(state)
     for fence in state.fences.values():
         yield fence.due

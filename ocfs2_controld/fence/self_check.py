@@ -11,9 +11,12 @@ fenced, it resets. If they do not answer, it waits.
 A restart of corosync must not depend on those devices. Every fence is reported to some daemon, so nothing is asked if
 all other configured nodes are present and *attest* to this boot: each once knew it to be unfenced, and has heard of no
 fence since. A node that has rebooted or lost its handover cannot attest.
+
+In one case a node asks before it sends its Statement, so that its stale table cannot win the merge: see `asks_first`.
 """
 
 from collections.abc import Sequence
+from typing import Final
 
 from libo2cb.fence.proof import Verdict
 from ocfs2_controld.core.events import OwnDevicesAsked
@@ -21,12 +24,15 @@ from ocfs2_controld.core.fencing import SelfCheck
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.core.votes import excused_by
+from ocfs2_controld.core.votes import excused_by, in_doubt
 from ocfs2_controld.fence import storage
 from protocol.frozen import replace
 from protocol.group import NotFenced, Statement
 from protocol.group.features import features_of
 from protocol.identity import Life
+
+ASK_FIRST_SECONDS: Final = 5.0
+"""How long a Statement may wait for the fence devices. After that the merge decides without their answer."""
 
 
 def is_unsure(state: State, *, vouches: bool) -> bool:
@@ -37,6 +43,34 @@ def is_unsure(state: State, *, vouches: bool) -> bool:
 def _has_to_know(state: State) -> bool:
     unused = (Usage.IDLE, Usage.LEAVING)
     return state.fencing.effect.askable and any(x.region and x.usage not in unused for x in state.locals.values())
+
+
+def asks_first(state: State) -> bool:
+    """Whether this daemon holds back its Statement, and asks its devices, since it may meet the node that fenced it.
+
+    With a quorum device or two_node, two quorate rings need not have a node in common. The ids of their STARTs then do
+    not show which came later. B runs alone and is cut off. A boots, fences B as an unseen node, and mounts. When the
+    network heals, B's table may look newer, and A would have to reset. If B learns of its fence first, only B resets.
+
+    The wait ends as soon as the returning nodes have reported that they have no mount, or no table. So neither a boot
+    nor an update depends on the devices.
+    """
+    engine, channel, table = state.engine, state.channel, state.table
+    if channel.statement_sent or table is None or not (engine.two_node or engine.votes.device):
+        return False
+    if (view := state.view) is None or state.fencing.self_check.asked_first_in == view.ring or not _has_to_know(state):
+        return False
+    if not in_doubt(state.present, (n.number for n in engine.nodes), two_node=engine.two_node, votes=engine.votes):
+        return False
+    known = {x.node for g in table.groups.values() for x in (*g.members, *g.lost) if not x.unknown}
+    known |= state.present.keys() | {node for node, ring in state.last_ring.items() if ring == view.ring}
+    statements = (channel.statements.get(member) for member in view.members if member.node not in known)
+    return any(x is None or (x.claims and x.table is not None) for x in statements)
+
+
+def ask_first_deadline(state: State) -> float:
+    """When the Statement is sent without the devices' answer. That is well before the others would expel this node."""
+    return state.channel.since + min(ASK_FIRST_SECONDS, state.settings.grace_seconds / 2)
 
 
 def change_completed(s: Step, statements: Sequence[Statement]) -> None:
@@ -67,12 +101,15 @@ def _is_attested(state: State, life: Life, statements: Sequence[Statement]) -> b
 
 
 def question(state: State) -> str | None:
-    """Return the id of the current membership change if this node must now ask its devices whether it is fenced.
+    """Return an id for the question if this node must now ask its devices whether it is fenced; otherwise None.
 
-    Otherwise return None. The question is put off while another partition may still be fencing this node, because the
-    answer could be outdated at once. So it waits until this node has quorum, and one of its groups has no unfenced lost
-    member. Of two nodes, that means until this one has fenced the other.
+    Before the Statement, the id names the ring. Afterwards it is that of the membership change. That question is put
+    off while another partition may still be fencing this node, because the answer could be outdated at once. So it
+    waits until this node has quorum, and one of its groups has no unfenced lost member. Of two nodes, that means until
+    this one has fenced the other.
     """
+    if asks_first(state):
+        return f"ring {state.channel.ring}"
     table = state.table
     if not state.fencing.self_check.unsure or not state.complete or table is None:
         return None
@@ -85,13 +122,17 @@ def question(state: State) -> str | None:
 def devices_answered(s: Step, answer: OwnDevicesAsked) -> None:
     """Handle the fence devices' answer to whether this node is fenced.
 
-    A yes is final. A no counts only if the membership has not changed since they were asked.
+    A yes is final. A no counts only if the membership has not changed since they were asked. Before the
+    Statement, any other answer only ends the wait, because a fence may still be running then.
     """
     check = s.state.fencing.self_check
     if answer.verdict is Verdict.YES:
         storage.self_fenced(s, answer.why)
     elif answer.change == question(s.state):
-        _store(s, replace(check, unsure=answer.verdict is not Verdict.NO, silence=answer.why))
+        if asks_first(s.state):
+            _store(s, replace(check, asked_first_in=s.state.channel.ring))
+        else:
+            _store(s, replace(check, unsure=answer.verdict is not Verdict.NO, silence=answer.why))
 
 
 def settle(s: Step) -> None:

@@ -36,8 +36,11 @@ class OwnDevices(InvariantCluster):
         state = node.ocfs2
         return state is not None and state.engine.local and OCFS2 not in node.paused and not node.ocfs2_todo
 
+    def _question(self, state):
+        return self_check.question(state)
+
     def _has_answer(self, node):
-        if not self._is_idle(node) or self_check.question(node.ocfs2) is None:
+        if not self._is_idle(node) or self._question(node.ocfs2) is None:
             return False
         return not node.ocfs2.fencing.self_check.silence or self.own_verdict(node.number) is not Verdict.UNKNOWN
 
@@ -52,9 +55,7 @@ class OwnDevices(InvariantCluster):
         number = int(choice[1])
         verdict = self.own_verdict(number)
         self.narrate(f"n{number} asks its own devices whether it is fenced: {verdict.name.lower()}")
-        self.ocfs2(
-            number, ev.OwnDevicesAsked(self_check.question(self.nodes[number].ocfs2), verdict, _FINDINGS[verdict])
-        )
+        self.ocfs2(number, ev.OwnDevicesAsked(self._question(self.nodes[number].ocfs2), verdict, _FINDINGS[verdict]))
         self.check_invariants()
 
 

@@ -45,7 +45,7 @@ def released(release=PREVIOUS):
             del sys.modules[name]
         sys.path.insert(0, tree)
         try:
-            used = _USED if release == WITHOUT_SELF_CHECK else (*_USED, "fence.calls")
+            used = _USED if release == WITHOUT_SELF_CHECK else (*_USED, "fence.calls", "fence.self_check")
             return SimpleNamespace(**{x.rpartition(".")[2]: importlib.import_module(f"{_PACKAGE}.{x}") for x in used})
         finally:
             sys.path.remove(tree)
@@ -95,6 +95,9 @@ class MixedReleases(HealthyNodes):
 
     def _next_wake(self, state, now):
         return released(self.release).timers.next_wake(state, now) if _is_old(state) else super()._next_wake(state, now)
+
+    def _question(self, state):
+        return released(self.release).self_check.question(state) if _is_old(state) else super()._question(state)
 
     def _handover_of(self, node):
         return released(self.release).handover.leave(node.ocfs2) if _is_old(node.ocfs2) else super()._handover_of(node)

@@ -47,6 +47,13 @@ class QuorumDevice(_WithVotes):
         self._recount()
 
 
+class TwoNodesWithoutWaiting(Cluster):
+    """two_node with `wait_for_all: 0`: a node that boots alone has quorum."""
+
+    def _quorate(self, _here):
+        return True
+
+
 class LastManStanding(_WithVotes):
     """The expected votes drop to those of a ring that has had quorum for WINDOW. It is used with wait_for_all."""
 

@@ -33,6 +33,7 @@ UNITS = (
     "ocfs2_controld/drivers/dlm/test_copies",
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
+    "ocfs2_controld/fence/test_unseen_return",
     "test_ancestor_bugs",
     "ocfs2_controld/plugins/stuck/test_rule",
     "ocfs2_controld/plugins/stuck/test_evidence",

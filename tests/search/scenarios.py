@@ -369,7 +369,7 @@ DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GRO
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
     # The argument for the reduction does not cover shared disks, lowered votes or a restart of corosync. With the
     # reduction a finding is real, but a clean result is not a proof, so scenarios that finish without it do not use it.
-    reduced = name not in ("duel", "now", "now-storage") and not more.get("fast_network")
+    reduced = name not in ("duel", "now", "now-storage", "ports-unseen") and not more.get("fast_network")
     return Scenario(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=reduced, **more)
 
 
@@ -428,6 +428,20 @@ FENCING = (
         held=frozenset(("n1 ask",)),
         victims=(2,),
         killed=(1,),
+    ),
+    _fencing(
+        "ports-unseen",
+        "n2 has mounted alone and is cut off; n1 has booted, closed its ports and mounted; the network heals",
+        2,
+        Budget(kill_c=1),
+        (),
+        prelude=(
+            *(("off", "1", ""), ("mount", "2"), ("cut", "2", "")),
+            *(("back", "1", ""), ("lower", "1"), ("request", "1", "2"), ("mount", "1")),
+        ),
+        held=frozenset(("n1 agent",)),  # so that the prelude does not heal
+        two_node=True,
+        ports=True,
     ),
     _ports("ports-restart", "corosync is restarted twice beside a switch that never answers", Budget(stop=2), (1, 2)),
     _ports(

@@ -1,0 +1,65 @@
+"""A node that was fenced unseen returns with a mount, and its table looks newer than that of its fencer."""
+
+import pytest
+
+from ocfs2_controld.fence.self_check import ASK_FIRST_SECONDS
+from tests.cluster.healthy_nodes import HealthyNodes
+from tests.cluster.hosts import Method
+from tests.cluster.simulated import CLUSTER, uuid
+from tests.cluster.votequorum import QuorumDevice, TwoNodesWithoutWaiting
+from tests.simulation.administration import Administration
+from tests.simulation.scheduler import begin
+
+
+class BetweenTwoPolls(HealthyNodes):
+    """Once n2 is cut off, it reads the disks only when the controller asks."""
+
+    polls = True
+
+    def _has_news(self, number):
+        return (self.polls or number != 2) and super()._has_news(number)
+
+
+def both_have_mounted(method, departure, quorum):
+    """n2 runs alone and is cut off. n1 boots, gets quorum, fences n2 and mounts."""
+    cluster = BetweenTwoPolls(2, method, 0, two_node=quorum is not QuorumDevice)
+    cluster.engine = quorum(cluster.configuration, name=CLUSTER, two_node=quorum is not QuorumDevice)
+    it = Administration(cluster, cluster.narrate)
+    begin(cluster)
+    it.apply(*departure)
+    it.on_seconds(100)
+    it.on_mount(2, "F", hold=False)
+    it.on_seconds(100)
+    cluster.polls = False
+    it.on_partition((2,))
+    it.on_boot(1)
+    it.on_mount(1, "F", hold=False)
+    it.on_seconds(100)
+    assert all(node.mounts["F"] for node in cluster.nodes.values())
+    return it
+
+
+@pytest.mark.parametrize("departure", [("power loss", 1, False), ("shut down", 1)], ids=["failed", "shut down"])
+@pytest.mark.parametrize(
+    ("method", "quorum"),
+    [(Method.PORT, QuorumDevice), (Method.SCSI, QuorumDevice), (Method.PORT, TwoNodesWithoutWaiting)],
+)
+def test_only_the_fenced_node_resets(method, departure, quorum):
+    it = both_have_mounted(method, departure, quorum)
+    survivor, fenced = it.cluster.life(1), it.cluster.life(2)
+    it.on_heal()
+    it.on_seconds(100)
+    assert it.cluster.nodes[1].kernel.runs(uuid("F"))
+    assert it.cluster.life(1) == survivor
+    assert not it.cluster.nodes[2].power or it.cluster.life(2) != fenced
+
+
+def test_silent_devices_delay_the_state_exchange_only_for_a_moment():
+    it = both_have_mounted(Method.PORT, ("shut down", 1), QuorumDevice)
+    it.cluster.held.add("n2 ask")
+    it.cluster.harm(1, "n2 cannot find out that it is fenced")
+    it.on_heal()
+    it.on_seconds(ASK_FIRST_SECONDS - 1)
+    assert not it.cluster.nodes[2].ocfs2.channel.statement_sent
+    it.on_seconds(2)
+    assert [node.power for node in it.cluster.nodes.values()].count(True) == 1
