@@ -303,7 +303,7 @@ NOTICED: dict[str, str] = {
     "a-position-proves-the-owner-of-a-key": "unit libo2cb/fence/scsi/test_rules",
     "a-restarting-node-loses-a-doubtful-key": "unit libo2cb/fence/scsi/test_rules",
     "an-ignored-expulsion-is-not-repeated": "unit ocfs2_controld/fence/test_administration",
-    "an-outdated-announcement-starts-a-fence": "unit ocfs2_controld/fence/test_administration",
+    "an-outdated-announcement-starts-a-fence": "transcript fencing/hang_between_the_announcements",
     "a-replaced-daemon-loses-its-grace-time-at-a-heal": "unit ocfs2_controld/fence/test_administration",
     "one-path-speaks-for-all": "unit libo2cb/fence/scsi/test_rules",
     "a-fence-counts-before-its-read": "unit libo2cb/fence/scsi/test_rules",
