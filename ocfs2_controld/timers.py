@@ -20,11 +20,10 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     yield from _filesystem_deadlines(state)
     if state.view is not None and state.channel.change is None:
         yield answers.statement_deadline(state)
-    yield from (due for due in (crossing.statement_due(state), storage.keyless_deadline(state)) if due is not None)
+    waits = crossing.statement_due(state), self_check.ask_first_deadline(state), storage.keyless_deadline(state)
+    yield from (due for due in waits if due is not None)
     if views.awaits_fence_effect(state):
         yield state.channel.since + views.DEVICE_SECONDS
-    if self_check.asks_first(state):
-        yield self_check.ask_first_deadline(state)
     yield from state.driver.deadlines(state)
     for fence in state.fences.values():
         yield fence.due

@@ -68,8 +68,13 @@ def asks_first(state: State) -> bool:
     return any(x is None or (x.claims and x.table is not None) for x in statements)
 
 
-def ask_first_deadline(state: State) -> float:
-    """When the Statement is sent without the devices' answer. That is well before the others would expel this node."""
+def ask_first_deadline(state: State) -> float | None:
+    """Return until when the Statement waits for the devices' answer; None if it does not wait.
+
+    That is well before the others would expel this node.
+    """
+    if not asks_first(state):
+        return None
     return state.channel.since + min(ASK_FIRST_SECONDS, state.settings.grace_seconds / 2)
 
 

@@ -80,14 +80,14 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
         "a-fenced-node-sends-its-table-without-asking",
         "invariant 24",
         VIEWS,
-        "if self_check.asks_first(state) and ",
-        "if False and ",
+        "self_check.ask_first_deadline(state)",
+        "None",
     ),
     Mutation(
         "a-statement-waits-for-silent-devices",
         "invariant 24",
         VIEWS,
-        " and s.now < self_check.ask_first_deadline(state):",
+        " and s.now < deadline:",
         ":",
     ),
     Mutation(
