@@ -1,6 +1,7 @@
 """The cluster of a series. Its nodes come up by themselves, as systemd and fstab would bring them up."""
 
 import os
+import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -344,6 +345,12 @@ class Cluster(StockCluster):
         if self.strip.acts.is_set() and any(ask.is_relative_to(boot.guest.out) for boot in self.running):
             self.strip.off(int(ask.name.partition(".")[0].removeprefix("n")))
             ask.unlink()
+
+    def keep_disks(self, place: Path) -> None:
+        """Copy the disks, because the output of fsck alone rarely shows what has caused the damage."""
+        place.mkdir(parents=True, exist_ok=True)
+        for index, disk in enumerate(self.disks):
+            subprocess.run(("cp", "--sparse=always", disk.image, place / f"disk{index}"), check=True)
 
     def close(self) -> None:
         """End all guests, and then the threads that wait for them."""

@@ -16,6 +16,7 @@ from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
 from tests.failures.second_link import TwoLinkCluster, has_two_links
+from tests.failures.volumes import DAMAGED
 from tests.failures.workload import FILES, LOCKS
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.corosync import OCFS2
@@ -190,6 +191,8 @@ class Series:
             if damage := volume.damage(done.code, done.out):
                 (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
                 self.checker.find("fsck", f"{volume.point} ({volume.filesystem}) {damage}")
+            if damage == DAMAGED:
+                cluster.keep_disks(self._logs)
         cluster.run(reader.number, cluster.volumes.mount()).check()
         self.checker.check_data(reader, again=True)
 

@@ -48,6 +48,8 @@ def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
     assert record.lost_increments
     assert any(finding.startswith("fsck") for each in record.rounds for finding in each.findings)
     assert list(tmp_path.glob("*-n1/ocfs2_controld.jsonl"))
+    with (tmp_path / "disk0").open("rb") as disk:
+        assert b"OCFSV2" in disk.read(1 << 20)
 
 
 @pytest.mark.apart

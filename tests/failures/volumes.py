@@ -14,6 +14,8 @@ from tests.real.vm.lab.corosync import NAME
 MEGABYTES: Final = 1000
 """Of a volume."""
 GROUP: Final = "shared"
+DAMAGED: Final = "is damaged"
+"""What fsck has found, if it is none of the known leaks."""
 PACKAGES: Final = (
     *("gfs2-utils", "lvm2", "lvm2-lockd", "libdlm3", "libdlmcontrol3", "libsanlock-client1"),
     *("libaio1", "libedit2", "libdevmapper1.02.1", "libdevmapper-event1.02.1"),
@@ -83,7 +85,7 @@ class Volume:
         if self.filesystem == "ocfs2":  # it exits with 0 even after it has offered a repair
             rest, leaks = _OCFS2_LEAK.subn("", output)
             if "All passes succeeded" not in rest or re.search(r"\[[A-Z_]+\]", rest) or code != 0:
-                return "is damaged"
+                return DAMAGED
             return "has leaked free clusters" if leaks else ""
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
         passes, last, _ = output.partition("Starting check_statfs")
@@ -92,7 +94,7 @@ class Volume:
             return ""
         calls = " and ".join(call for call, sign in _GFS2_INTERRUPTED.items() if sign in passes)
         leaked = last and calls and all(map(_GFS2_LEAK.fullmatch, complaints))
-        return f"has leaked the blocks of interrupted {calls}" if leaked else "is damaged"
+        return f"has leaked the blocks of interrupted {calls}" if leaked else DAMAGED
 
 
 class Volumes:
