@@ -89,6 +89,8 @@ def waiting_since(state: State) -> Iterator[float]:
             yield local.since
         if local.stopped_at is not None and local.usage not in _JOINING_OR_LEAVING:
             yield local.stopped_at
+        if local.awaited_since is not None:  # an expulsion may have to wait from then on
+            yield local.awaited_since + state.settings.grace_seconds
     yield from (mount.since for mount in state.driver.pending_mounts(state))
     yield from state.unmanaged_mounts.values()
     yield from state.away.values()
