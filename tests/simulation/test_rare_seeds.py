@@ -1,0 +1,20 @@
+"""Seeds beyond the usual ranges that have reached a rare order of events. A change to a driver may lose these cases."""
+
+import pytest
+
+from tests.simulation.administration import AdministrationRun
+from tests.simulation.fencing import OperatorRun, ReservationsRun
+from tests.simulation.scheduler import Run
+
+
+@pytest.mark.parametrize(
+    ("kind", "seed"),
+    [
+        pytest.param(OperatorRun, 900196, id="an overdue answer to a START is the only wait"),
+        pytest.param(Run, 900120, id="a daemon is killed while its LOCK is being granted"),
+        pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
+        pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
+    ],
+)
+def test_no_invariant_is_violated(kind, seed):
+    kind(seed).go()
