@@ -65,7 +65,7 @@ class Checker:
         self._checked_boots: list[Boot] = []
         self._pauses = Pauses(cluster.workload.rest / 1000)
         self._ends = threading.Event()
-        for watch in (self._watch_status, self._watch_host, self._watch_pauses):
+        for watch in (self._watch_status, self._watch_host, self._watch_pauses, self._watch_panics):
             threading.Thread(target=watch, daemon=True).start()
 
     def close(self) -> None:
@@ -129,6 +129,18 @@ class Checker:
                 first = min(hanging, key=lambda it: asked.get(it[0].number, 0))
                 asked[first[0].number] = now
                 threading.Thread(target=self._ask_status, args=first, daemon=True).start()
+
+    def _watch_panics(self) -> None:
+        """End a guest that hangs in its panic, as User-Mode Linux sometimes does. It would count as a running node.
+
+        Any other has exited by the next look. Whether the panic was justified is checked at the end of the round.
+        """
+        panicked: list[Boot] = []
+        while not self._ends.wait(5):
+            for boot in panicked:
+                boot.guest.power_off()
+            with suppress(OSError):  # the lab is being removed
+                panicked = [it for it in self._cluster.running if "Kernel panic" in it.guest.machine.console_tail()]
 
     def _ask_status(self, boot: Boot, job: Job, progress: int, since: float) -> None:
         seconds = time.monotonic() - since

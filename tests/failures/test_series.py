@@ -1,12 +1,16 @@
 """One short round for CI, and a proof that the checks detect damage."""
 
 import re
+from contextlib import closing
 
 import pytest
 
 from tests.failures import series
+from tests.failures.checker import Checker
+from tests.failures.cluster import Cluster
 from tests.failures.plan import LIAR, Plan
 from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.uml import FASTEST, STABLE
 
 pytestmark = pytest.mark.slow
@@ -38,6 +42,21 @@ def test_one_of_two_nodes_that_fence_each_other_at_once_keeps_writing(tmp_path):
     assert record.files
     assert record.increments
     assert record.image_writes
+
+
+@pytest.mark.apart
+def test_a_guest_that_hangs_in_its_panic_is_ended_and_reported():
+    """The hang cannot be provoked, so the guest only prints the line."""
+    plan = Plan(0, FASTEST, 2, "power", ("ocfs2",))
+    try:
+        with VmLab.up("uml", FASTEST) as lab, closing(Cluster(lab, plan)) as cluster, closing(Checker(cluster)) as it:
+            (boot,) = cluster.boot_up([1])
+            boot.guest.run("echo '<0>Kernel panic - not syncing' >/dev/kmsg").check()
+            cluster.until("the guest has been ended", lambda: not boot.lives)
+            it.check_nodes(None)
+    except Unavailable as why:
+        pytest.skip(str(why))
+    assert [finding.kind for finding in it.findings] == ["healthy node lost", "kernel complained"]
 
 
 @pytest.mark.apart
