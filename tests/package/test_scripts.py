@@ -117,6 +117,15 @@ def test_a_removal_is_refused_while_the_kernel_has_a_volume(node, daemons, use):
     assert node.run("ocfs2-controld.prerm", "remove").returncode == 0
 
 
+@pytest.mark.parametrize(("state", "code"), [("activating", 0), ("active", 1), ("", 1)])
+def test_only_a_daemon_that_is_still_starting_cannot_cancel_a_removal(node, state, code):
+    node.file("/usr/lib/ocfs2-controld/.keep")
+    node.program("systemctl", f"echo {state}")
+    node.program("deb-systemd-invoke", "exit 1")
+    assert node.run("ocfs2-controld.prerm", "remove").returncode == code
+    assert any("replace-irreversibly" in call for call in node.calls("systemctl")) == (code == 0)
+
+
 def test_the_package_is_not_removed_while_proxmox_may_need_its_plugin(node):
     node.program("deb-systemd-invoke")
     node.file("/usr/lib/ocfs2-controld/.keep")

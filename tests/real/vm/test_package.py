@@ -252,6 +252,9 @@ def test_switch_to_the_classic_driver_and_purge_succeed(pair: Pair) -> None:
     run(n1, f"mkfs.ocfs2 -F -N 2 --cluster-stack=o2cb --cluster-name=prod --global-heartbeat {DISK}")
     types(n1, "global")
     run(n1, "o2cb stop-heartbeat prod")
+    # Each start of corosync also starts this daemon, so a purge may find it too young to handle a signal.
+    n1.until(f"sleep 1; systemctl is-active {OCFS2} | grep -x inactive")
+    run(n1, f"systemctl --no-block start {OCFS2}; until pkill -STOP -f '^[^ ]*python3 .*/ocfs2_controld$'; do :; done")
     for node in pair:
         run(node, "apt-get -y purge ocfs2-controld; systemctl is-active corosync")
         assert not node.run("pgrep -l _controld").out
