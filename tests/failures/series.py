@@ -185,14 +185,16 @@ class Series:
         cluster.each(cluster.end_work, cluster.running)
         assert cluster.running, "no node is left"
         reader = cluster.running[0]
+        damaged = False
         for volume in cluster.volumes.all:
             cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").check()
             done = cluster.run(reader.number, volume.fsck)
             if damage := volume.damage(done.code, done.out):
                 (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
                 self.checker.find("fsck", f"{volume.point} ({volume.filesystem}) {damage}")
-            if damage == DAMAGED:
-                cluster.keep_disks(self._logs)
+            damaged |= damage == DAMAGED
+        if damaged:
+            cluster.keep_disks(self._logs)
         cluster.run(reader.number, cluster.volumes.mount()).check()
         self.checker.check_data(reader, again=True)
 
