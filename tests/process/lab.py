@@ -320,12 +320,16 @@ class Lab:
             if self[name].home.config.exists():
                 power.power_off(self.sandbox, name)
         self._kept.close()
+        # A node resets itself with a command that outlives the node, and may be under way just now.
+        with suppress(NotWithinError):
+            until("the resets have ended", lambda: not any(map(_is_power_switch, self._processes())))
         left = self._processes()
+        named = [f"{process}: {_command_line(process)}" for process in left]
         power.end(left)
         _reap([*ours, *left])
         if KEEP not in os.environ:
             shutil.rmtree(self.sandbox.root, ignore_errors=True)
-        assert not left, f"left behind: {', '.join(map(str, left))}"
+        assert not left, f"left behind: {'; '.join(named)}"
 
     def _processes(self) -> list[Process]:
         """The live descendants of this process with the lab's directory in their command line or environment.
@@ -346,6 +350,18 @@ def become_subreaper() -> None:
     """Adopt the orphans of our children."""
     if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
         raise OSError(ctypes.get_errno(), "cannot become a subreaper")
+
+
+def _command_line(process: Process) -> str:
+    try:
+        return " ".join(psutil.Process(process.pid).cmdline())
+    except psutil.Error:
+        return "it has exited"
+
+
+def _is_power_switch(process: Process) -> bool:
+    command = _command_line(process)
+    return " -m libo2cb.sandbox.cli " in command and " kill " in command
 
 
 def _reap(processes: Iterable[Process]) -> None:

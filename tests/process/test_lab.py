@@ -65,6 +65,13 @@ def test_process_that_escaped_its_power_off_is_killed_and_reported() -> None:
     assert not known[0].alive()
 
 
+def test_command_with_which_a_node_resets_itself_may_finish() -> None:
+    with Lab.up(1, daemons=False) as lab:
+        command = (sys.executable, "-m", "libo2cb.sandbox.cli", "--home", lab.sandbox.root, "kill", "n1")
+        switch = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.DEVNULL, start_new_session=True)
+    assert switch.wait() == 0
+
+
 @pytest.mark.long
 def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
     with subprocess.Popen(
