@@ -64,6 +64,7 @@ class MixedReleases(HealthyNodes):
     release = PREVIOUS
     outdated = frozenset()
     _answered_late = frozenset()
+    _without_record = frozenset()
 
     def start_ocfs2(self, number):
         if number in self.outdated:
@@ -105,7 +106,14 @@ class MixedReleases(HealthyNodes):
     def _record_of(self, node):
         """An earlier release keeps none."""
         is_old = _is_old(node.ocfs2) or type(node.handover) is not type(NO_HANDOVER)
-        return NO_HANDOVER if is_old else super()._record_of(node)
+        if not is_old:
+            return super()._record_of(node)
+        self._without_record |= {self.life(node.number)}
+        return NO_HANDOVER
+
+    def _remembering(self, node, recoverers):
+        """A boot of 0.3.0 leaves no record, although its version of the group protocol is the same."""
+        return super()._remembering(node, [x for x in recoverers if x not in self._without_record])
 
     def _cluster_view(self, state, *keys, now):
         return (released(self.release).view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)

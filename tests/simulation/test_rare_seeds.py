@@ -14,6 +14,7 @@ from tests.simulation.scheduler import Run
         pytest.param(Run, 900120, id="a daemon is killed while its LOCK is being granted"),
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
+        pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):
