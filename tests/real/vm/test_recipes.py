@@ -124,6 +124,8 @@ def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
         assert "has the feature append-dio" in typed(cluster, 2, "ocfs2_ctl check")
         typed(cluster, 1, "systemctl stop /srv/vm")
         typed(cluster, 1, f"tunefs.ocfs2 --fs-features=noappend-dio {disk}", fails=True)  # n2 has it mounted
+        # n2 may still be connecting to the refused tool, and must not unmount meanwhile: see test_cancelled_connect.py.
+        typed(cluster, 1, "systemctl start /srv/vm")
 
         assert "append-dio" not in follow(cluster, "Removing append-dio")
         everywhere(cluster, "findmnt -no OPTIONS /srv/vm | grep barrier=1")
