@@ -6,11 +6,13 @@ again, until the peer's entry in configfs is removed.
 """
 
 import re
+from contextlib import suppress
 
 import pytest
 
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.support.waiting import NotWithinError
 
 pytestmark = pytest.mark.apart
 
@@ -24,9 +26,15 @@ def cancel_a_connect(cluster):
     slow = f"strace -f -P {control} -e trace=write -e inject=write:delay_enter=2s -p $(pgrep -ox {daemon})"
     output = cluster.begin(2, f'sh -c "{slow} 2>&1"', "strace")
     cluster.until("strace has attached", lambda: output.exists() and "attached" in output.read_text())
-    assert cluster.run(1, "tunefs.ocfs2 -L other /dev/vda").code
-    assert cluster.guests[1].messages("config mismatch")
-    cluster.until("n2 repeats its connect", lambda: cluster.guests[2].messages("connect to node 1 try 2"), 60)
+
+    def provoke():
+        """n2 does not connect if it learns of the leave before it has added n1."""
+        assert cluster.run(1, "tunefs.ocfs2 -L other /dev/vda").code
+        assert cluster.guests[1].messages("config mismatch")
+        with suppress(NotWithinError):
+            return cluster.until("n2 connects", lambda: cluster.guests[2].messages("connect to node 1 try 2"), 20)
+
+    cluster.until("n2 repeats its connect", provoke)
     cluster.run(2, "pkill -x strace").check()
     cluster.umount(2).check()
 
