@@ -94,6 +94,7 @@ def test_on_multipath_the_holder_of_the_reservation_writes_on_each_path_also_aft
         for before in ("true", again):
             cluster.run(1, before).check()
             writes(cluster, 1)
-            assert "Reservation holder" in cluster.run(1, "sg_persist -n -i -s /dev/sda").check()
+            # After a login the paths get other names if the old ones have not been released yet.
+            assert "Reservation holder" in cluster.run(1, "set -- /dev/sd?; sg_persist -n -i -s $1").check()
             assert cluster.run(1, each_path).check().split() == ["written", "written"]
             cluster.umount_all()
