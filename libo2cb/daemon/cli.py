@@ -16,7 +16,7 @@ from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, model
 from libo2cb.config.reading import read_text
 from protocol.frozen import frozen
 
-VERSION: Final = "0.4.0"
+VERSION: Final = "0.5.0"
 PROTOCOL: Final = "1.0"
 _MAX_PORT: Final = 65534
 FAILURE: Final = 1

@@ -23,6 +23,8 @@ from tests.simulation.older import unpack
 
 WITHOUT_SELF_CHECK = next(release for release in RELEASES if release.commit == "f932867")
 """The last release that asks no fence device about its own node, and keeps no account of running calls."""
+WITHOUT_RECORD = next(release for release in RELEASES if release.commit == "1a9a91a3")
+"""The last release that forgets the fenced boots when its own node reboots."""
 _PACKAGE = "ocfs2_controld"
 _SHARED = ("core.actions", "core.events", "core.filesystem", "core.settings", "drivers.dlm.state")
 _USED = (
@@ -104,10 +106,12 @@ class MixedReleases(HealthyNodes):
         return released(self.release).handover.leave(node.ocfs2) if _is_old(node.ocfs2) else super()._handover_of(node)
 
     def _record_of(self, node):
-        """An earlier release keeps none."""
         is_old = _is_old(node.ocfs2) or type(node.handover) is not type(NO_HANDOVER)
         if not is_old:
             return super()._record_of(node)
+        if self.keeps_record and RELEASES.index(self.release) > RELEASES.index(WITHOUT_RECORD):
+            notes = node.handover if node.ocfs2 is None else self._handover_of(node)
+            return released(self.release).handover.for_next_boot(notes)
         self._without_record |= {self.life(node.number)}
         return NO_HANDOVER
 

@@ -18,6 +18,7 @@ RELEASES: Final = (
     Release("35223fe", "0.2.0", 3, all_names=True),
     Release("f932867", "0.2.0", 4),
     Release("1a9a91a3", "0.3.0", 5),
+    Release("67c5485e", "0.4.0", 5),
 )
 """The oldest first."""
 PREVIOUS: Final = RELEASES[-1]

@@ -12,7 +12,7 @@ from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
 from tests.cluster.own_devices import FABRICS
-from tests.cluster.previous_release import WITHOUT_SELF_CHECK, released
+from tests.cluster.previous_release import WITHOUT_RECORD, WITHOUT_SELF_CHECK, released
 from tests.cluster.reservations import blank
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2
 from tests.cluster.stuck import StuckNodes
@@ -313,7 +313,7 @@ class AdministrationRun:
         self.beside_older = r.random() < 0.15
         if self.beside_older:
             w.outdated = frozenset(self._some_nodes())
-            w.release = PREVIOUS if seed % 3 else WITHOUT_SELF_CHECK
+            w.release = (WITHOUT_SELF_CHECK, PREVIOUS, WITHOUT_RECORD)[seed % 3]
             try:
                 released(w.release)
             except NoHistory:  # a source archive has only this release

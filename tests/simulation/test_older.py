@@ -86,7 +86,7 @@ def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, 
     assert both.changes > 20
 
 
-@pytest.mark.parametrize("minor", [release.group_minor for release in RELEASES[-2:]])
+@pytest.mark.parametrize("minor", sorted({release.group_minor for release in RELEASES})[-2:])
 def test_the_last_releases_compute_the_same_table(minor, tmp_path, monkeypatch):
     both = beside(minor, tmp_path, monkeypatch)
     for run in map(DlmRun, range(5)):

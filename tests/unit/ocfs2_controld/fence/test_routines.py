@@ -5,7 +5,7 @@ import pytest
 from libo2cb.status.facts import Facts
 from libo2cb.status.verdict import findings
 from tests.cluster.hosts import Method
-from tests.cluster.previous_release import WITHOUT_SELF_CHECK, MixedReleases, released
+from tests.cluster.previous_release import WITHOUT_RECORD, WITHOUT_SELF_CHECK, MixedReleases, released
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2, uuid
 from tests.cluster.votequorum import QuorumDevice
 from tests.releases import PREVIOUS
@@ -90,7 +90,7 @@ def test_cold_start_rolling_reboot_and_restarts(method, size, device):
 
 @every_cluster
 @pytest.mark.parametrize("method", Method)
-@pytest.mark.parametrize("release", [PREVIOUS, WITHOUT_SELF_CHECK], ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", [PREVIOUS, WITHOUT_RECORD, WITHOUT_SELF_CHECK], ids=lambda release: release.commit)
 def test_update_from_an_earlier_release(release, method, size, device):
     try:
         released(release)
