@@ -137,12 +137,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace, signals: Signals) -> int:
     how = mount_options.parse(options.options, read_only=options.read_only, read_write=options.read_write)
     common.own_namespace(options.namespace)
-    if "nocluster" in how.data:
-        read = f'debugfs.ocfs2 -R "rdump /. DIRECTORY" {shlex.quote(options.device)}'
-        raise Failure(
-            "-o nocluster is not supported: a mount here always joins the cluster, and most kernels do not have the"
-            f" option. To copy files out while no cluster runs:  {read}"
-        )
+    _refuse_nocluster(how, options.device)
     config = common.configuration(options.config)
     home = common.enter_home(config, COMMAND)
     device = os.path.abspath(options.device)  # noqa: PTH100 (keep the user's name; no symlink is resolved)
@@ -167,8 +162,9 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
         if home
         else partial(kernel_mount, device, directory, with_stack(how, volume))
     )
+    if not volume.local and (dlm or home is None):
+        mount_dlm.set_label(config, device, volume)  # a kernel boots with the stack o2cb
     if dlm:
-        mount_dlm.set_label(config, device, volume)
         attach = partial(mount_dlm.attach, config, device, volume, attach)
     if volume.local:
         attach()
@@ -182,6 +178,15 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
 def with_stack(how: MountOptions, volume: Superblock) -> MountOptions:
     """Add the option that makes the kernel verify the volume's cluster stack, as Debian's helper does."""
     return MountOptions(how.flags, (*how.data, "heartbeat=none" if volume.local else f"cluster_stack={volume.stack}"))
+
+
+def _refuse_nocluster(how: MountOptions, device: str) -> None:
+    if "nocluster" in how.data:
+        read = f'debugfs.ocfs2 -R "rdump /. DIRECTORY" {shlex.quote(device)}'
+        raise Failure(
+            "-o nocluster is not supported: a mount here always joins the cluster, and most kernels do not have the"
+            f" option. To copy files out while no cluster runs:  {read}"
+        )
 
 
 def _refuse_uncovered(config: Config, device: str) -> None:

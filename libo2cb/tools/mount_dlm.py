@@ -1,4 +1,4 @@
-"""What mount.ocfs2 adds with the dlm driver: select the cluster stack before mount(2), explain a failure after it.
+"""What mount.ocfs2 adds for the kernel's DLM: select the cluster stack before mount(2), explain a failure after it.
 
 mount(2) joins the volume's lockspace and returns only an errno. The reason is known to ocfs2_controld if it refused
 the join; otherwise it is in the kernel's log.
