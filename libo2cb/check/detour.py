@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from libo2cb.config import Config
+from libo2cb.config.scope import why_unused
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.redundancy import detour_in_use
 from libo2cb.status.schema import O2cbReport
@@ -17,11 +18,12 @@ TURN_ON: Final = (
 
 def check_detour(config: Config, report: O2cbReport | None) -> Iterator[CheckLine]:
     """A line for each member, as o2cb_controld's probes find it."""
+    if why_unused(config, "cluster.detour"):
+        return
     detours = report.detours if report else None
     if report is None or detours is None or not detours.enabled:
         if config.cluster.detour:
-            why = "cluster.detour is set, but o2cb_controld does not run it; it needs corosync and the dlm driver"
-            yield skipped("detour", why, "with both, run: ocfs2_ctl replace")
+            yield skipped("detour", "cluster.detour is set, but o2cb_controld does not run it", "ocfs2_ctl replace")
         elif detours is not None:
             yield note("detour", UNUSED, TURN_ON)
         return

@@ -1,9 +1,12 @@
-"""Checks how the o2cb engine's control volume is mounted. The engine itself reports what it needs of O2CB."""
+"""Checks the control volume and the fencing of the o2cb engine. The engine itself reports what it needs of O2CB."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from libo2cb.config import Config
+from libo2cb.engine.kinds import engine_kind
+from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.volumes.fstab import FstabLine
 
@@ -14,6 +17,16 @@ TESTED: Final = note(
     "the engine o2cb has been tested in virtual machines with Linux 6.1, and not on real hardware",
     "try a power loss before you rely on it; docs/o2cb.md lists what was tested",
 )
+NO_RESERVATIONS: Final = (
+    "reservations do not work with the engine o2cb: a reserved disk refuses the heartbeat of a node without a key,"
+    " which resets that node, and a node gets its key only after it has mounted the control volume"
+)
+RELEASE_THE_DISKS: Final = 'follow "Releasing reserved disks" in o2cb.md'
+
+
+def has_reservations(config: Config) -> bool:
+    """Whether the file combines this engine with reservations, as the setups of earlier releases allowed."""
+    return engine_kind(config.engine.kind).classic_volumes and any(map(names_reservations, config.fencing.device))
 
 
 def control_line(fstab: Sequence[FstabLine], volume: Path) -> FstabLine | None:

@@ -5,9 +5,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from libo2cb.check import volumes
-from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError
-from libo2cb.drivers import traits
+from libo2cb.config.scope import why_unused
+from libo2cb.fence.method import USE_AGENTS
 from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.fence.stuck import advised_seconds, fences_members
 from libo2cb.kernel.mounts import parse_mountinfo
@@ -27,19 +27,16 @@ def advised_here(disks: Iterable[str] = ()) -> int:
 
 
 def check_stuck(config: Config) -> Iterator[CheckLine]:
-    """One line, if the key is set."""
+    """One line, if the key is set, and applies to this driver."""
     seconds = config.timeouts.stuck
-    if seconds is None:
+    if seconds is None or why_unused(config, "timeouts.stuck"):
         return
     least = advised_here(disk for table in config.fencing.device for disk in named_disks(dict(table.options)))
-    if not traits(config.kernel.driver).lockspaces:
-        yield note("fencing", f"timeouts.stuck has no effect with the driver {config.kernel.driver}", "remove it")
-    elif not fences_members(config.fencing):
-        yield note("fencing", "timeouts.stuck has no effect without a fence device", "ocfs2_ctl fence setup --help")
+    if not fences_members(config.fencing):
+        do = f"remove it, or {USE_AGENTS}" if config.engine.volume else "ocfs2_ctl fence setup --help"
+        yield note("fencing", "timeouts.stuck has no effect without a fence device", do)
     elif seconds < least:
         what = f"timeouts.stuck is {seconds:g} s, so a node may be fenced while its storage paths fail over"
         yield note("fencing", what, f"set it to at least {least} on all nodes, then: ocfs2_ctl replace")
-    elif in_sandbox(config):
-        yield note("fencing", "timeouts.stuck has no effect in a sandbox, which watches no disks")
     else:
         yield passed("fencing", f"a node that alone loses its disks or the DLM's network is fenced after {seconds:g} s")

@@ -21,6 +21,7 @@ from libo2cb.check.validation import check_validated
 from libo2cb.choose import in_sandbox
 from libo2cb.client.messages import answers_peer_check
 from libo2cb.config import Config, ConfigError, find_config
+from libo2cb.config.scope import unused_keys
 from libo2cb.ctl import fence_test
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.salvage import without_mistakes
@@ -31,7 +32,7 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence.methods import is_testable
-from libo2cb.status.check_line import CheckLine, Grade, failed, passed, skipped
+from libo2cb.status.check_line import CheckLine, Grade, failed, note, passed, skipped
 from libo2cb.status.facts import Facts
 from libo2cb.tools import common
 from libo2cb.volumes import table
@@ -66,6 +67,7 @@ def lines(option: str | None) -> Iterator[CheckLine]:
     else:
         yield passed("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
         yield from fencing.check_typed_options(find_config(option))
+        yield from (note("config", f"{key} has no effect {why}", "remove it") for key, why in unused_keys(config))
     if conflict := running_stack.conflict(config):
         yield failed("stacks", f"{conflict.head()}: {conflict.why}", conflict.do)
     if in_sandbox(config):
@@ -99,6 +101,8 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
     yield from cluster.check_daemons(facts, engine_told=known is None or not known[1].quorate)
     if traits(config.kernel.driver).disk_heartbeat:
         yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
+    elif o2cb.has_reservations(config):
+        yield failed("fencing", o2cb.NO_RESERVATIONS, o2cb.RELEASE_THE_DISKS)
     else:
         yield from fencing.check_kind(config.fencing)
         yield from fence_test.device_lines(config, known) if is_testable(config.fencing) else ()

@@ -8,11 +8,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from libo2cb.check import o2cb
 from libo2cb.check.cluster import ask_engine
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, drop, nvme, scsi
 from libo2cb.ctl.setup.restart import with_restart
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.scsi import dropping, record
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
 from libo2cb.fence.scsi.nvme import is_namespace
@@ -38,6 +41,11 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _drop(options: argparse.Namespace, config: Config, path: Path) -> int:
+    if traits(config.kernel.driver).disk_heartbeat:
+        raise Failure("kernel.driver is classic, which fences by its own disk heartbeat, and has no fence disks")
+    if engine_kind(config.engine.kind).classic_volumes and (options.replacement or not o2cb.has_reservations(config)):
+        do = f"if a disk is reserved, {o2cb.RELEASE_THE_DISKS}"
+        raise Failure(f"nothing was changed, because {o2cb.NO_RESERVATIONS}; {do}")
     local, cluster = _ready_cluster(config)
     disks = disks_of(agents_of(config.fencing, local), config.fencing.timeout)
     names = drop.configured_names(config.fencing, options.devices)

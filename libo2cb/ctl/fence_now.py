@@ -64,15 +64,22 @@ def _check(report: Ocfs2Report, node: str) -> None:
     if report.fencing.kind != "command":
         ack = f"ocfs2_ctl fence ack {shlex.quote(node)}"
         raise Failure(f"no fence device is configured; power {clean(node)} off, then run {ack}")
+    if report.fencing.heartbeat and _is_running(report, node):
+        raise Failure(
+            f"heartbeat fencing cannot reset a running node: power {clean(node)} off, and the others recover it"
+        )
     if node == report.local_name:
         raise Failure(f"{clean(node)} is this node; run the command on another node")
+
+
+def _is_running(report: Ocfs2Report, node: str) -> bool:
+    return any(peer.name == node and peer.number in report.engine.members for peer in report.nodes)
 
 
 def _confirm(report: Ocfs2Report, node: str) -> None:
     if not sys.stdin.isatty():
         raise Failure("cannot ask for confirmation: stdin is not a terminal. Use --yes-i-am-sure")
-    running = any(peer.name == node and peer.number in report.engine.members for peer in report.nodes)
-    if running:
+    if _is_running(report, node):
         title = Facts(ocfs2=report).fs_name
         mounted = [title(g.fs) for g in report.groups if any(member.name == node for member in g.members)]
         state = f"is running{f' and uses {names(mounted)}' if mounted else ''}. Without its vote quorum may be lost"

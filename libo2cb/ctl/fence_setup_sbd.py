@@ -17,6 +17,7 @@ from libo2cb.ctl.setup import changes, guard, sbd
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence import pacemaker
 from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
@@ -52,7 +53,8 @@ def run(options: argparse.Namespace) -> int:
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(words)}\n"
             f"Then on every node:    {then}\n"
-            f"Then on one node:      {COMMAND} validate, and on an empty volume {COMMAND} validate --crash\n"
+            f"Then on one node:      {COMMAND} validate\n"
+            f"To prove the fence:    {engine_kind(config.engine.kind).fence_drill}\n"
             f"For a cluster in use:  {COMMAND} fence now NODE, and power NODE on again"
         )
         advise_detour(config)

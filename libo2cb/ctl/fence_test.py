@@ -13,6 +13,7 @@ from libo2cb.check.fencing import check_device_test, check_typed_options
 from libo2cb.config import Config, Fencing, find_config
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.operands import node_name
+from libo2cb.drivers import traits
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import METHODS, is_testable, method_for
@@ -107,6 +108,8 @@ def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:
 
 def require_devices(config: Config) -> None:
     """Raise Failure unless the configured method has devices."""
+    if traits(config.kernel.driver).disk_heartbeat:
+        raise Failure("kernel.driver is classic, which has no fence devices: a node fences itself by disk heartbeat")
     if not is_testable(config.fencing):
         kinds = " and ".join(f'"{kind}"' for kind, method in METHODS.items() if method.testable)
         raise Failure(f'fencing.kind is "{config.fencing.kind}", which has no fence devices; only {kinds} have')

@@ -104,7 +104,7 @@ def _set_up(
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
-    common.print_result("\n".join(("", *map(clean, _next_steps(report, request, wanted)))))
+    common.print_result("\n".join(("", *map(clean, _next_steps(config, report, request, wanted)))))
     return code
 
 
@@ -218,11 +218,13 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
     return remarks
 
 
-def _next_steps(report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted) -> list[str]:
+def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted) -> list[str]:
     command = (COMMAND, "setup", "volume", *[errors_panic.FLAG] * request.panics)
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
-    if report.fencing.kind == "command":
+    if (kind := engine_kind(config.engine.kind)).classic_volumes:
+        steps.append(f"Then prove fencing:    {kind.fence_drill}")
+    elif report.fencing.kind == "command":
         drill = shlex.join((COMMAND, "validate", "--crash", str(request.mount_point)))
         steps.append(f"Then prove fencing while the volume is empty:  {drill}")
         steps.append(f"Or, in a cluster that is in use:               {COMMAND} fence now NODE")

@@ -17,7 +17,9 @@ from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.daemon import running_config, running_stack
 from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
+from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts, NoAnswer
@@ -170,8 +172,11 @@ def _count(command: str, config: Config) -> int:
     """Print the number of volumes in use. Without an answer from the daemon, count them in the kernel."""
     classic = traits(config.kernel.driver).disk_heartbeat
     report = None if classic else common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
+    # The volumes that O2CB serves beside the daemons have no lockspace.
+    mounts = KernelMounts().mounts() if engine_kind(config.engine.kind).classic_volumes else ()
+    of_o2cb = len({mount.device for mount in mounts})
     if isinstance(report, Ocfs2Report):
-        common.print_result(str(report.live_regions))
+        common.print_result(str(report.live_regions + of_o2cb))
         return 0
     silence = f"{report.daemon} does not answer: {report.why}" if isinstance(report, NoAnswer) else ""
     view = common.kernel_view(config)
@@ -179,5 +184,5 @@ def _count(command: str, config: Config) -> int:
         raise Failure("; ".join(filter(None, (silence, *view.trouble))), EXITS[Verdict.SILENT])
     if silence:
         common.print_stderr(command, f"{silence}; counted in the kernel's tree")
-    common.print_result(str(len(view.regions)))
+    common.print_result(str(len(view.regions) + of_o2cb))
     return EXITS[Verdict.SILENT] if silence else 0

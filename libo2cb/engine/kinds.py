@@ -48,6 +48,13 @@ class EngineKind:
     dlm_remedies: Remedies | None = None
     dlm_addresses: bool = False
 
+    @property
+    def fence_drill(self) -> str:
+        """Advice for proving the fence. `validate --crash` silences corosync, so it cannot run on O2CB."""
+        if self.classic_volumes:
+            return "power a node off while it has a volume mounted, and watch ocfs2_ctl status on another"
+        return "ocfs2_ctl validate --crash MOUNTPOINT, on an empty volume"
+
 
 ENGINES: Final = {
     "corosync": EngineKind(

@@ -6,7 +6,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, finding_for
 from libo2cb.status.human import columns, names
 from libo2cb.status.reason import action
-from libo2cb.status.schema_heartbeat import TimeoutMismatch
+from libo2cb.status.schema_heartbeat import HeartbeatRegion, TimeoutMismatch
 
 
 def describe(mismatch: TimeoutMismatch) -> tuple[str, str, str]:
@@ -37,14 +37,22 @@ def timeout_findings(facts: Facts) -> Iterator[Finding]:
 
 def regions(facts: Facts) -> list[str]:
     """A row for each heartbeat region, with the nodes that heartbeat in it."""
-    rows = [
-        [
-            region.uuid,
-            region.device,
-            "? (is debugfs mounted?)"
-            if region.nodes is None
-            else names([n.name or str(n.number) for n in region.nodes]),
-        ]
-        for region in (facts.o2cb.heartbeat.regions if facts.o2cb and facts.o2cb.heartbeat else ())
-    ]
+    rows = [[region.uuid, region.device, _heartbeating(region)] for region in _regions(facts)]
     return columns([["REGION", "DEVICE", "HEARTBEATING"], *rows]) if rows else []
+
+
+def users(facts: Facts, uuid: str) -> str:
+    """What is known of the users of a classic volume. It has no mount group, so it is never called unused."""
+    if region := next((each for each in _regions(facts) if each.uuid == uuid), None):
+        return f"heartbeating on it: {_heartbeating(region)}"
+    return "it has no heartbeat region on this node; to see where it is mounted: mounted.ocfs2 -f"
+
+
+def _regions(facts: Facts) -> tuple[HeartbeatRegion, ...]:
+    return facts.o2cb.heartbeat.regions if facts.o2cb and facts.o2cb.heartbeat else ()
+
+
+def _heartbeating(region: HeartbeatRegion) -> str:
+    if region.nodes is None:
+        return "? (is debugfs mounted?)"
+    return names([node.name or str(node.number) for node in region.nodes])

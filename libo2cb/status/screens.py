@@ -99,7 +99,10 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
     lines += [f"  {line}" for line in screens_dlm.refused_joins(facts, fs)]
     if group is None:
         region = "lockspace" if facts.dlm else "region"
-        lines += ["  no node uses it"] if facts.ocfs2 else []
+        if facts.o2cb and (facts.classic or facts.setup.kind.classic_volumes):
+            lines.append(f"  {findings_heartbeat.users(facts, fs)}")
+        elif facts.ocfs2:
+            lines.append("  no node uses it")
         if facts.kernel:
             linked = dict(facts.kernel.regions).get(fs)
             lines += _unreadable(facts.kernel)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Config
+from libo2cb.config.scope import why_unused
 from libo2cb.engine.port import Network, PeerLinks
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel.detour import ACTIVE_TABLE, STANDBY_TABLE, Hop
@@ -38,7 +39,8 @@ class DetourRunner:
     """
 
     def __init__(self, config: Config, name_of: Callable[[int], str], changed: Callable[[Log], None]) -> None:
-        self._enabled, self._port = config.cluster.detour, config.cluster.port
+        self._enabled = config.cluster.detour and not why_unused(config, "cluster.detour")
+        self._port = config.cluster.port
         self._marker = config.sockets.run / MARKER
         self._name_of, self._changed = name_of, changed
         self._worker = Worker("detour")

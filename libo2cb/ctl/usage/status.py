@@ -57,7 +57,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--details", action="store_true", help="show every volume, and the daemons' internal state")
     form = parser.add_mutually_exclusive_group()
     add_json(form)
-    form.add_argument("--count", action="store_true", help="print only the number of lockspaces in use on this node")
+    form.add_argument(
+        "--count", action="store_true", help="print only how many volumes and other lockspaces this node uses"
+    )
     form.add_argument(
         "--watch",
         metavar="SECONDS",

@@ -11,13 +11,14 @@ from dataclasses import astuple, replace
 from libo2cb.check import validation
 from libo2cb.check.cluster import ask_engine
 from libo2cb.choose import in_sandbox
-from libo2cb.config import ConfigError, Fencing
+from libo2cb.config import Config, ConfigError
 from libo2cb.ctl import check
 from libo2cb.ctl.validation.latency import measure_latency
 from libo2cb.ctl.validation.network import probe_network
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
 from libo2cb.fence.methods import is_testable
-from libo2cb.status.check_line import CheckLine, Grade, passed, skipped
+from libo2cb.status.check_line import CheckLine, Grade, note, passed, skipped
 from libo2cb.status.human import counted
 from libo2cb.tools import common
 
@@ -31,17 +32,20 @@ def inspect() -> Iterator[CheckLine]:
     engine, members = asked
     node = next((each.name for each in engine.nodes if each.number == engine.local), f"nodeid {engine.local}")
     yield from asyncio.run(probe_network(engine, members.members, config.cluster.port))
-    yield from summarize(node, list(check.lines(None)), config.fencing)
+    yield from summarize(node, list(check.lines(None)), config)
     if not in_sandbox(config):
         yield from asyncio.run(measure_latency(config, node))
 
 
-def summarize(node: str, checked: Sequence[CheckLine], fencing: Fencing) -> Iterator[CheckLine]:
+def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterator[CheckLine]:
     """One line for the fence devices and one for the rest of the check, or else each line that is not fine. Pure."""
     lines = [line for line in checked if line.topic != validation.TOPIC]  # this validation is about to settle those
     devices = list(_remaining(node, "devices", [line for line in lines if line.topic == "fencing"]))
-    if not is_testable(fencing):
-        do = "--crash tests it" if fencing.mode == "command" else "ocfs2_ctl fence setup --help"
+    fencing, drill = config.fencing, engine_kind(config.engine.kind).fence_drill
+    if fencing.kind == "heartbeat":
+        yield note("devices", f"{node} relies on O2CB's heartbeat, which needs no fence device")
+    elif not is_testable(fencing):
+        do = drill if fencing.mode == "command" else "ocfs2_ctl fence setup --help"
         yield skipped("devices", f'{node} has fencing.kind "{fencing.kind}", and so no device to ask', do)
     elif not devices:
         yield passed("devices", f"the fence devices of all other nodes answer {node}")

@@ -1,5 +1,6 @@
 """The sentences that status shows for a problem. Pure."""
 
+import shlex
 from typing import Final
 
 from libo2cb.status.reason import Reason
@@ -10,15 +11,18 @@ SILENCE_SECONDS: Final = 60.0
 """A silent node should have been removed within this time, or within twice corosync's time to detect a failure."""
 
 
-def describe(problem: Problem, node: int, engine: Engine, to_reset: str = "its members") -> tuple[str, Reason]:
+def describe(
+    problem: Problem, node: int, engine: Engine, to_reset: str = "its members", *, has_device: bool = True
+) -> tuple[str, Reason]:
     """What is wrong, without the names of the volumes; and the evidence with the remedy.
 
     Args:
         node: the node that has found it.
         engine: has the nodelist.
         to_reset: the nodes whose reset ends a hold of the lockspace, in their order.
+        has_device: whether the fence method can act on a running node.
     """
-    what, why, do = _sentences(problem, node, engine, to_reset)
+    what, why, do = _sentences(problem, node, engine, to_reset, has_device=has_device)
     silent = problem.kind is Kind.NODE_SILENT
     if silent and problem.seconds >= max(SILENCE_SECONDS, 2 * engine.detection):
         why = "the cluster should have removed it by now, so corosync may be hung"
@@ -27,9 +31,19 @@ def describe(problem: Problem, node: int, engine: Engine, to_reset: str = "its m
     return what, Reason(problem.kind.value, why, do, needs_operator=not silent)
 
 
-def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tuple[str, str, str]:  # noqa: C901 (one case per kind)
+def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
+    """`fence now` refuses the node on which it is run, and does nothing without a device."""
+    name = engine.name(node)
+    if not has_device:
+        return f"power {name} off, then see ocfs2_ctl status on another node"
+    return "on another node, " * (node == engine.local) + f"ocfs2_ctl fence now {shlex.quote(name)}"
+
+
+def _sentences(  # noqa: C901 (one case per kind)
+    problem: Problem, node: int, engine: Engine, to_reset: str, *, has_device: bool
+) -> tuple[str, str, str]:
     here, place = engine.name(node), problem.place
-    fence = f"fence it to free its locks: ocfs2_ctl fence now {here}"
+    fence = f"fence it to free its locks: {_how_to_fence(node, engine, has_device=has_device)}"
     repair = f"repair the storage path on {here} (dmesg, multipath -ll); if that takes too long, {fence}"
     match problem.kind:
         case Kind.DISK_FAILED:
@@ -72,18 +86,19 @@ def _sentences(problem: Problem, node: int, engine: Engine, to_reset: str) -> tu
             do += f" that its disk accepts writes; if it goes on hanging, {fence}"
             return what, "the filesystem is in its lockspace, and has been out of service for over a minute", do
         case Kind.RECOVERY_STUCK:
-            return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "")
+            how = _how_to_fence(problem.peer or node, engine, has_device=has_device)
+            return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "", how)
         case Kind.PORT_BLOCKED | Kind.CONNECTION_DEAD | Kind.NODE_SILENT:
-            return about_network(problem, node, engine)
+            return about_network(problem, node, engine, has_device=has_device)
 
 
-def _stuck_recovery(here: str, peer: str) -> tuple[str, str, str]:
+def _stuck_recovery(here: str, peer: str, how_to_fence: str) -> tuple[str, str, str]:
     what = f"lock recovery does not finish on {here}" + (f", which waits for {peer}" if peer else "")
-    do = f"look at status and dmesg on {peer or here}; if it hangs: ocfs2_ctl fence now {peer or here}"
+    do = f"look at status and dmesg on {peer or here}; if it hangs: {how_to_fence}"
     return what, "the kernel grants no lock until all members have finished recovery", do
 
 
-def about_network(problem: Problem, node: int, engine: Engine) -> tuple[str, str, str]:
+def about_network(problem: Problem, node: int, engine: Engine, *, has_device: bool = False) -> tuple[str, str, str]:
     """What is wrong, the evidence and the remedy for a problem between the DLMs of `node` and `problem.peer`."""
     here, peer, target = engine.name(node), engine.name(problem.peer), f"{problem.place} port {problem.port}"
     if problem.kind is Kind.NODE_SILENT:
@@ -100,6 +115,7 @@ def about_network(problem: Problem, node: int, engine: Engine) -> tuple[str, str
         return what, f"{here} cannot send to it: {problem.detail}", f"restore the DLM's address and route on {here}"
     if configured and configured.address != problem.place:
         why = f"the kernel still uses {problem.place}, while the cluster now has {configured.address} for {peer}"
-        return what, why, f"give {peer} its old address back until it has unmounted; or: ocfs2_ctl fence now {peer}"
+        how = _how_to_fence(problem.peer, engine, has_device=has_device)
+        return what, why, f"give {peer} its old address back until it has unmounted; or: {how}"
     do = f"allow TCP port {problem.port} in both directions in the firewalls of {here} and {peer}, and between them"
     return what, f"{peer} is a cluster member, but a TCP SYN to that port is dropped or rejected", do

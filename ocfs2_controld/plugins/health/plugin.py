@@ -10,6 +10,7 @@ from typing import Final
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
 from libo2cb.events import Event, log
+from libo2cb.fence.stuck import fences_members
 from libo2cb.status.schema import JournalReplay, KernelProblem, Ocfs2Report
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import PortTested, PortTestsOffered
@@ -222,7 +223,8 @@ class KernelHealth(Plugin):
 
     def _described(self, node: int, problem: Problem, age: float) -> KernelProblem:
         engine, to_reset = self._state.engine, holds.reset_order(self._state, problem.lockspaces[0])
-        summary, reason = describe(replace(problem, seconds=problem.seconds + age), node, engine, to_reset)
+        aged, has_device = replace(problem, seconds=problem.seconds + age), fences_members(self.context.config.fencing)
+        summary, reason = describe(aged, node, engine, to_reset, has_device=has_device)
         return KernelProblem(
             kind=problem.kind.value,
             node=engine.name(node),

@@ -6,6 +6,7 @@ from functools import partial
 from itertools import count
 from typing import Final
 
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi.disk import Disk
@@ -91,7 +92,8 @@ class TurnRunner:
         if (obstacle := self._state.fencing.join_obstacle) and obstacle.do:
             return [failed(TOPIC, f"{me} cannot be tested: {obstacle.why}", obstacle.do)], False
         if reservations is None or not reservations.disks:
-            return [note(TOPIC, f"{me} is not fenced by reservations", "test its fence with --crash")], False
+            do = f"to test its fence: {engine_kind(self._context.config.engine.kind).fence_drill}"
+            return [note(TOPIC, f"{me} is not fenced by reservations", do)], False
         self._work, self._tests, self._removed, self._peer = asyncio.Queue(), {}, None, 0
         try:
             async with reservations.reading:

@@ -1,10 +1,9 @@
 """What `check` and the setups say of cluster.detour."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from libo2cb.check.detour import check_detour
+from libo2cb.config import parse
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import Detour, Detours
@@ -13,7 +12,7 @@ from tests.unit import samples
 
 
 def config(*, on):
-    return SimpleNamespace(cluster=SimpleNamespace(detour=on))
+    return parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\ncluster.detour = {str(on).lower()}')
 
 
 def with_peer(number=2, **fields):

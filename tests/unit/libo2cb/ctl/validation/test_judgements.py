@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.config import Fencing
+from libo2cb.config import parse
 from libo2cb.ctl.validation import clocks, inspection, latency, network, output
 from libo2cb.ctl.validation.clocks import UNKNOWN, Offset
 from libo2cb.engine.port import ConfiguredNode
@@ -50,7 +50,8 @@ def test_the_slowest_read_is_compared_with_the_shortest_time_out(longest, grade)
 
 
 def summarized(kind, *checked):
-    return [(it.grade, it.topic, it.what) for it in inspection.summarize("n2", checked, Fencing(kind=kind))]
+    config = parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\nfencing.kind = "{kind}"')
+    return [(it.grade, it.topic, it.what) for it in inspection.summarize("n2", checked, config)]
 
 
 def test_a_check_is_summed_up_without_its_note_that_nothing_was_validated():
