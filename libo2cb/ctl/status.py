@@ -29,7 +29,7 @@ from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import table
+from libo2cb.volumes import pending, table
 from libo2cb.volumes.lockless import lockless_mounts
 
 
@@ -106,7 +106,9 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         facts = replace(facts, lockless_mounts=tuple(lockless_mounts()))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), table.mounted())
-            return replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
+            facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
+            tried = {mount.mount_point: mount.why for mount in pending.load()}
+            return replace(facts, pending_mounts=tuple((it, tried[it]) for it in facts.unmounted if it in tried))
     return facts
 
 
@@ -156,6 +158,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "degraded": bool(reasons),
             "degraded_reasons": reasons,
             "unmounted": facts.unmounted,
+            "pending_mounts": dict(facts.pending_mounts),
             "node_states": node_states(facts),
             "changed_keys": facts.changed_keys,
             "findings": [asdict(finding) for finding in found],

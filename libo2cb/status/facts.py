@@ -71,6 +71,7 @@ class Facts:
         changed_keys: the keys of the configuration file for which a running daemon has other values.
         expected_mounts: the mount point of each cluster volume that a boot mounts, and whether it is mounted.
         lockless_mounts: device and mount point of each cluster volume that is mounted without cluster locks.
+        pending_mounts: the mount point of each volume that the boot is still trying to mount, and what is missing.
     """
 
     o2cb: O2cbReport | None = None
@@ -83,6 +84,7 @@ class Facts:
     changed_keys: tuple[str, ...] = ()
     expected_mounts: tuple[tuple[str, bool], ...] = ()
     lockless_mounts: tuple[tuple[str, str], ...] = ()
+    pending_mounts: tuple[tuple[str, str], ...] = ()
 
     @property
     def unmounted(self) -> list[str]:

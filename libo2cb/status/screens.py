@@ -23,6 +23,7 @@ from protocol.identity import UNKNOWN_BOOT, endpoint
 
 _DEGRADED = "DEGRADED"
 _UNMOUNTED = "UNMOUNTED"
+_PENDING_SHOWN = 3
 _NO_ANSWER = "NO ANSWER"
 _COLOURS: Mapping[str, str] = {
     _DEGRADED: "33",
@@ -60,6 +61,8 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
     if points := facts.unmounted:
         named = ", ".join(points) if details else some(points)
         lines.append(clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check"))
+        tried = facts.pending_mounts[: None if details else _PENDING_SHOWN]
+        lines += (f"  why  {clean(point)}: {clean(why)}; the boot goes on trying" for point, why in tried)
     lines += _nodes(facts, details=details)
     if not brief:
         lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)

@@ -1,87 +1,118 @@
-"""Observes and repeats the mounts that systemd is about to make."""
+"""Observes and starts the units of a boot: its cluster mounts, the services that they need, and those that need them.
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+A unit that was stopped while it waited looks the same as one whose disk systemd has given up. So each gets a *marker*,
+an instance of ocfs2-wanted@.target. systemd passes every stop on to the marker, even that of an inactive unit.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from libo2cb.programs import run_program
-from libo2cb.volumes.fstab import CLUSTER_UNIT
-from libo2cb.volumes.retry import Attempt
+from libo2cb.volumes.fstab import CLUSTER_UNIT, LVM_UNIT, FstabLine
+from libo2cb.volumes.retry import Attempt, Role, Watch
 
 _SECONDS: Final = 120.0
-_MOUNTED_AT: Final = "ActiveEnterTimestampMonotonic"
+_ACTIVE_AT: Final = "ActiveEnterTimestampMonotonic"
 _BEGUN_AT: Final = "InactiveExitTimestampMonotonic"
+_COROSYNC: Final = "corosync.service"
+_PREREQUISITES: Final = frozenset({_COROSYNC, "corosync-qdevice.service", "sbd.service"})
+"""They give up if an address, a name server or their disk is late."""
+_ALL_MOUNTS: Final = "remote-fs.target"
+_MAX_UNIT_NAME: Final = 255
 
 
 class SystemdMounts:
-    """Mounts by their mount points. Each method raises OSError if systemd does not answer.
+    """Notes what systemd has queued. Each method raises OSError if systemd does not answer.
 
     Args:
-        wait: a command that ends when the cluster has recovered.
+        volumes: the entries of all cluster volumes, by the names of their units.
 
     Attributes:
-        due: those of the given mount points for which a start was queued.
+        due: the units to watch. There are none unless the machine or its cluster services are starting.
     """
 
-    def __init__(self, points: Collection[str], wait: Sequence[str]) -> None:
-        self._wait = wait
-        jobs = _start_jobs()
-        shown = dict(zip(points, _show(points, "Id", _MOUNTED_AT, _BEGUN_AT), strict=True))
-        self._when_queued = {point: unit for point, unit in shown.items() if unit["Id"] in jobs}
-        self._queued_with = dict.fromkeys(self._when_queued, jobs)
-        self._seen = dict(self._when_queued)
-        self.due = list(self._when_queued)
+    def __init__(self, volumes: Mapping[str, FstabLine]) -> None:
+        jobs = {unit for unit in _start_jobs() if len(_marker(unit)) <= _MAX_UNIT_NAME}
+        mounts = {unit for unit in jobs & volumes.keys() if not volumes[unit].noauto}
+        if not mounts or not (CLUSTER_UNIT in jobs or _is_booting()):
+            jobs = mounts = set()
+        roots = jobs & {*volumes, _COROSYNC}
+        required = _requirements(roots, jobs)
+        roles = dict.fromkeys(required.keys() - volumes.keys(), Role.DEPENDENT)
+        roles |= dict.fromkeys(jobs & _PREREQUISITES, Role.PREREQUISITE) | dict.fromkeys(mounts, Role.MOUNT)
+        self.due = {unit: Watch(role, frozenset(required[unit] & roots)) for unit, role in sorted(roles.items())}
+        self._when_queued = _show(roots | roles.keys(), _ACTIVE_AT, _BEGUN_AT)
+        # A stop is not passed on through a unit that is inactive, so the markers of a unit's requirements count too.
+        for unit in mounts:
+            required[unit].update(_volume_groups(unit))
+        self._markers = {unit: {*map(_marker, (unit, *required[unit]))} for unit in self._when_queued}
+        if self.due:
+            _run("systemctl", "start", "--", *self._markers_of(self._markers))
 
-    def attempts(self, points: Collection[str]) -> dict[str, Attempt]:
+    def attempts(self, units: Collection[str]) -> dict[str, Attempt]:
         """Where each stands."""
-        jobs, found = _start_jobs(), {}
-        shown = _show(points, "Id", "Job", "ActiveState", "Result", _MOUNTED_AT, _BEGUN_AT)
-        for point, unit in zip(points, shown, strict=True):
-            found[point], self._seen[point] = _attempt(unit, self._when_queued[point]), unit
-            if unit["Id"] in jobs:
-                self._queued_with[point] = jobs
-        return found
+        shown = _show((*units, *self._markers_of(units)), "Job", "ActiveState", "LoadState", _ACTIVE_AT, _BEGUN_AT)
+        return {unit: self._attempt(unit, shown) for unit in units}
 
-    def repeat(self, points: Collection[str], pause: float = 0.0) -> None:
-        """Queue them again, with the units that have failed for lack of them.
+    def start(self, units: Collection[str]) -> None:
+        """Queue them in one transaction, so that they start in their order. No stop that is under way is cancelled."""
+        if _ALL_MOUNTS in units:  # it also wants the mounts that have been stopped
+            _run("systemctl", "start", "--no-block", "--job-mode=ignore-requirements", _ALL_MOUNTS)
+        if wants := [f"--property=Wants={_quoted(unit)}" for unit in units if unit != _ALL_MOUNTS]:
+            _run("systemd-run", "--no-block", "--collect", "--description=Repeat a part of the boot", *wants, "true")
 
-        They wait in systemd's queue for the pause and for the cluster, so that `systemctl stop` can cancel them.
-        """
-        units = [self._when_queued[point]["Id"] for point in points]
-        settings = ("Type=oneshot", f"PartOf={CLUSTER_UNIT}", *(f"Before={_quoted(unit)}" for unit in units))
-        gate = ("--description=Wait until the cluster admits mounts again", *(f"--property={it}" for it in settings))
-        waiting = _dependents(units, {unit for point in points for unit in self._queued_with[point]})
-        _run("systemd-run", "--no-block", "--collect", *gate, *self._wait, f"{pause:g}")
-        # With the default mode, this would cancel a stop of corosync that is under way.
-        _run("systemctl", "start", "--no-block", "--job-mode=fail", "--", *units, *waiting)
-        self._when_queued |= {point: self._seen[point] for point in points}
+    def _markers_of(self, units: Iterable[str]) -> set[str]:
+        return {marker for unit in units for marker in self._markers[unit]}
 
-
-def _attempt(unit: Mapping[str, str], when_queued: Mapping[str, str]) -> Attempt:
-    if unit[_MOUNTED_AT] != when_queued[_MOUNTED_AT]:
-        return Attempt.ENDED
-    if unit["ActiveState"] in {"activating", "deactivating"}:
-        return Attempt.RUNNING
-    if unit["Job"]:
-        return Attempt.QUEUED
-    # A mount that was stopped while it ran has the result "signal". One that was stopped in the queue has not begun,
-    # and still shows its previous failure.
-    failed = unit["ActiveState"] == "failed" and unit["Result"] in {"exit-code", "timeout"}
-    return Attempt.FAILED if failed and unit[_BEGUN_AT] != when_queued[_BEGUN_AT] else Attempt.ENDED
+    def _attempt(self, name: str, shown: Mapping[str, Mapping[str, str]]) -> Attempt:
+        unit, markers = shown[name], (shown[marker] for marker in self._markers[name])
+        if unit["ActiveState"] == "active" and not unit["Job"]:
+            return Attempt.ACTIVE
+        if unit["LoadState"] != "loaded" or any(it["ActiveState"] != "active" and not it["Job"] for it in markers):
+            return Attempt.ENDED
+        if unit["Job"] or unit["ActiveState"] not in {"inactive", "failed"}:
+            return Attempt.UNDER_WAY
+        # A service that has run and failed has not done so for lack of its volume.
+        success = _BEGUN_AT if name in self.due and self.due[name].role is Role.DEPENDENT else _ACTIVE_AT
+        return Attempt.FAILED if unit[success] == self._when_queued[name][success] else Attempt.ENDED
 
 
-def _dependents(units: Iterable[str], among: set[str]) -> list[str]:
-    found: set[str] = set()
-    latest = set(units)
+def _marker(unit: str) -> str:
+    return f"ocfs2-wanted@{unit}.target"
+
+
+def _requirements(roots: set[str], among: set[str]) -> defaultdict[str, set[str]]:
+    """For each unit that requires a root, even indirectly, those roots and the units in between."""
+    required_by: dict[str, set[str]] = {}
+    latest = roots
     while latest:
-        lists = (each for unit in _show(latest, "RequiredBy", "BoundBy") for each in unit.values())
-        named = {name.strip('"').replace("\\\\", "\\") for each in lists for name in each.split()}
-        latest = named & among - found
-        found |= latest
-    return sorted(found)
+        required_by |= {name: _named(unit) & among for name, unit in _show(latest, "RequiredBy", "BoundBy").items()}
+        latest = {each for name in latest for each in required_by[name]} - required_by.keys()
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    for name, direct in required_by.items():
+        ahead = list(direct)
+        while ahead:
+            if (unit := ahead.pop()) != name and name not in found[unit]:
+                found[unit].add(name)
+                ahead += required_by[unit]
+    return found
+
+
+def _volume_groups(mount: str) -> Iterable[str]:
+    return filter(LVM_UNIT.fullmatch, _named(_show([mount], "Requires")[mount]))
+
+
+def _named(properties: Mapping[str, str]) -> set[str]:
+    return {name.strip('"').replace("\\\\", "\\") for each in properties.values() for name in each.split()}
 
 
 def _quoted(unit: str) -> str:
     return unit.replace("\\", "\\\\")
+
+
+def _is_booting() -> bool:
+    return _run("systemctl", "show", "--value", "--property=SystemState").strip() in {"initializing", "starting"}
 
 
 def _start_jobs() -> set[str]:
@@ -89,9 +120,10 @@ def _start_jobs() -> set[str]:
     return {row[1] for row in rows if row[2:3] in (["start"], ["restart"])}
 
 
-def _show(units: Collection[str], *names: str) -> list[dict[str, str]]:
+def _show(units: Collection[str], *names: str) -> dict[str, dict[str, str]]:
     text = _run("systemctl", "show", "--all", f"--property={','.join(names)}", "--", *units) if units else ""
-    return [dict(line.split("=", 1) for line in block.splitlines()) for block in text.split("\n\n") if block]
+    shown = (dict(line.split("=", 1) for line in block.splitlines()) for block in text.split("\n\n") if block)
+    return dict(zip(units, shown, strict=True))
 
 
 def _run(*command: str) -> str:
