@@ -109,6 +109,8 @@ class Event(StrEnum):
     FORGOTTEN = "forgotten"  # fs, life
     REFRESHED = "refreshed"  # volume, peer, size, cause: a logical volume was refreshed for ocfs2_grow
     RIVAL = "rival"  # peer, cause: dlm_controld runs in this cluster
+    DAMAGE_FOUND = "damage_found"  # fs, peer, cause
+    DAMAGE_ENDED = "damage_ended"  # fs, peer, cause
     KERNEL_PROBLEM = "kernel_problem"  # kind, fs, peer, cause: I/O cannot proceed; the kinds are in protocol/health.py
     KERNEL_PROBLEM_ENDED = "kernel_problem_ended"  # kind, fs, peer, cause
     JOURNAL_REPLAY_BEGUN = "journal_replay_begun"  # fs, name: of the failed node; a quick replay has no such line

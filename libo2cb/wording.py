@@ -93,3 +93,9 @@ def switch_off(name: str, *, unseen: bool, by: str = "", start: str = "") -> str
     off = f"{power}, then:  ocfs2_ctl fence ack {shlex.quote(name)}"
     here = f"start ocfs2_controld on {name}{f':  {start}' if start else ''}"
     return f"{here}; or {off}" if unseen else off
+
+
+def check_volume(device: str = "", node: str = "") -> str:
+    """Return the remedy for a volume of this cluster that may be damaged. `device` is its path on `node`."""
+    command = f"ocfs2_ctl fsck {shlex.quote(device or 'DEVICE')}"
+    return f"unmount it on all nodes with systemctl stop, then{f' on {node}' if node else ''}: {command}"

@@ -34,13 +34,14 @@ class Kind(StrEnum):
     REPLAY_STUCK = "replay_stuck"
     SLOT_LOST = "slot_lost"
     JOURNAL_SKIPPED = "journal_skipped"
+    LEFT_FROZEN = "left_frozen"
     MOUNT_STUCK = "mount_stuck"
 
 
 PATH_FAULTS: Final = frozenset({Kind.DISK_FAILED, Kind.DISK_STALLED, Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
 """Those for which timeouts.stuck can have a node fenced."""
-SYMPTOMS: Final = frozenset({Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK})
-"""Those that a healthy node has too while it waits for a faulty one."""
+SYMPTOMS: Final = frozenset({Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN})
+"""Those that a healthy node can have too, as while it waits for a faulty one."""
 
 
 @frozen

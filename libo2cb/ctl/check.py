@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
+from libo2cb.check.corosync import check_corosync
 from libo2cb.check.detour import check_detour
 from libo2cb.check.disk_names import check_disk_names
 from libo2cb.check.fence_disks import check_fence_disks
@@ -79,6 +80,7 @@ def lines(option: str | None) -> Iterator[CheckLine]:
         yield from check_kernel(config.kernel, classic_volumes=classic_volumes)
         others = check_other_stacks(config.kernel.driver, classic_volumes=classic_volumes)
         yield from others or ([] if conflict else [passed("stacks", "no other cluster stack conflicts with this one")])
+    yield from check_corosync() if config.engine.kind == "corosync" and os.geteuid() == 0 else ()
     yield from _check_cluster(config)
 
 

@@ -44,6 +44,8 @@ SUBCOMMANDS: Final = {
     "setup volume": "mount a shared volume at every boot; format it first if asked",
     "setup o2cb": "add shared LVM and GFS2 to a running O2CB cluster",
     "grow": "grow a shared logical volume and its filesystem",
+    "fsck": "check and repair a volume while no node can mount it",
+    "waive": "end a finding about a volume without checking it",
     "convert": "translate the configuration of another cluster stack",
     "replace": "restart the daemons after an update or a change, keeping mounts",
     "history": "list past failures and recoveries, and where the time went",

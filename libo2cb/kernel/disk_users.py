@@ -17,18 +17,22 @@ _MAPPED_PARTITION: Final = re.compile(r"part\d+-")
 """The beginning of the UUID that kpartx gives a partition of a multipath device."""
 
 
-def user_of(path: str) -> str:
-    """What uses a disk, one of its partitions or one of its paths; empty if nothing does."""
+def user_of(path: str, *, whole_disk: bool = True) -> str:
+    """What uses a disk, one of its partitions or one of its paths; empty if nothing does.
+
+    Without `whole_disk`, the other partitions or logical volumes of its disk do not count.
+    """
     if (device := block.in_sysfs(path)) is None:
         return ""
-    disk = device.parent if (device / "partition").exists() else device
+    disk = device.parent if whole_disk and (device / "partition").exists() else device
     parts = [disk, *_partitions(disk)]
     for part in parts:
         for holder in (each for each in _holders(part) if each not in parts):
             return f"{block.title(holder)} is built on it"
         if not block.has_holders(part) and KernelMounts().busy(block.device_node(part.name)) is Busy.BUSY:
             return f"{block.title(part)} is mounted, or a program has it open exclusively"
-    return next(_writers({name for each in (*parts, *block.leaves(disk)) for name in _device_files(each)}), "")
+    below = block.leaves(disk) if whole_disk else []
+    return next(_writers({name for each in (*parts, *below) for name in _device_files(each)}), "")
 
 
 def _holders(device: Path) -> list[Path]:

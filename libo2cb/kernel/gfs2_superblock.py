@@ -25,12 +25,14 @@ class Gfs2Superblock:
         label: its lock table, CLUSTER:NAME, which blkid shows as the label.
         local: whether it is a single-node volume (lock_nolock).
         slots: the number of its journals, and so of the nodes that can mount it; 0 if it is not known.
+        in_fsck: fsck.gfs2 is repairing it, or has not finished. It cannot be mounted then.
     """
 
     uuid: str
     label: str
     local: bool = False
     slots: int = 0
+    in_fsck: bool = False
 
     @property
     def cluster(self) -> str:
@@ -50,7 +52,8 @@ def read_gfs2_superblock(path: str) -> Gfs2Superblock | None:
     except (OSError, struct.error):
         return None
     label = os.fsdecode(table.partition(b"\0")[0])
-    return Gfs2Superblock(uuid.hex().upper(), label, protocol.startswith(b"lock_nolock"), journals)
+    local, in_fsck = protocol.startswith((b"lock_nolock", b"fsck_nolock")), protocol.startswith(b"fsck_")
+    return Gfs2Superblock(uuid.hex().upper(), label, local, journals, in_fsck)
 
 
 def _count_journals(descriptor: int, block_size: int, master: int) -> int:

@@ -108,7 +108,7 @@ def check_backups(geometry: Geometry, now: int, read_block: Callable[[int], byte
                 "the filesystem",
                 says=f"has no backup superblock at {place}",
                 why="a file may use that block, and growing would overwrite it",
-                do=f"{disable} and `fsck.ocfs2 -fy` on its device, in this order",
+                do=f"{disable} and `ocfs2_ctl fsck --yes` on its device, in this order",
             )
 
 

@@ -9,15 +9,16 @@ from typing import Final
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict, finding_for
-from libo2cb.status.human import clean, since, some, took
+from libo2cb.status.human import clean, moment, since, some, took
 from libo2cb.status.older_daemons import problem_reason, problem_summary
 from libo2cb.status.reason import Reason, action, waiting
-from libo2cb.status.schema import JournalReplay, KernelProblem, StuckNode
+from libo2cb.status.schema import DamagedVolume, JournalReplay, KernelProblem, StuckNode
+from libo2cb.wording import check_volume
 from protocol.health import Kind
 
 _NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
 _REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK, Kind.SLOT_LOST})
-_FREEZING: Final = _NETWORK | _REPLAY | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK}
+_FREEZING: Final = _NETWORK | _REPLAY | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN}
 """With these, I/O waits. With the others it fails."""
 _SEPARATE_REPLAYS: Final = 2
 
@@ -35,6 +36,7 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
         if not (problem.kind in _NETWORK and cut & {problem.node, problem.peer}):
             yield _problem(facts, problem)
     yield from (_stuck(facts, node) for node in (facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ()))
+    yield from map(_damaged, {it.lockspace: it for it in reversed(facts.ocfs2.damaged_volumes)}.values())
     for replay in facts.ocfs2.journal_replays:
         failing = any(x.kind in _REPLAY and replay.lockspace in x.lockspaces for x in facts.ocfs2.kernel_problems)
         if not replay.done and not failing:
@@ -47,7 +49,7 @@ def lockless_reason(device: str, point: str) -> tuple[str, Reason]:
     """What is wrong with a mount without cluster locks, and the remedy. `point` is empty if it is not visible."""
     where = f"on {point}" if point else "in another namespace, or lazily unmounted and still in use,"
     unmount = f"umount {shlex.quote(point)} now" if point else "stop what uses it now"
-    do = f"{unmount}; if another node has had it mounted meanwhile, unmount it everywhere and run its fsck"
+    do = f"{unmount}; if another node has had it mounted meanwhile, {check_volume(device)}"
     reason = action("mounted_without_locks", "a mount on any other node destroys the volume", do)
     return f"the cluster volume {device} is mounted {where} without cluster locks", reason
 
@@ -74,6 +76,14 @@ def _problem(facts: Facts, problem: KernelProblem) -> Finding:
     found = finding_for(problem_reason(problem), problem_summary(problem), problem.seconds)
     found = found.about(tuple(map(facts.fs_name, problem.lockspaces)), *problem.lockspaces)
     return replace(found, head=problem.what, verdict=Verdict.FROZEN if problem.kind in _FREEZING else found.verdict)
+
+
+def _damaged(volume: DamagedVolume) -> Finding:
+    why = f"at {moment(volume.at, whole_seconds=True)} the kernel of {volume.node} logged: {volume.why}"
+    reason = action("volume_damaged", why, check_volume(volume.device, volume.node))
+    waive = f"if it has been restored or removed: ocfs2_ctl waive volume_damaged {shlex.quote(volume.lockspace)}"
+    found = finding_for(reason, f"{volume.device or volume.lockspace} is damaged, and has not been checked since")
+    return found.about((volume.label or volume.lockspace,), volume.lockspace).plus(("but", waive))
 
 
 def _stuck(facts: Facts, node: StuckNode) -> Finding:

@@ -44,7 +44,16 @@ from libo2cb.status.schema_groups import (
     Member,
     PeerDaemon,
 )
-from libo2cb.status.schema_health import JournalReplay, KernelProblem, ListedNode, QuorumDevice, StuckFencing, StuckNode
+from libo2cb.status.schema_health import (
+    DamagedVolume,
+    FailingCorosync,
+    JournalReplay,
+    KernelProblem,
+    ListedNode,
+    QuorumDevice,
+    StuckFencing,
+    StuckNode,
+)
 from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.status.schema_parts import Part, Seconds, Text
 
@@ -54,10 +63,12 @@ __all__ = [
     "Change",
     "Condition",
     "CutLink",
+    "DamagedVolume",
     "Detour",
     "Detours",
     "EngineState",
     "FailedPlugin",
+    "FailingCorosync",
     "FenceTest",
     "Fencing",
     "ForgottenCondition",
@@ -354,6 +365,8 @@ class Ocfs2Report(_Report):
         stuck: the fencing of members that hang the others; None where it is off.
         kernel_problems: what blocks I/O on this node, found here or on a node that shares a lockspace with it.
         journal_replays: those that run, and the last ones that have finished.
+        damaged_volumes: what any node's kernel has reported, until the volume is checked or that is waived.
+        failing_corosync: the members whose corosync would exit at the next change of membership.
     """
 
     daemon: Literal["ocfs2_controld"] = "ocfs2_controld"
@@ -378,6 +391,8 @@ class Ocfs2Report(_Report):
     stuck: StuckFencing | None = None
     kernel_problems: tuple[KernelProblem, ...] = ()
     journal_replays: tuple[JournalReplay, ...] = ()
+    damaged_volumes: tuple[DamagedVolume, ...] = ()
+    failing_corosync: tuple[FailingCorosync, ...] = ()
 
 
 R = TypeVar("R", bound=_Report)

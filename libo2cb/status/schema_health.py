@@ -57,6 +57,40 @@ class KernelProblem(Part):
     summary: Text | None = None
 
 
+class DamagedVolume(Part):
+    """A kernel's report of damage to a volume that has not been checked since.
+
+    Attributes:
+        lockspace: of the filesystem.
+        label: empty if it has none.
+        node: name of the node that has found it.
+        device: its path on that node; empty if it is not known.
+        why: what the kernel has logged.
+        at: UTC timestamp.
+    """
+
+    lockspace: Text
+    label: Text = ""
+    node: Text
+    device: Text = ""
+    why: Text
+    at: Text
+
+
+class FailingCorosync(Part):
+    """A member whose corosync would exit at the next change of membership.
+
+    Attributes:
+        name: node name.
+        number: its nodeid.
+        why: the cause.
+    """
+
+    name: Text
+    number: int
+    why: Text
+
+
 class StuckNode(Part):
     """A member whose fault hangs the other nodes.
 

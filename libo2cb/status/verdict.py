@@ -49,6 +49,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += unseen_findings(facts)
     found += _failed_tests(facts)
     found += _failed_plugins(facts)
+    found += _failing_corosync(facts)
     found += timeout_findings(facts)
     found += _other_waits(facts, tuple(found), explained)
     found += kernel_findings(facts)
@@ -90,6 +91,13 @@ def _failed_plugins(facts: Facts) -> Iterator[Finding]:
         yield finding_for(action("plugin_failed", plugin.why, plugin.do), head, plugin.seconds).plus(
             ("now", plugin.impact)
         )
+
+
+def _failing_corosync(facts: Facts) -> Iterator[Finding]:
+    for node in facts.ocfs2.failing_corosync if facts.ocfs2 else ():
+        do = f"stop and start no other node; make that directory writable on {node.name}, or shut {node.name} down"
+        reason = action("corosync_would_exit", node.why, f"{do} if ocfs2_ctl ok-to-stop agrees there")
+        yield finding_for(reason, f"corosync on {node.name} would exit at the next change of membership")
 
 
 def _other_waits(facts: Facts, found: Sequence[Finding], explained: set[str]) -> Iterator[Finding]:

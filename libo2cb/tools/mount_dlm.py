@@ -107,7 +107,7 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
             return f"ocfs2_controld refused the join: {refused.why}", refused.do or "mount again"
     if failed.errno == errno.EINVAL and (full := _no_slot(failed, facts)):
         return full
-    tools = "fsck.ocfs2, tunefs.ocfs2 or mkfs.ocfs2"
+    tools = "ocfs2_ctl fsck, fsck.ocfs2, tunefs.ocfs2 or mkfs.ocfs2"
     known = {
         errno.EUNATCH: ("ocfs2_controld is not running", facts.setup.start(common.OCFS2)),
         errno.ENOTCONN: _no_local_node(facts),

@@ -59,6 +59,12 @@ def device_of(source: str) -> Path | None:
     return block.in_sysfs(path) if path.startswith("/dev/") else None
 
 
+def source_for(typed: str) -> str:
+    """The source of the cluster volume with this mount point; what was typed if there is none. Raises ConfigError."""
+    point = fstab.normal_path(typed)
+    return next((it.source for it in read_table() if it.is_cluster_volume and it.mount_point == point), typed)
+
+
 def _is_due(entry: FstabLine) -> bool:
     """A service that wants the mount need not be running, so only a target counts."""
     return not entry.noauto or any(unit.endswith(".target") for unit in entry.wanted_by)

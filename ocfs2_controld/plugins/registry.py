@@ -32,6 +32,10 @@ def _on_corosync(config: Config) -> bool:
     return engine_kind(config.engine.kind).real_machines
 
 
+def _uses_corosync(config: Config) -> bool:
+    return config.engine.kind == "corosync"
+
+
 def _serves_dlm_tool(config: Config) -> bool:
     wanted = config.sockets.dlm_tool
     return _real_dlm(config) if wanted is None else wanted and traits(config.kernel.driver).lockspaces
@@ -82,6 +86,18 @@ PLUGINS: Final = (
         "stuck", "plugins.stuck.plugin:StuckNodes", _fences_stuck_nodes, "a node that hangs this one is not fenced"
     ),
     PluginSpec("stuck_advice", "plugins.stuck.advice:StuckAdvice", _leaves_stuck_nodes, "status omits some advice"),
+    PluginSpec(
+        "damage",
+        "plugins.damage.plugin:DamageRecord",
+        _real_dlm,
+        "damage to a volume is not remembered, and ocfs2_ctl fsck refuses",
+    ),
+    PluginSpec(
+        "corosync_state",
+        "plugins.corosync_state:CorosyncStateWatch",
+        _uses_corosync,
+        "status does not show whose corosync would exit at the next change of membership",
+    ),
     PluginSpec(
         "quorum_device",
         "plugins.quorum_device:QuorumDeviceWatch",

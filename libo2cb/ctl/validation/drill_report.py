@@ -37,7 +37,7 @@ def conclude(directory: Path, pending: Journal, daemons: Daemons, output: Output
         pass
     except OSError as error:
         what = f"{pending.drill.scratch} cannot be removed: {os_error_text(error)}"
-        yield note(TOPIC, what, "run fsck on the volume while no node has it mounted, or format it anew")
+        yield note(TOPIC, what, "stop the volume on all nodes and run ocfs2_ctl fsck, or format it anew")
     (directory / journal.FILE).unlink()
 
 

@@ -28,6 +28,7 @@ It shares these problems on a CPG group of its own. problems.py says how long ea
     node_silent       the port does not answer, and corosync delivers nothing either
     recovery_stuck    the kernel's lock recovery does not finish
     mount_stuck       a filesystem has its lockspace, and its mount or unmount does not finish
+    left_frozen       this node has frozen a GFS2 volume, and does not thaw it
     replay_failed     OCFS2 keeps logging that its replay of a journal has failed
     replay_stuck      a journal replay does not finish
     slot_lost         the daemon keeps a GFS2 volume stopped

@@ -4,6 +4,7 @@ import shlex
 from typing import Final
 
 from libo2cb.status.reason import Reason
+from libo2cb.wording import check_volume
 from ocfs2_controld.core.cluster import Engine
 from protocol.health import Kind, Problem
 
@@ -39,12 +40,13 @@ def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
     return "on another node, " * (node == engine.local) + f"ocfs2_ctl fence now {shlex.quote(name)}"
 
 
-def _sentences(  # noqa: C901 (one case per kind)
+def _sentences(  # noqa: C901, PLR0912 (one case per kind)
     problem: Problem, node: int, engine: Engine, to_reset: str, *, has_device: bool
 ) -> tuple[str, str, str]:
     here, place = engine.name(node), problem.place
     fence = f"fence it to free its locks: {_how_to_fence(node, engine, has_device=has_device)}"
     repair = f"repair the storage path on {here} (dmesg, multipath -ll); if that takes too long, {fence}"
+    check = check_volume(place if place.startswith("/") else "", here)
     match problem.kind:
         case Kind.DISK_FAILED:
             what = f"{here} has lost its disk, and locks that it holds may block the other nodes"
@@ -58,16 +60,16 @@ def _sentences(  # noqa: C901 (one case per kind)
             return f"the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
         case Kind.FILESYSTEM_ERROR:
             what = f"OCFS2 has found corruption on {here}, and may have become read-only there"
-            return what, f"see dmesg on {here}", f"unmount it on all nodes, then on {here}: fsck.ocfs2 -f {place}"
+            return what, f"see dmesg on {here}", check
         case Kind.WITHDRAWN:
             why = f"it has found an I/O error or an inconsistency on {place} (dmesg), and all I/O there fails"
-            do = f"unmount it on {here}, or if that hangs, {fence}; after an inconsistency, run fsck.gfs2 offline"
+            do = f"unmount it on {here}, or if that hangs, {fence}; after an inconsistency, {check}"
             return f"GFS2 has withdrawn on {here}", why, do
         case Kind.REPLAY_FAILED:
             what = f"the journal of {engine.name(problem.peer)} cannot be replayed on {here}, and its locks wait"
             why = f"every attempt on {place} fails: {problem.detail}"
-            do = f"see dmesg on {here}, and repair its storage path; if the journal is damaged, stop all nodes, then"
-            return what, why, f"{do} on {here}: fsck.ocfs2 -f {place}"
+            do = f"see dmesg on {here}, and repair its storage path; if the journal is damaged, {check}"
+            return what, why, f"{do}; reset a node whose unmount hangs"
         case Kind.REPLAY_STUCK:
             do = f"see dmesg on all nodes that have it mounted, and check their paths to {place}"
             return f"the replay of a failed node's journal does not finish on {here}", "it has taken minutes", do
@@ -78,13 +80,17 @@ def _sentences(  # noqa: C901 (one case per kind)
             return "it is kept stopped, because GFS2 would skip a failed node's journal", why, do
         case Kind.JOURNAL_SKIPPED:
             why = f'the kernel of {here} has logged "recover_slot jid -2", and further writes can damage the volume'
-            do = f"unmount it on all nodes now, then on {here}: fsck.gfs2 {place}"
+            do = f"at once, {check}"
             return "GFS2 may have skipped a failed node's journal", why, do
         case Kind.MOUNT_STUCK:
             what = f"a mount or an unmount does not finish on {here}, and may hold up those of the other nodes"
             do = f"repair any other fault that status shows for this volume; otherwise see dmesg on {here}, and check"
             do += f" that its disk accepts writes; if it goes on hanging, {fence}"
             return what, "the filesystem is in its lockspace, and has been out of service for over a minute", do
+        case Kind.LEFT_FROZEN:
+            why = f"a backup or a snapshot on {here} has frozen {place}, and writers on all nodes wait"
+            do = f"once no snapshot is being taken, on {here}: fsfreeze --unfreeze with its mount point"
+            return f"{here} has kept it frozen for over a minute", why, f"{do}, or dmsetup resume if it is suspended"
         case Kind.RECOVERY_STUCK:
             how = _how_to_fence(problem.peer or node, engine, has_device=has_device)
             return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "", how)

@@ -13,9 +13,16 @@ from ocfs2_controld.plugins.health.sample import Disk, Filesystem, ReplayFailure
 
 _JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
 _ERROR: Final = re.compile(r"OCFS2: ERROR \(device (\S+)\): ")
+_FAILED_WRITE: Final = re.compile(r"JBD2 has aborted our journal|A previous attempt to write this buffer head failed")
 _MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
 _REPLAY: Final = re.compile(r"ocfs2: (Begin|End) replay journal \(node (\d+), slot (\d+)\) on device \((\d+),(\d+)\)")
 _REPLAY_ERROR: Final = re.compile(r"\(ocfs2rec.* ERROR: Error -(\d+) recovering node (\d+) on device \((\d+),(\d+)\)!")
+
+
+def corrupt_device(line: str) -> str:
+    """The device on which a line reports corruption, or "". OCFS2 reports some failed writes in the same form."""
+    found = _ERROR.match(line)
+    return found[1] if found and not _FAILED_WRITE.search(line) else ""
 
 
 class Ocfs2Log:
@@ -36,7 +43,7 @@ class Ocfs2Log:
         if found := _JOURNAL_ABORT.match(line):
             self._aborted[found[1]] = self._lines
         elif found := _ERROR.match(line):
-            self._errors[found[1]] = self._lines
+            (self._errors if corrupt_device(line) else self._aborted)[found[1]] = self._lines
         elif found := _MOUNT_OR_UNMOUNT.match(line):
             device = f"{found[1]}:{found[2]}"
             self._mounted[device] = self._lines

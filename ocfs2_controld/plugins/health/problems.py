@@ -30,6 +30,8 @@ REPLAY_SECONDS: Final = 300.0
 """No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked."""
 MOUNT_SECONDS: Final = 60.0
 """For how long a mount or an unmount may hold its lockspace without completing a write."""
+FREEZE_SECONDS: Final = 60.0
+"""For how long a snapshot may keep GFS2 frozen."""
 
 
 class Reach(Enum):
@@ -182,6 +184,8 @@ def _of_filesystems(sample: Sample, probes: Mapping[str, DiskProbe]) -> Iterator
         if disk and disk.writes_pending:
             stalled = replace(base, kind=Kind.DISK_STALLED, detail="write")
             yield _Suspicion(stalled, STALL_SECONDS, ("write", disk.writes_done))
+        if filesystem.frozen_here:
+            yield _Suspicion(replace(base, kind=Kind.LEFT_FROZEN), FREEZE_SECONDS)
         if filesystem.skipped_journal:
             yield _Suspicion(replace(base, kind=Kind.JOURNAL_SKIPPED))
         if filesystem.withdrawn:

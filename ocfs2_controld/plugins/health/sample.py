@@ -53,6 +53,7 @@ class Filesystem:
         withdrawn: GFS2: it has withdrawn.
         replay_failure: OCFS2: the last one, unless a replay has succeeded since.
         skipped_journal: GFS2: since its mount, it has been told of a failed node without that node's journal.
+        frozen_here: GFS2: this node has frozen it for all nodes.
     """
 
     device: str
@@ -63,6 +64,7 @@ class Filesystem:
     withdrawn: bool = False
     replay_failure: ReplayFailure | None = None
     skipped_journal: bool = False
+    frozen_here: bool = False
 
 
 @frozen
@@ -131,6 +133,12 @@ class Sample:
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:
     """From a lockspace's recover_status and recover_nodeid."""
     return LockRecovery(bool(int(status, 16) & _DLM_RS_DONE), int(nodeid))
+
+
+def parse_frozen_here(status: str) -> bool:
+    """From GFS2's file `status`. Linux 6.1 has only the second flag, and sets it only on the node that has frozen."""
+    flags = dict(line.partition(":")[::2] for line in status.splitlines())
+    return flags.get("FS Freeze Initiator", flags.get("FS Frozen", "")).strip() == "1"
 
 
 def parse_addr_list(text: str) -> str:

@@ -48,7 +48,7 @@ class ReturnedKeys:
             now = "; it has not been removed yet" if name in listed else ""
             why = f"the key of {name} came back after its fence, so the volumes may have been written to{now}"
             do = (
-                f"power {name} off, and run fsck on its volumes while no node has them mounted. Before version 0.13,"
+                f"power {name} off, stop its volumes on all nodes, and run ocfs2_ctl fsck on each. Before version 0.13,"
                 f" multipathd can put a key back. To clear this message: {rules.UNFENCE}"
             )
             yield why, do

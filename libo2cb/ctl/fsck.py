@@ -1,0 +1,181 @@
+"""`ocfs2_ctl fsck`, which usage/fsck.py describes."""
+
+import argparse
+import os
+import shlex
+import signal
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config
+from libo2cb.ctl.repair import daemons, obstacles
+from libo2cb.ctl.repair.exclusion import Exclusion
+from libo2cb.ctl.repair.passes import Checker, Result, handling_signals, say
+from libo2cb.ctl.setup import layers
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
+from libo2cb.kernel import block
+from libo2cb.kernel.disk_names import is_unstable
+from libo2cb.kernel.disk_users import user_of
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.superblock import Superblock, SuperblockError, Unreadable, read_superblock
+from libo2cb.programs import run_program
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+from libo2cb.volumes import fstab, table
+from libo2cb.volumes.damage import backing_of
+from libo2cb.volumes.index import Volume, tag_of, tags_of, type_of
+from protocol.backing import difference
+from protocol.damage import Damage
+
+INTERRUPTED: Final = "interrupted: the volume does not count as checked"
+EXIT_DAMAGED: Final = 2
+MAX_REPAIRS: Final = 4
+"""fsck.ocfs2 1.8.7 ends after a replay, and one repair can uncover the need for the next."""
+SETTLE_SECONDS: Final = 6.0
+"""How long the daemons may take to learn of an unmount or a `systemctl stop` that has just returned."""
+
+
+def run(options: argparse.Namespace) -> int:
+    """Check the volume, and repair it if the operator agrees."""
+    config = common.configuration(options.config)
+    if in_sandbox(config):
+        raise Failure("this does not apply to a sandbox, whose volumes hold no files")
+    if os.geteuid() != 0:
+        raise Failure("only root can check a volume")
+    path, device = _device(options.device)
+    volume = _volume(config, path)
+    checker, lockspace = Checker(path, type_of(volume)), daemons.lockspace_of(volume)
+    with handling_signals(signal.default_int_handler), Exclusion(config.sockets.run, lockspace) as exclusion:
+        reports = _require_unused(config, path, device, volume)
+        if not daemons.keep_records(config) or (isinstance(volume, Superblock) and volume.stack == "o2cb"):
+            _check_classic(checker, path, options)
+        else:
+            with exclusion.held() as descriptors:
+                _check(checker, volume, descriptors, options)
+        say(f"{path} is clean")
+        _end(config, device, () if options.dry_run else reports)
+    return 0
+
+
+def _device(typed: str) -> tuple[str, Path]:
+    """The path, and the directory in sysfs, of a device or of a mount point's source."""
+    path = str(Path(fstab.device_path(table.source_for(typed))).absolute())
+    if (device := block.in_sysfs(path)) is None:
+        do = "name the volume's device, or its mount point in fstab"
+        do += "; a logical volume has to be active (lvchange -asy)" * bool(fstab.group_of(path))
+        raise Failure(f"{path} is not a block device: {do}")
+    return path, device
+
+
+def _volume(config: Config, path: str) -> Volume:
+    """The volume on a device. Raises Failure unless its users would be members of this cluster."""
+    try:
+        volume = read_gfs2_superblock(path) or read_superblock(path)
+    except Unreadable:
+        raise
+    except SuperblockError as error:
+        do = "if it has held a volume, stop that on every node, and only then run fsck.ocfs2 -r 1 or fsck.gfs2 yourself"
+        raise Failure(f"{error.head()}, so its users cannot be found: {do}") from None
+    if volume.local:
+        raise Failure(f"{path} is not a cluster volume: use fsck.{type_of(volume)} while no node has it mounted")
+    if not (cluster := common.cluster_here(config)):
+        raise Failure("this node is not in a cluster, so others may be writing: see ocfs2_ctl status")
+    if isinstance(volume, Superblock):
+        classic = engine_kind(config.engine.kind).classic_volumes
+        served = volume.stack in (("o2cb",) if classic else traits(config.kernel.driver).stacks)
+    else:
+        served = traits(config.kernel.driver).lockspaces
+    if not served or volume.cluster not in {"", cluster}:
+        raise Failure(
+            f"{path} belongs to another cluster or stack, whose nodes cannot be seen from here: check it there"
+        )
+    return volume
+
+
+def _require_unused(config: Config, path: str, device: Path, volume: Volume) -> list[Damage]:
+    """Raise Failure if any node may use the volume. Return the reports of damage that a clean pass would end."""
+    lockspace, until = daemons.lockspace_of(volume), time.monotonic() + SETTLE_SECONDS
+    answers, reports, found = None, list[Damage](), list[str]()
+    while traits(config.kernel.driver).mount_groups:
+        report = daemons.report(config)
+        if found := list(obstacles.of_the_cluster(report, lockspace)):
+            found += obstacles.of_the_nodes(report, lockspace, None, bool)
+            break
+        if daemons.keep_records(config):
+            answers, reports = daemons.ask(config, lockspace)
+        found = list(obstacles.of_the_nodes(report, lockspace, answers, partial(_may_mean, device, volume)))
+        if not found or time.monotonic() >= until:
+            break
+        time.sleep(1)
+    if not found and (user := user_of(path, whole_disk=False)):
+        found = [f"{user}: stop that, or name the device that is mounted"]
+    if found:
+        raise Failure("\n".join(f"{path} is not checked, because {each}" for each in found))
+    layers.require_current(path)
+    return reports
+
+
+def _may_mean(device: Path, volume: Volume, source: str) -> bool:
+    return tag_of(source) in tags_of(volume) or is_unstable(source) or table.device_of(source) == device
+
+
+def _check(checker: Checker, volume: Volume, descriptors: Sequence[int], options: argparse.Namespace) -> None:
+    """Return once a pass has been clean, or raise Failure."""
+    if options.yes or checker.run("n", descriptors) is not Result.CLEAN:
+        _confirm(options)
+        _repair(checker, "yF" if isinstance(volume, Superblock) else "y", "n", descriptors)
+
+
+def _check_classic(checker: Checker, path: str, options: argparse.Namespace) -> None:
+    """The same for a volume under O2CB's own lock manager, in which only fsck.ocfs2 itself can lock the others out.
+
+    It does so with -p, and not with -n. That pass comes first, because with -y it would take a foreign volume over.
+    """
+    result = checker.run("n" if options.dry_run else "p")
+    if result is Result.NOT_BEGUN:
+        users = run_program(("mounted.ocfs2", "-f", path)).stdout
+        raise Failure(f"{path} is not checked, because fsck.ocfs2 cannot lock it: stop it on these nodes\n{users}")
+    if result is not Result.CLEAN:
+        _confirm(options)
+        _repair(checker, "y", "p")
+
+
+def _repair(checker: Checker, repairing: str, verifying: str, descriptors: Sequence[int] = ()) -> None:
+    for _ in range(MAX_REPAIRS):
+        if checker.run(repairing, descriptors) is Result.NOT_BEGUN:
+            raise Failure("fsck could not begin: remove the cause that it has printed, and run this again")
+        if checker.run(verifying, descriptors) is Result.CLEAN:
+            return
+    do = "if fsck has reported I/O errors, repair the storage and run this again; otherwise restore from a backup"
+    raise Failure(f"the volume is not clean after {MAX_REPAIRS} repairs: {do}", EXIT_DAMAGED)
+
+
+def _confirm(options: argparse.Namespace) -> None:
+    if options.yes:
+        return
+    if not options.dry_run and sys.stdin is not None and sys.stdin.isatty():
+        with suppress(EOFError):
+            if input("A repair can delete damaged files. Repair the volume? [y/N] ").strip().lower() in {"y", "yes"}:
+                return
+    command = shlex.join(("ocfs2_ctl", "fsck", "--yes", options.device))
+    raise Failure(f"the volume is not clean, and was not repaired: take a snapshot, then run {command}", EXIT_DAMAGED)
+
+
+def _end(config: Config, device: Path, reports: Sequence[Damage]) -> None:
+    """A copy has the name of its original, and proves nothing about it."""
+    ended = []
+    for report in reports:
+        if other := difference([backing_of(device)], report.backings, config.cluster.same_disks):
+            say(f"the finding stays: {report.node} has found the damage on {other.there}, and this is {other.here}")
+        else:
+            ended.append(report)
+    if ended:
+        for line in (*daemons.unsaved(daemons.ask(config, ended[0].lockspace, ended)), "the finding has ended"):
+            say(line)

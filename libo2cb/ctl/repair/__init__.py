@@ -1,0 +1,7 @@
+"""The parts of `ocfs2_ctl fsck`.
+
+daemons.py    asks the daemons of all nodes about a volume
+obstacles.py  who may be using it (pure)
+exclusion.py  keeps all nodes from mounting it
+passes.py     runs the filesystem's own fsck, and judges the result
+"""

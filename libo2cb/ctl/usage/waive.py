@@ -1,0 +1,25 @@
+"""End a finding about a volume on all nodes, without a check or an unmount.
+
+  volume_damaged   for a volume that was restored, removed, or checked by other
+                   means than `ocfs2_ctl fsck`
+  writes_refused   once the array accepts writes again, and you have dealt with
+                   those that were lost
+
+This repairs nothing, and prints what it has waived. The finding returns if the
+kernel reports the fault again.
+"""
+
+import argparse
+from typing import Final
+
+from libo2cb.ctl.parser import nonempty
+
+EXAMPLES: Final = """\
+ocfs2_ctl waive volume_damaged /srv/vm
+ocfs2_ctl waive writes_refused /dev/mapper/mpatha"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("code", choices=("volume_damaged", "writes_refused"), help="the code that status shows")
+    parser.add_argument("volume", metavar="VOLUME", type=nonempty, help="its device, mount point, label or UUID")

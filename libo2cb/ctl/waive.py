@@ -1,0 +1,70 @@
+"""`ocfs2_ctl waive`, which usage/waive.py describes."""
+
+import argparse
+import os
+import time
+from contextlib import suppress
+
+from libo2cb.config import Config
+from libo2cb.ctl import operands
+from libo2cb.ctl.repair import daemons
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.status.human import clean, listed
+from libo2cb.status.schema import KernelProblem, Ocfs2Report
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+from libo2cb.volumes import fstab, table
+from protocol.damage import ANSWER_SECONDS
+
+
+def run(options: argparse.Namespace) -> int:
+    """End the finding on all nodes."""
+    config = common.configuration(options.config)
+    if not daemons.keep_records(config):
+        raise Failure("this does not apply here: only the driver dlm on a real kernel has these findings")
+    if os.geteuid() != 0:
+        raise Failure("only root can waive a finding")
+    report = daemons.report(config)
+    lockspace = _lockspace(config, report, options.volume)
+    if options.code == "volume_damaged":
+        reports = daemons.ask(config, lockspace).reports
+        replies = daemons.ask(config, lockspace, reports)
+        waived = [f"damage found by {each.node}: {each.evidence}" for each in reports]
+    else:
+        problems = _refused_writes(report, lockspace)
+        replies = daemons.ask(config, lockspace, waives_writes=bool(problems))
+        _await_end(config, lockspace)
+        waived = [problem.what for problem in problems]
+    lines = [f"waived: {each}" for each in waived] or [f"{options.volume} has no finding {options.code} on this node"]
+    common.print_result("\n".join(map(clean, (*lines, *daemons.unsaved(replies)))))
+    return 0
+
+
+def _refused_writes(report: Ocfs2Report, lockspace: str) -> list[KernelProblem]:
+    return [it for it in report.kernel_problems if it.kind == "writes_refused" and lockspace in it.lockspaces]
+
+
+def _await_end(config: Config, lockspace: str) -> None:
+    """That finding ends with each node's next look at its kernel."""
+    until = time.monotonic() + ANSWER_SECONDS
+    while nodes := [problem.node for problem in _refused_writes(daemons.report(config), lockspace)]:
+        if time.monotonic() >= until:
+            raise Failure(f"the finding stays on {listed(nodes)}: writes may still be refused; see dmesg there")
+        time.sleep(0.5)
+
+
+def _lockspace(config: Config, report: Ocfs2Report, typed: str) -> str:
+    """The volume need not be mounted, and its disk may be gone. Raises Failure if no single one is meant."""
+    named = {it.lockspace for it in report.damaged_volumes if typed in {it.lockspace, it.label}}
+    if len(named) > 1:
+        raise Failure(f'"{typed}" fits several volumes; give {listed(sorted(named), "or")}')
+    if named:
+        return named.pop()
+    with suppress(Failure):
+        return operands.volume(config, typed)
+    source = table.source_for(typed)
+    if table.device_of(source) is None:
+        raise Failure(f'"{typed}" is no device, and no mount point or name of a volume: see ocfs2_ctl status')
+    path = fstab.device_path(source)
+    return daemons.lockspace_of(read_gfs2_superblock(path) or read_superblock(path))

@@ -1,0 +1,75 @@
+"""Identifies this node's volumes. Every function here may block, so none runs on the event loop."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from libo2cb.kernel import block
+from libo2cb.kernel.disk_names import stable_path
+from libo2cb.kernel.labels import DISKS
+from libo2cb.kernel.superblock import SuperblockError, read_superblock
+from libo2cb.volumes import fstab, pending, table
+from libo2cb.volumes.damage import backing_of
+from libo2cb.volumes.lockless import GFS2
+from ocfs2_controld.core.filesystem import Local
+from ocfs2_controld.plugins.damage.signs import Sign
+from protocol.backing import Backing
+
+
+class Place(NamedTuple):
+    """A cluster volume on this node, with the fields of protocol.damage.Damage."""
+
+    lockspace: str
+    label: str
+    device: str = ""
+    backings: tuple[Backing, ...] = ()
+
+
+def places(sign: Sign, cluster: str, in_use: Mapping[str, Local]) -> list[Place]:
+    """The cluster volumes that a sign may mean. They need not be mounted: damage can make a mount fail."""
+    if sign.table:
+        its_cluster, _, name = sign.table.partition(":")
+        if its_cluster != cluster or block.attribute(GFS2 / sign.table, "lock_module/proto_name") == "lock_nolock":
+            return []
+        return [_place(name, name, _gfs2_device(GFS2 / sign.table) or table.device_of(f"LABEL={sign.table}"))]
+    mounted = {device: fs for fs, it in in_use.items() if it.mount_points and (device := block.in_sysfs(it.path))}
+    found = []
+    for device in [(block.BY_NAME / sign.device).resolve()] if sign.device else _ocfs2_devices():
+        if fs := mounted.get(device):
+            found.append(_place(fs, in_use[fs].label, device))
+            continue
+        with suppress(SuperblockError):
+            if not (volume := read_superblock(block.device_node(device.name))).local:
+                found.append(_place(volume.uuid, volume.label, device))
+    return found
+
+
+def use_of(lockspace: str, cluster: str) -> tuple[bool, bool, tuple[str, ...]]:
+    """The fields `mounted`, `trying` and `unknown_sources` of this node's Answer. No disk is read."""
+    lock_table = f"{cluster}:{lockspace}"
+    uuids = {block.in_sysfs(str(link)): link.name.replace("-", "").upper() for link in DISKS.glob("by-uuid/*")}
+    devices = {device for device, uuid in uuids.items() if uuid == lockspace}
+    devices = {*devices, block.in_sysfs(fstab.udev_link("LABEL", lock_table))} - {None}
+    sources = {mount.source: table.device_of(mount.source) for mount in pending.load()}
+    return (
+        (GFS2 / lock_table).exists() or not devices.isdisjoint(_ocfs2_devices()),
+        not devices.isdisjoint(sources.values()),
+        tuple(source for source, device in sources.items() if device is None or device not in uuids),
+    )
+
+
+def _place(lockspace: str, label: str, device: Path | None) -> Place:
+    if device is None:
+        return Place(lockspace, label)
+    return Place(lockspace, label, stable_path(block.title(device)), (backing_of(device),))
+
+
+def _gfs2_device(directory: Path) -> Path | None:
+    number = block.attribute(directory, "id")
+    return (block.BY_NUMBER / number).resolve() if number else None
+
+
+def _ocfs2_devices() -> Iterator[Path]:
+    """Unlike the mount table, sysfs also has those in other namespaces."""
+    return ((block.BY_NAME / each.parent.name).resolve() for each in Path("/sys/fs/ocfs2").glob("*/filecheck"))
