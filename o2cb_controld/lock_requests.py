@@ -200,6 +200,7 @@ def handle_lock(s: Step, asked: LockRequested) -> None:
     elif len(requests) >= MAX_REQUESTS <= sum(r.connection == peer for r in requests.values()):
         _drop_violator(s, peer, f"more than {MAX_REQUESTS} unanswered LOCKs")
     else:
+        DRIVERS[s.state.driver].lock_asked(s, asked.identity.number)
         r = Request(peer, asked.request, asked.identity, ring=asked.ring)
         s.state.requests = requests.put((peer, asked.request), r)
         s.state.peers |= {peer}

@@ -78,10 +78,12 @@ class EntryBoots:
     Attributes:
         made: nodes whose entry this run has created, or is creating, since the node last joined.
         forgets: unanswered FORGETs by connection, boot and lockspace; True if the entry has been removed since.
+        used: nodes whose lock has been asked for since the last time that no lock was held.
     """
 
     made: frozenset[int] = frozenset()
     forgets: FrozenMap[tuple[int, Life, str], bool] = EMPTY
+    used: frozenset[int] = frozenset()
 
     def to_forget(self) -> frozenset[int]:
         """Return the nodes whose entry must be removed before a lockspace may start."""

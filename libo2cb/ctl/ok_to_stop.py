@@ -3,23 +3,26 @@
 import argparse
 import asyncio
 import json
-import re
 from collections.abc import Collection, Iterator
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.ctl.operands import node_name
-from libo2cb.engine.advice import critical_nodes, device_without_vote
+from libo2cb.engine.advice import device_without_vote
 from libo2cb.engine.corosync.nodelist import TWO_NODE_LEFT
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean, listed, names
+from libo2cb.status.older_daemons import node_to_reboot
 from libo2cb.status.redundancy import NodeState, node_state
+from libo2cb.status.schema import FenceTest, Wait
 from libo2cb.tools import common
 from protocol.frozen import frozen
 from protocol.health import Kind
 
 YES, NO, UNKNOWN = 0, 2, 3
+_NO_UNMOUNT = frozenset({Kind.SLOT_LOST, Kind.LEFT_FROZEN})
+"""With these, not even the node that has the problem can leave the volume."""
 _OF_FENCING = frozenset({"fencing_not_ready", "self_fenced"})
 
 
@@ -82,15 +85,16 @@ def judge(facts: Facts, engine: EngineUp, members: Members, node: str | None) ->
         return Answer(name, NO, obstacles)
     if number not in members.members:
         return Answer(name, YES, ("it is not a member, and the others have quorum",))
-    broken = list(_broken_fencing(facts))
-    cured = [why for why, do in broken if _is_cured_by_reboot(do, name, is_local=number == engine.local)]
+    broken = list(_broken_fencing(facts, nodes.get(engine.local, "")))
+    cured = [why for why, _, to_reboot in broken if to_reboot == name]
     if broken and not cured:
-        return Answer(name, NO, tuple(f"fencing is broken: {why}" + f"; do: {do}" * bool(do) for why, do in broken))
-    others = [nodes[other] for other in nodes if other in members.members and other != number]
+        return Answer(name, NO, tuple(f"fencing is broken: {why}" + f"; do: {do}" * bool(do) for why, do, _ in broken))
+    lost = _lost_with(facts, members, number)
+    others = [nodes[other] for other in nodes if other in members.members and other not in {number, *lost}]
     alone = [facts.fs_name(g.fs) for g in facts.groups if [member.number for member in g.members] == [number]]
     notes: tuple[str, ...] = (f"only {name} uses {listed(alone)}",) if alone else ()
     notes += tuple(f"fencing is broken, and a reboot of {name} is the remedy: {why}" for why in cured)
-    return Answer(name, YES, (f"{listed(others)} would keep quorum",), notes)
+    return Answer(name, YES, (f"{listed(others)} would keep quorum",), (*notes, *lost.values()))
 
 
 def _quorum_obstacles(facts: Facts, engine: EngineUp, members: Members, number: int) -> Iterator[str]:
@@ -99,15 +103,16 @@ def _quorum_obstacles(facts: Facts, engine: EngineUp, members: Members, number: 
     also = f" (missing: {names(missing)})" if missing else ""
     device = facts.ocfs2.quorum_device if facts.ocfs2 else None
     unsupported: Collection[int] = (here - {number}).intersection(device.no_vote_for) if device else ()
-    configured = (node.number for node in engine.nodes)
+    lost = _lost_with(facts, members, number)
+    staying, counted = here - {number, *lost}, here if engine.votes.shrinking else {it.number for it in engine.nodes}
+    has_votes = engine.votes.has_quorum(staying, counted, with_device=not unsupported)
     if not members.quorate:
         yield f"there is no quorum here{also}"
     elif here == {number}:
         yield f"it is the only member{also}"
-    elif number in critical_nodes(
-        engine.votes, here, configured, two_node=engine.two_node, with_device=not unsupported
-    ):
+    elif number in here and not (staying and (engine.two_node or has_votes)):
         yield f"the others would lose quorum{also}"
+        yield from lost.values()
         if (left := ": ".join(TWO_NODE_LEFT)) in engine.notes:  # corosync-quorumtool would contradict this answer
             yield left
         if unsupported:
@@ -123,27 +128,30 @@ def _recovery_obstacles(facts: Facts, nodes: dict[int, str], number: int) -> Ite
         elif state is NodeState.NO_DAEMON and (other != number or _uses_volumes(facts, other)):
             yield f"ocfs2_controld does not run on {name}"
     problems = facts.ocfs2.kernel_problems if facts.ocfs2 else ()
-    held = {x.lockspaces[0]: x for x in problems if x.kind == Kind.SLOT_LOST}
+    held = {x.lockspaces[0]: x for x in problems if x.kind in _NO_UNMOUNT}
     yield from (f"{problem.what}: {problem.do}" for problem in held.values())
     if changing := [facts.fs_name(g.fs) for g in facts.groups if g.state != "running" and g.fs not in held]:
         yield f"a mount, unmount or recovery of {listed(changing)} is in progress"
-    yield from (x.what for x in problems if x.node != nodes[number] and x.kind != Kind.SLOT_LOST)
+    yield from (x.what for x in problems if x.node != nodes[number] and x.kind not in _NO_UNMOUNT)
     if facts.ocfs2 and any(not replay.done for replay in facts.ocfs2.journal_replays):
         yield "a journal is being replayed"
 
 
-def _broken_fencing(facts: Facts) -> Iterator[tuple[str, str]]:
-    """Cause and remedy. A shutdown that hangs ends in a fence, and a node that returns may be unable to mount."""
+def _broken_fencing(facts: Facts, local: str) -> Iterator[tuple[str, str, str]]:
+    """Cause, remedy, and the node whose reboot that is.
+
+    A shutdown that hangs ends in a fence, and a node that returns may be unable to mount.
+    """
     if report := facts.ocfs2:
-        waits = ((wait.why, wait.do) for wait in report.waits if wait.code in _OF_FENCING)
-        tests = ((test.text, test.do) for test in report.fencing.tests if not test.ok)
-        yield from dict.fromkeys((why, do or "") for why, do in (*waits, *tests))
+        found: list[tuple[str, Wait | FenceTest]] = [(it.why, it) for it in report.waits if it.code in _OF_FENCING]
+        found += ((test.text, test) for test in report.fencing.tests if not test.ok)
+        yield from dict.fromkeys((why, part.do or "", node_to_reboot(part, local)) for why, part in found)
 
 
-def _is_cured_by_reboot(do: str, name: str, *, is_local: bool) -> bool:
-    """Whether a remedy is to reboot this node. Each device words its own, in every release, and has no code for it."""
-    subjects = [re.escape(name), *(("it", "this node") if is_local else ())]
-    return re.search(rf"\breboot (of )?({'|'.join(subjects)})(?![\w-])", do) is not None
+def _lost_with(facts: Facts, members: Members, number: int) -> dict[int, str]:
+    """The other members whose corosync would exit when this one leaves, each with a sentence."""
+    failing = facts.ocfs2.failing_corosync if facts.ocfs2 and number in members.members else ()
+    return {it.number: f"corosync on {it.name} would exit too, as {it.why}" for it in failing if it.number != number}
 
 
 def _uses_volumes(facts: Facts, number: int) -> bool:

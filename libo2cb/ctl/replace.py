@@ -1,20 +1,33 @@
 """`ocfs2_ctl replace`, which usage/replace.py describes."""
 
 import argparse
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Final
 
-from libo2cb.choose import choose_setup
+from libo2cb.choose import choose_setup, in_sandbox
 from libo2cb.client.report import Unanswered, ask, server_uids
 from libo2cb.config import Config
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
+from libo2cb.programs import run_program
+from libo2cb.status.facts import NoAnswer
+from libo2cb.status.human import clean
+from libo2cb.status.schema import O2cbReport, Ocfs2Report
 from libo2cb.tools import common
 from libo2cb.tools.common import O2CB, OCFS2, Failure
 from libo2cb.tools.no_answer import explain
 from protocol import client
 
+SUCCESSOR_SECONDS: Final = 120.0
+READY_SECONDS: Final = 10.0
+"""How long successors that answer get to become ready. Other nodes can delay that, so it is no failure."""
+POLL_SECONDS: Final = 0.25
+
 
 def run(options: argparse.Namespace) -> int:
-    """Ask the daemons to exit."""
+    """Ask the daemons to exit, and wait for their successors."""
     return replace(common.configuration(options.config), options.daemon)
 
 
@@ -28,7 +41,8 @@ def replace(config: Config, named: str) -> int:
     daemons = needed if named == "both" else (named,)
     successor = choose_setup(config).successor
     sockets = {O2CB: config.sockets.ordering, OCFS2: config.sockets.clients}
-    failed = []
+    failed, awaited = [], {}
+    runs = {daemon: _supervised_run(config, daemon) for daemon in daemons}
     for daemon in daemons:
         try:
             answer = ask(daemon, sockets[daemon], server_uids(config), client.Replace())
@@ -38,8 +52,60 @@ def replace(config: Config, named: str) -> int:
             continue
         if answer.code:
             failed.append(f"{daemon} will not be replaced: {answer.text}")
+        elif runs[daemon]:
+            awaited[daemon] = runs[daemon]
+            common.print_result(f"{daemon} is exiting; mounts are kept. Waiting for its successor.")
         else:
             common.print_result(f"{daemon} is exiting; mounts are kept. {successor}")
+    failed += _await_successors(config, awaited)
     if failed:
         raise Failure("; ".join(failed))
     return 0
+
+
+def _report(config: Config, daemon: str) -> O2cbReport | Ocfs2Report | NoAnswer:
+    if daemon == O2CB:
+        return common.ask_for(O2cbReport, config, common.REPORT_TIMEOUT)
+    return common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
+
+
+def _supervised_run(config: Config, daemon: str) -> str:
+    """The id of a daemon's run, if systemd will start a successor at once; otherwise empty.
+
+    Without an engine o2cb_controld does not become ready, and systemd holds the other daemon back for it.
+    """
+    if in_sandbox(config) or isinstance(report := _report(config, daemon), NoAnswer) or not report.engine.up:
+        return ""
+    with suppress(OSError):
+        shown = run_program(("systemctl", "show", "--value", "--property=MainPID", daemon), SUCCESSOR_SECONDS)
+        return report.incarnation if shown.stdout.strip() == str(report.pid) else ""
+    return ""
+
+
+def _await_successors(config: Config, runs: Mapping[str, str]) -> Iterator[str]:
+    """Wait until another run of each daemon answers. Yields the cause for each that does not in time."""
+    incomplete_at = begun = time.monotonic()
+    while True:
+        reports, now = {daemon: _report(config, daemon) for daemon in runs}, time.monotonic()
+        new = {d: it for d, it in reports.items() if not isinstance(it, NoAnswer) and it.incarnation != runs[d]}
+        if len(new) < len(runs):
+            incomplete_at = now
+        elif all(map(_is_settled, new.values())) or now >= incomplete_at + READY_SECONDS:
+            break
+        if now >= begun + SUCCESSOR_SECONDS:
+            break
+        time.sleep(POLL_SECONDS)
+    for daemon, report in reports.items():
+        if daemon in new:
+            unready = "" if new[daemon].ready else f", and is not ready yet: {new[daemon].reason}"
+            common.print_result(clean(f"{daemon} answers again{unready}"))
+        else:
+            why = f"{report.why}; {report.do}" if isinstance(report, NoAnswer) else "the old one has not exited"
+            yield f"no new {daemon} answers after {SUCCESSOR_SECONDS:g} s (journalctl -u {daemon}): {why}"
+
+
+def _is_settled(report: O2cbReport | Ocfs2Report) -> bool:
+    """Whether status would no longer show the restart. Without quorum that is not awaited."""
+    if report.engine.ring is not None and not report.engine.quorate:
+        return True
+    return report.ready and (isinstance(report, O2cbReport) or (report.o2cb and report.barred is None))

@@ -12,6 +12,7 @@ from libo2cb.fence.devices import device_for
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.reason import remedy_code
 from libo2cb.status.schema import FenceTest, utc_text
 
 SOCKET: Final = "fence.sock"
@@ -74,8 +75,9 @@ def check_outlet(device: Device, nodes: Iterable[str]) -> None:
 
 def outcome(node: str, agent: str, text: str, do: str = "") -> FenceTest:
     """The result of one test, which has failed if there is something to do."""
+    remedy, at = remedy_code(do) if do else None, utc_text(time.time())
     if "controld.toml" in do:
         do += " (the daemons read it at start: ocfs2_ctl replace)"
     then = f"{do}; then: ocfs2_ctl fence test" if do else None
     caveat = isinstance(text, Caveat)
-    return FenceTest(node=node, agent=agent, ok=not do, text=text, caveat=caveat, do=then, at=utc_text(time.time()))
+    return FenceTest(node=node, agent=agent, ok=not do, text=text, caveat=caveat, do=then, remedy=remedy, at=at)

@@ -4,12 +4,14 @@ import argparse
 import fcntl
 import json
 import os
+import re
 import shlex
 import socket
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, TextIO
@@ -41,6 +43,8 @@ MAX_NODES: Final = 244
 
 
 Daemons = Sequence[tuple[str, Sequence[str]]]
+_SOCKETS: Final = {"o2cb_controld": "ordering.sock", "ocfs2_controld": "clients.sock"}
+_LOG_TAIL: Final = 1 << 16
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -277,6 +281,8 @@ def _kill(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 def _start(sandbox: Sandbox, options: argparse.Namespace) -> int:
     daemons = _daemons(sandbox, sandbox.existing(options.node).name, options)
+    if options.daemon is None:
+        _wait_for_exits(sandbox, options.node)
     again = [] if options.address else power.start_again(sandbox, options.node, daemons)
     if again:
         _print(f"{options.node} was already on; restarted: {', '.join(again)}")
@@ -287,15 +293,34 @@ def _start(sandbox: Sandbox, options: argparse.Namespace) -> int:
     return 0
 
 
+def _wait_for_exits(sandbox: Sandbox, name: str) -> None:
+    """Wait for the daemons that are exiting, as after `ocfs2_ctl replace`. They would pass for running ones."""
+    node, deadline = sandbox.node(name), time.monotonic() + 4 * TIMEOUT
+    for daemon, process in power.live_processes(node):
+        log = node.log / f"{daemon}.jsonl"
+        if daemon in _SOCKETS:
+            while process.alive() and _has_logged_exit(log):
+                if time.monotonic() > deadline:
+                    raise SandboxError(f"{daemon} on {name} is still exiting; see {log}")
+                time.sleep(POLL_SECONDS)
+
+
+def _has_logged_exit(log: Path) -> bool:
+    """Whether the last run in this log has announced its exit."""
+    with suppress(OSError), log.open("rb") as file:
+        file.seek(max(0, log.stat().st_size - _LOG_TAIL))
+        return re.findall(rb'"event": ?"(starting|exiting|replaced)"', file.read())[-1:] not in ([], [b"starting"])
+    return False
+
+
 def _wait_for_daemons(sandbox: Sandbox, names: Iterable[str], options: argparse.Namespace) -> None:
     """Wait until these nodes' daemons accept connections, so that a mount right after `up` works."""
     if options.daemon is not None:
         return
     deadline = time.monotonic() + 4 * TIMEOUT
-    sockets = {"o2cb_controld": "ordering.sock", "ocfs2_controld": "clients.sock"}
     for name in names:
         node = sandbox.node(name)
-        for daemon, path in ((d, node.root / "run" / s) for d, s in sockets.items()):
+        for daemon, path in ((d, node.root / "run" / s) for d, s in _SOCKETS.items()):
             while not _answers(path):
                 if daemon not in {program for program, _ in power.live_processes(node)}:
                     raise SandboxError(f"{daemon} on {name} has exited; see {node.log / daemon}.jsonl")

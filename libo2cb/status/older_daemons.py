@@ -3,6 +3,7 @@
 This is the only place where status interprets the text of a message. Those sentences can no longer change.
 """
 
+import re
 from errno import EBADMSG, EINVAL
 from typing import Final
 
@@ -14,8 +15,10 @@ from libo2cb.status.reason import (
     NODE_CHANGING,
     NODE_IN_USE,
     Reason,
+    RebootHere,
+    RebootTested,
 )
-from libo2cb.status.schema import KernelProblem, Lost, O2cbReport, Ocfs2Report, TreeNode, Wait
+from libo2cb.status.schema import FenceTest, KernelProblem, Lost, O2cbReport, Ocfs2Report, TreeNode, Wait
 
 UNKNOWN: Final = "unknown"
 NOT_READY: Final = "not_ready"
@@ -72,6 +75,16 @@ def problem_reason(problem: KernelProblem) -> Reason:
 def problem_summary(problem: KernelProblem) -> str:
     """The problem without the volumes' names, which come first and end with a colon."""
     return problem.summary or problem.what.split(": ", 1)[-1]
+
+
+def node_to_reboot(part: Wait | FenceTest, local: str) -> str:
+    """The node whose reboot is the remedy for a fault of fencing, or "". Remedies have codes from release 0.5 on."""
+    tested, do = part.node if isinstance(part, FenceTest) else "", part.do or ""
+    if part.remedy is not None:
+        return {RebootHere.code: local, RebootTested.code: tested}.get(part.remedy, "")
+    if do.startswith("update or reboot "):
+        return tested
+    return local if re.search(r"\breboot (of )?(it|this node)\b", do) else ""
 
 
 def is_unknown_request(errno: int, text: str) -> bool:

@@ -28,6 +28,25 @@ KERNEL_REFUSED: Final = "kernel_refused"
 STARTING: Final = "starting"
 
 
+class RebootHere(str):
+    """The text of a remedy that is to reboot this node. Reports carry its code, so the text can be reworded."""
+
+    __slots__ = ()
+    code = "reboot_here"
+
+
+class RebootTested(str):
+    """Likewise, to reboot the node whose fence device was tested."""
+
+    __slots__ = ()
+    code = "reboot_tested"
+
+
+def remedy_code(do: str) -> str:
+    """The code of a remedy."""
+    return do.code if isinstance(do, RebootHere | RebootTested) else "other"
+
+
 @frozen
 class Reason:
     """One cause of a wait or a problem.

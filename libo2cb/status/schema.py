@@ -128,6 +128,7 @@ class Wait(Part):
         needs_operator: whether it does not end by itself.
         summary: the headline in status, without the volume's name.
         volume: the name of a volume that waits to be mounted, and has no group here yet.
+        remedy: for a fault of fencing, the code of `do`, as in FenceTest.
     """
 
     what: Text
@@ -140,6 +141,7 @@ class Wait(Part):
     needs_operator: bool | None = None
     summary: Text | None = None
     volume: Text | None = None
+    remedy: Text | None = None
 
 
 class EngineState(Part):

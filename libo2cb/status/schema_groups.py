@@ -17,6 +17,7 @@ class FenceTest(Part):
         do: what to do about that.
         at: UTC timestamp.
         caveat: it is ok, but the text names a case in which a fence may need an operator.
+        remedy: the code of `do`: reboot_here, reboot_tested or other; None before release 0.5. More may be added.
     """
 
     node: Text
@@ -26,6 +27,7 @@ class FenceTest(Part):
     do: Text | None = None
     at: Text
     caveat: bool = False
+    remedy: Text | None = None
 
 
 class Fencing(Part):

@@ -48,6 +48,9 @@ class Driver:
     def engine_connected(self, s: Step) -> None:
         """The membership layer is back; joins in the meantime were missed."""
 
+    def lock_asked(self, s: Step, number: int) -> None:
+        """A lock request has arrived, and is not recorded yet."""
+
     def listing_links(self, s: Step, number: int) -> None:
         """The links to this node are about to be listed."""
 

@@ -5,6 +5,7 @@ recreated when the lockspace starts. So an entry that looks correct may have to 
 
     to forget   ocfs2_controld is about to start a lockspace without a failed boot, and has sent FORGET.
     to renew    this run has not created the entry since the node last joined: it may be that of a previous boot.
+                Or the kernel may no longer send through it (`lock_asked`).
 
 Either way it is removed like any entry: under its lock, with no links. If the node is a member, it is recreated.
 
@@ -76,6 +77,18 @@ class DlmDriver(Driver):
         """Any node may have rebooted meanwhile."""
         _mark_stale(s, _entry_boots(s.state).made)
 
+    def lock_asked(self, s: Step, number: int) -> None:
+        """For a node's first lockspace, renew the entries that its earlier lockspaces have used.
+
+        The end of the last lockspace cancels any connect that the kernel is repeating. It then never sends to that peer
+        again, until the entry is recreated. To do that at the unmount could cut the DLM's closing handshake short.
+        """
+        used = _entry_boots(s.state).used
+        if not s.state.requests and not s.state.granted:
+            _mark_stale(s, used)
+            used = frozenset()
+        s.state.entry_boots = replace(_entry_boots(s.state), used=(used | {number}) - {s.state.engine.local})
+
     def listing_links(self, s: Step, number: int) -> None:
         """Mark the lock requests received so far as covered by this listing."""
         for r in s.state.requests.values():
@@ -95,7 +108,8 @@ class DlmDriver(Driver):
         """The removal satisfies every FORGET of this node that has been requested so far."""
         boots = _entry_boots(s.state)
         gone = {key: True for key in boots.forgets if key[1].node == number}
-        s.state.entry_boots = EntryBoots(boots.made - {number}, boots.forgets.merge(gone) if gone else boots.forgets)
+        forgets = boots.forgets.merge(gone) if gone else boots.forgets
+        s.state.entry_boots = replace(boots, made=boots.made - {number}, forgets=forgets)
 
     def connection_closed(self, s: Step, connection: int) -> None:
         """Drop the connection's FORGETs."""

@@ -8,6 +8,9 @@ from ocfs2_controld.core.state import State
 from protocol.group import Phase
 from protocol.identity import Life
 
+EVICT_SECONDS = 2.0
+"""How long a node that must leave may take to do so."""
+
 
 def excused_by(state: State) -> list[int]:
     """Return the cleanly stopped nodes, if only their votes are missing for quorum; otherwise an empty list.
@@ -42,6 +45,15 @@ def rests_on_device(engine: Engine) -> bool:
     """Whether the members have a majority only with the quorum device's vote. No event says who has that vote."""
     votes = engine.votes
     return bool(votes.device) and not votes.shrinking and not is_majority(engine, engine.members, with_device=False)
+
+
+def eviction_time(state: State, now: float) -> float:
+    """When to evict a node that has to leave now.
+
+    It has probably reset or lost power, and corosync must notice that first. A request names only a node id, and waits
+    in corosync while the token is lost, so it would end corosync of that node's next boot. O2CB drops such a request.
+    """
+    return now + EVICT_SECONDS + (0.0 if state.settings.setup.kind.classic_volumes else state.engine.detection)
 
 
 def due_evictions(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:

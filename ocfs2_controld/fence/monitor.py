@@ -62,6 +62,10 @@ class FenceMonitor(Plugin):
 
         The devices of a node that joins are tested again, because only now can we check that they report it as on.
         """
+        if self._state is not None and len(state.fencing.unready) < len(self._state.fencing.unready):
+            # A disk that was late at boot has appeared. Its failed test would be shown for up to an hour.
+            self._due |= dict.fromkeys(self._due.keys() & self._pauses.keys(), 0.0)
+            self._wakeup.set()
         self._state = state
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
         targets = calls.known_targets(state)

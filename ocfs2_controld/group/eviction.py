@@ -8,7 +8,7 @@ from ocfs2_controld.core.events import BadMessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
-from ocfs2_controld.group.views import EVICT_SECONDS, begin_exchange
+from ocfs2_controld.group.views import begin_exchange
 from protocol.frozen import replace
 from protocol.group import Expel, ViewMember
 
@@ -33,7 +33,7 @@ def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:
         return
     stop_groups_of(s, message.member.node, f"{s.state.engine.name(message.member.node)} was expelled: {message.cause}")
     s.state.evictions = s.state.evictions.put(
-        message.member.node, Eviction(s.now + EVICT_SECONDS, message.cause, daemon=True)
+        message.member.node, Eviction(votes.eviction_time(s.state, s.now), message.cause, daemon=True)
     )
     channel = s.state.channel
     ignoring = channel.ignoring if _established(s.state, sender) else channel.ignoring | {message.member}
@@ -52,13 +52,14 @@ def settle_evictions(s: Step) -> None:
 
     A's daemon hangs. It is expelled, and B and C continue, but each new CPG member would have to wait for A's Statement
     again. And if A keeps running after others have recovered it, it must get no more cluster messages. A node whose
-    vote is needed stays regardless (core/votes.py).
+    vote is needed stays (core/votes.py), unless this node has fenced it.
     """
     state = s.state
-    if not state.evictions or not state.is_leader:
+    if not state.evictions or not state.has_quorum:
         return
-    go, _ = votes.due_evictions(state, s.now)
-    for node in go:
+    go, needed = votes.due_evictions(state, s.now)
+    own = (node for node in (*go, *needed) if state.evictions[node].fenced_here)
+    for node in sorted({*own, *(go if state.is_leader else ())}):
         eviction = state.evictions[node]
         state.evictions = state.evictions.put(node, replace(eviction, due=s.now + state.settings.grace_seconds))
         s.do(

@@ -153,6 +153,9 @@ def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
 def _cancel(s: Step, locks: Locks, request: int) -> Locks:
     identity = locks.pending[request]
     s.do(SendOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
+    if s.state.driver.rules.locks_per_boot:
+        # The grant may be on its way. o2cb_controld must not count it as held, or it misses the next first lockspace.
+        s.do(SendOrdering(Unlocked(identity.number)))
     return _answered(locks, request, identity)
 
 

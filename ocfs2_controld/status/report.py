@@ -3,7 +3,7 @@
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import critical_nodes
 from libo2cb.fence.methods import METHODS
-from libo2cb.status.reason import GROUP_CHANGING, STARTING, waiting
+from libo2cb.status.reason import GROUP_CHANGING, STARTING, remedy_code, waiting
 from libo2cb.status.schema import (
     Admission,
     EngineState,
@@ -127,6 +127,7 @@ def _waits(state: State, now: float) -> tuple[Wait, ...]:
             code=w.reason.code,
             why=w.why or "no reason known",
             do=w.do or None,
+            remedy=remedy_code(w.do) if w.do else None,
             needs_operator=w.reason.needs_operator,
             summary=w.summary or f"{w.what} waits",
             volume=w.volume or None,

@@ -633,15 +633,15 @@ MUTATIONS: tuple[Mutation, ...] = (
         "the-engine-evicts-nobody",
         "rule expel",
         EVICTION,
-        "    for node in go:\n",
+        "    for node in sorted({*own, *(go if state.is_leader else ())}):\n",
         "    for node in ():\n",
     ),
     _m(
         "every-node-evicts",
         "rule expel",
         EVICTION,
-        "    if not state.evictions or not state.is_leader:\n        return\n    go,",
-        "    go,",
+        "go if state.is_leader else ()",
+        "go",
     ),
     _m(
         "the-engine-takes-the-quorum-away",

@@ -20,6 +20,8 @@ NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
+    Mutation("keep-a-cancelled-connect", "invariant 20", LIVES, "            _mark_stale(s, used)\n", ""),
+    Mutation("count-a-cancelled-grant", "invariant 20", LOCKS, "s.do(SendOrdering(Unlocked(identity.number)))", "pass"),
     Mutation("join-with-a-copy", "rule copies", COPIES, "if found := difference(", "if found := None and difference("),
     Mutation("members-send-no-disks", "rule copies", COPIES, "joiner, reading.backings)", "joiner)"),
     Mutation("disks-are-read-once", "rule copies", COPIES, "if len(needed) != len(readings):", "if False:"),

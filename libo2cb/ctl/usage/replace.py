@@ -3,8 +3,12 @@
 This is how a change of controld.toml takes effect. If the daemons could not
 start with that file, it refuses, and the old ones keep running.
 
-Under systemd the new daemons start by themselves. Otherwise start them at once:
-the volumes are frozen meanwhile, and after timeouts.grace the node is fenced.
+Under systemd the new daemons start by themselves. This waits up to 120 s until
+they answer, and fails with the cause if they do not. It never waits for quorum,
+and does not wait at all while corosync is down.
+
+Without systemd, start them at once: the volumes are frozen meanwhile, and after
+timeouts.grace the node is fenced.
 """
 
 import argparse

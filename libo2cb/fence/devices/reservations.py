@@ -13,6 +13,7 @@ from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
 from libo2cb.fence.scsi.tools import Outcome, tool_of
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.reason import RebootHere, RebootTested
 
 
 class ReservationDevice(Device):
@@ -119,7 +120,8 @@ class ReservationDevice(Device):
         # A daemon of 0.1 would not notice.
         if missing and runs and target and target.mounted and not target.announced:
             raise DeviceError(
-                f"{node} is running, but its key {key:#x} is not on {missing[0]}", f"update or reboot {node}"
+                f"{node} is running, but its key {key:#x} is not on {missing[0]}",
+                RebootTested(f"update or reboot {node}"),
             )
         state = f"off, and registers key {key:#x} before it mounts" if missing else f"on, with key {key:#x}"
         text = f"{name} answers: {node} is {state}"
@@ -157,7 +159,7 @@ class ReservationDevice(Device):
         own = known.own if known and known.own.disks else rules.Registration(self._derived_key())
         readings = self._read()
         if rules.observe(own, readings).fenced:
-            raise DeviceError("this node has been fenced", "reboot it")
+            raise DeviceError("this node has been fenced", RebootHere("reboot it"))
         for each in readings:
             if each.host_key not in {None, own.key}:  # only the daemon knows whether that is another node's
                 why = f"this node's NVMe host id has the key {each.host_key:#x} on {each.disk}"

@@ -24,6 +24,7 @@ from libo2cb.fence.devices.power import PowerDevice
 from libo2cb.fence.evidence import Trust
 from libo2cb.fence.proof import STOPS, FenceEffect, Proof
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.reason import RebootHere
 
 _SET_UP: Final = "systemctl start sbd; if that does not help: ocfs2_ctl fence setup sbd DEVICE"
 _FENCED: Final = frozenset({"off", "reset", "crashdump"})
@@ -189,7 +190,7 @@ class SbdDevice(PowerDevice):
         for watcher in ours:
             if (watcher, name) not in _verified:
                 if (owner := self._sbd.slots(watcher.disk).get(watcher.slot, "")).casefold() != name.casefold():
-                    do = f'set SBD_OPTS="-n {name}" in /etc/default/sbd, and reboot this node'
+                    do = RebootHere(f'set SBD_OPTS="-n {name}" in /etc/default/sbd, and reboot this node')
                     raise DeviceError(f"sbd reads the slot of {owner}, not of {name}, {unfenceable}", do)
                 _verified.add((watcher, name))
 

@@ -10,10 +10,11 @@ from typing import Final
 from libo2cb.fence.scsi import nvme
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, Blocked
 from libo2cb.kernel import block
+from libo2cb.status.reason import RebootHere
 
 SESSIONS: Final = Path("/sys/class/iscsi_session")
 _ISCSI, _NVME = "iSCSI initiator name", "NVMe host id"
-_NEW_INITIATOR: Final = (
+_NEW_INITIATOR: Final = RebootHere(
     "write InitiatorName=$(iscsi-iname) to /etc/iscsi/initiatorname.iscsi, give that name access on the storage,"
     " and reboot this node"
 )

@@ -26,11 +26,14 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
+from libo2cb.status.reason import RebootHere
 from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
 STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/upgrading.md describes under "Migrating keys"'
-NEW_HOST_ID: Final = "write a new UUID to /etc/nvme/hostid and a new name to /etc/nvme/hostnqn, and reboot this node"
+NEW_HOST_ID: Final = RebootHere(
+    "write a new UUID to /etc/nvme/hostid and a new name to /etc/nvme/hostnqn, and reboot this node"
+)
 
 
 @frozen
@@ -292,7 +295,7 @@ def _register_anew(
         # Another node should fence if there is one. Otherwise a further level may still work.
         alone = not any(node.member for node in cluster.nodes if node.number != cluster.local)
         why = f"{refused[0].disk} lists this node's key, but for an earlier connection, so writes to it can fail"
-        return Blocked(why, "reboot this node, or unmount its volumes", may_fence=alone)
+        return Blocked(why, RebootHere("reboot this node, or unmount its volumes"), may_fence=alone)
     refusal = _unsafe(own, (), cluster) or (None if operator else _needs_operator(own, readings, cluster))
     return refusal or Register(tuple(each.disk for each in refused))
 
@@ -329,13 +332,13 @@ def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> 
     for each in missing:
         if cluster.mounted and each.reserved and each.disk in own.blank:
             why = f"{each.disk} lists this node's key again, but has not accepted it for this connection"
-            return Blocked(why, "if that lasts, reboot this node, or unmount its volumes")
+            return Blocked(why, RebootHere("if that lasts, reboot this node, or unmount its volumes"))
         if cluster.mounted and each.reserved and each.disk in own.lost:
             return Fenced(f"another node has reserved {each.disk} without this node's key {own.key:#x}")
         # We may have been fenced before we kept a record, and our cache would overwrite what was recovered since.
         if cluster.mounted and each.reserved:
             why = f"{each.disk} is reserved, and this node has a mount but no key there"
-            return Blocked(why, "reboot it, or unmount its volumes")
+            return Blocked(why, RebootHere("reboot it, or unmount its volumes"))
     if not cluster.quorate:
         return Blocked("this node registers with the shared disks once it has quorum")
     # A fences B and recovers it, and the target restarts before B has noticed. The disk no longer shows the fence.

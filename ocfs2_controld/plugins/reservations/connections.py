@@ -15,6 +15,7 @@ from libo2cb.fence.scsi.disk import Connection, Disk
 from libo2cb.fence.scsi.rules import UNFENCE, Reading, Registration
 from libo2cb.fence.scsi.sg import SAVE_KEYS
 from libo2cb.kernel import block
+from libo2cb.status.reason import RebootHere
 from libo2cb.threads import in_thread
 from protocol.frozen import replace
 
@@ -99,4 +100,7 @@ class Connections:
             # Hyper-V's driver reports a reservation conflict as an error of the transport.
             elif test.failures >= MAX_FAILURES:
                 why = f"the test of this node's connection to {path} keeps failing, so its key may not be valid there"
-                yield f"{why}: {test.failure}", "see the storage's log; a reboot of this node registers it anew"
+                yield (
+                    f"{why}: {test.failure}",
+                    RebootHere("see the storage's log; a reboot of this node registers it anew"),
+                )

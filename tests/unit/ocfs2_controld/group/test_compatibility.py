@@ -90,6 +90,7 @@ def test_the_others_complete_a_change_without_the_older_daemon_and_evict_its_nod
     nodes = (N1, LARGE)
     state, both = state_of(LARGE, *nodes), view_of(*nodes)
     state.channel = replace(state.channel, ring=both.ring, members=both.members)
+    state.engine = replace(state.engine, detection=22.0)
     step = Step(state, 0.0)
     views.handle_statement(step, both.members[0], statement(N1, nodes, older=True, table=GroupTable()))
     views.handle_statement(step, both.members[1], statement(LARGE, nodes))
@@ -99,4 +100,5 @@ def test_the_others_complete_a_change_without_the_older_daemon_and_evict_its_nod
     views.handle_statement(step, both.members[1], second)
     assert step.state.complete
     assert list(step.state.evictions) == [1]
+    assert step.state.evictions[1].due > state.engine.detection, "the request could reach its next boot"
     assert [life.node for life in step.state.table.unseen] == [1], "a first mount fences it"
