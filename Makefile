@@ -1,5 +1,5 @@
 # make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scenario)
-# make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
+# make demo-kernel  the race on a real kernel, in QEMU (LINKS=1: OCFS2 on heartbeat symlinks): needs root and Debian
 # make quick   about a minute, for use between edits: lint, types, the promises, transcripts and fast unit tests
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
 # make test    every part once, in about 10 minutes; as root on Debian it installs what it needs, and asks first
@@ -59,7 +59,7 @@ demo: $(STAMP)
 	@$(BIN)/python -m tests.demo $(if $(ALL),--all)
 
 demo-kernel: system kernel
-	@$(BIN)/python -m tests.real.vm demo
+	@$(BIN)/python -m tests.real.vm demo $(if $(LINKS),links)
 
 # The guests' kernel, module for tests and small Debian, in a cache outside the checkout; nothing of it is installed.
 kernel: $(STAMP) system

@@ -162,10 +162,11 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
         if home
         else partial(kernel_mount, device, directory, with_stack(how, volume))
     )
-    if not volume.local and (dlm or home is None):
-        mount_dlm.set_label(config, device, volume)  # a kernel boots with the stack o2cb
     if dlm:
+        mount_dlm.set_label(config, device, volume)
         attach = partial(mount_dlm.attach, config, device, volume, attach)
+    elif home is None and not volume.local:
+        attach = partial(_on_its_stack, config, device, volume, attach)
     if volume.local:
         attach()
     else:
@@ -178,6 +179,12 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
 def with_stack(how: MountOptions, volume: Superblock) -> MountOptions:
     """Add the option that makes the kernel verify the volume's cluster stack, as Debian's helper does."""
     return MountOptions(how.flags, (*how.data, "heartbeat=none" if volume.local else f"cluster_stack={volume.stack}"))
+
+
+def _on_its_stack(config: Config, device: str, volume: Superblock, mount: Callable[[], None]) -> None:
+    """A kernel boots with the stack o2cb, and with the links driver no daemon selects another."""
+    mount_dlm.set_label(config, device, volume)
+    mount()
 
 
 def _refuse_nocluster(how: MountOptions, device: str) -> None:

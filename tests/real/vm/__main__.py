@@ -3,6 +3,7 @@
 python -m tests.real.vm run 'uname -a'      a command
 python -m tests.real.vm scenario 0 [ocfs2]  a scenario of the race on a real kernel, in which this daemon is killed
 python -m tests.real.vm demo                two guests: the race on the stock kernel, without and with our daemons
+python -m tests.real.vm demo links          two guests: a node failure under OCFS2 on heartbeat symlinks
 python -m tests.real.vm fetch               no guest: only fill the cache
 """
 
@@ -12,7 +13,7 @@ import sys
 
 from libo2cb.status.screens import wants_colour
 from tests.demo.layout import Printer
-from tests.real.vm import demo
+from tests.real.vm import demo, over_links
 from tests.real.vm.lab import debian, kernel, module, uml
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.pool import Regions, VmLab
@@ -32,7 +33,8 @@ def main() -> int:
     options = parser.parse_args()
     try:
         if options.do == "demo":
-            demo.show(Printer(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
+            scene = over_links if options.words == ["links"] else demo
+            scene.show(Printer(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
             return 0
         with VmLab.up("uml" if options.uml else "qemu", options.uml or options.kernel) as lab:
             return _do(lab, options.do, options.words)

@@ -41,6 +41,9 @@ def pytest_runtest_call() -> Generator[None]:
         pytest.skip(str(why))
 
 
+pytest_runtest_setup = pytest_runtest_call  # the same for guests that a fixture boots
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the time and memory of each scenario."""
     if _COSTS:

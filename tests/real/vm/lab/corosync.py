@@ -14,7 +14,9 @@ gone.
 """
 
 import json
+import re
 import shlex
+import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -79,7 +81,24 @@ def controld(driver: Driver) -> str:
     text = f'[cluster]\nname = "{NAME}"\n[engine]\nkind = "corosync"\n[kernel]\ndriver = "{driver.name}"\n'
     fencing = '[fencing]\nkind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 240.0\n'
     log = '[log]\nformat = "json"\n'
-    return text + (fencing if driver is LINKS else "") + log
+    return text + (fencing if OCFS2 in driver.daemons else "") + log
+
+
+@dataclass(frozen=True, slots=True)
+class SharedDisk:
+    """A disk of all guests.
+
+    Attributes:
+        image: its file on the host.
+        device: in a guest.
+        point: where it is mounted there.
+        uuid: of its volume, and the name of its lockspace.
+    """
+
+    image: Path
+    device: str
+    point: str
+    uuid: str
 
 
 class Cluster:
@@ -91,6 +110,8 @@ class Cluster:
         members: corosync's nodelist, by number; a node may be in it that is no guest yet.
         guests: those that are on.
         fenced: the fence device's actions, each as a node and a reply.
+        fences: set while the fence device works; otherwise requests to it wait.
+        disks: those with a shared volume.
     """
 
     def __init__(self, lab: VmLab, driver: Driver, scenarios: ExitStack, title: str) -> None:
@@ -99,6 +120,9 @@ class Cluster:
         self.members: dict[int, Member] = {}
         self.guests: dict[int, Guest] = {}
         self.fenced: list[tuple[int, str]] = []
+        self.fences = threading.Event()
+        self.fences.set()
+        self.disks: list[SharedDisk] = []
         self._lives: dict[int, str] = {}
         self._reloaded: set[int] = set()
         self._scenarios = scenarios
@@ -146,6 +170,11 @@ class Cluster:
     def member(number: int) -> Member:
         """As it is configured at first."""
         return Member(number, f"n{number}", (VmLab.address(number),))
+
+    @property
+    def on(self) -> list[int]:
+        """The nodes that have power."""
+        return sorted(number for number, guest in self.guests.items() if guest.machine.lives())
 
     # Power.
 
@@ -311,6 +340,23 @@ class Cluster:
         """Run a command on a node."""
         return self.guests[number].run(command, seconds=seconds)
 
+    def begin(self, number: int, command: str, name: str) -> Path:
+        """Start a program in the background, and return the host's file with its output."""
+        self.run(number, f"setsid {command} >>/out/{name}.output 2>&1 </dev/null &").check()
+        return self.guests[number].out / f"{name}.output"
+
+    def fsck(self, volume: int = 0) -> None:
+        """Fail unless `fsck.ocfs2 -fn` finds nothing on a volume that nobody has mounted."""
+        command = ("fsck.ocfs2", "-fn", self.disks[volume].image)
+        done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        # It exits with 0 even after it has offered a repair.
+        clean = (
+            done.returncode == 0
+            and "All passes succeeded" in done.stdout
+            and not re.search(r"\[[A-Z_]+\]|Skipping journal replay", done.stdout)
+        )
+        assert clean, f"fsck.ocfs2: {done.returncode}\n{done.stdout[:3000]}{done.stderr[:1000]}"
+
     def print_logs(self) -> None:
         """Print the ends of the logs."""
         for number, guest in self.guests.items():
@@ -330,6 +376,8 @@ class Cluster:
                         self._fence(ask)
 
     def _fence(self, ask: Path) -> None:
+        if not self.fences.is_set():
+            return
         number, life = int(ask.name.partition(".")[0].removeprefix("n")), ask.read_text()
         output = self._off(number, life)
         ask.unlink()

@@ -13,6 +13,7 @@ from typing import Final
 
 from libo2cb.client.join import begin_group_join, group_leave
 from libo2cb.config import DEFAULT_PATH, load
+from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.mount import kernel_mount
 from libo2cb.tools.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
@@ -76,6 +77,15 @@ def join(uuid: str, image: str, point: str, seconds: float) -> None:
     socket = config.sockets.clients
     with begin_group_join(uuid, name, device, MOUNT_SERVICE, socket_name=socket, timeout=seconds) as join:
         kernel_mount(device, point, MountOptions(0, ("heartbeat=none",)))
+        join.complete(0)
+
+
+def mount_over_links(device: str, point: str) -> None:
+    """Mount a shared volume of the stack o2cb by MOUNT, mount(2) and MRESULT, without starting a disk heartbeat."""
+    volume = read_superblock(device)
+    Path(point).mkdir(parents=True, exist_ok=True)
+    with begin_group_join(volume.uuid, volume.cluster, device, MOUNT_SERVICE) as join:
+        kernel_mount(device, point, MountOptions(0, ("heartbeat=local",)))
         join.complete(0)
 
 

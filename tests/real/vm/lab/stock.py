@@ -21,7 +21,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -33,7 +32,7 @@ from uuid import uuid4
 from tests.real.corosync.cluster import Member, Settings, Transport, configuration
 from tests.real.vm.lab import cache, warm
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
+from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver, SharedDisk
 from tests.real.vm.lab.guest import Done, Guest, GuestDied, KernelComplained, complaints
 from tests.real.vm.lab.machine import Hardware, Kind
 from tests.real.vm.lab.pool import Regions, VmLab
@@ -112,23 +111,6 @@ class Rig:
         return Member(self.first_id + number - 1, f"n{number}", addresses, dlm_address)
 
 
-@dataclass(frozen=True, slots=True)
-class SharedDisk:
-    """A disk of all guests.
-
-    Attributes:
-        image: its file on the host.
-        device: in a guest.
-        point: where it is mounted there.
-        uuid: of its volume, and the name of its lockspace.
-    """
-
-    image: Path
-    device: str
-    point: str
-    uuid: str
-
-
 class StockCluster(Cluster):
     """The cluster. Made by `stock`.
 
@@ -136,7 +118,6 @@ class StockCluster(Cluster):
         rig: its configuration. A change applies to what is started after it.
         disks: the volumes, then the blank disks.
         lives: all guests so far, including dead ones.
-        fences: set while the fence device works; otherwise requests to it wait.
     """
 
     def __init__(self, lab: VmLab, rig: Rig) -> None:
@@ -144,8 +125,6 @@ class StockCluster(Cluster):
         self.rig = rig
         self.lives: list[Guest] = []
         self._saved: Path | None = None
-        self.fences = threading.Event()
-        self.fences.set()
         self.members = {number: rig.member(number) for number in range(1, rig.nodes + 1)}
         self.disks = [
             SharedDisk(lab.home / f"disk{it}", f"/dev/vd{chr(ord('a') + it)}", f"/mnt/{it}", uuid4().hex.upper())
@@ -157,11 +136,6 @@ class StockCluster(Cluster):
         for volume in range(rig.volumes):
             self.format(volume, rig.label, rig.slots)
         self._device.start()
-
-    @property
-    def on(self) -> list[int]:
-        """The nodes that have power."""
-        return sorted(number for number, guest in self.guests.items() if guest.machine.lives())
 
     # Power.
 
@@ -278,11 +252,6 @@ class StockCluster(Cluster):
     def _put(self, number: int, path: str, text: str) -> None:
         self.run(number, f"printf %s {shlex.quote(text)} >{path}").check()
 
-    def begin(self, number: int, command: str, name: str) -> Path:
-        """Start a program in the background, and return the host's file with its output."""
-        self.run(number, f"setsid {command} >>/out/{name}.output 2>&1 </dev/null &").check()
-        return self.guests[number].out / f"{name}.output"
-
     # Daemons.
 
     def _start(self, number: int) -> None:
@@ -396,18 +365,6 @@ class StockCluster(Cluster):
         """Unmount whatever is mounted."""
         self.each(lambda number: self.run(number, "umount -a -t ocfs2").check(), self.on)
 
-    def fsck(self, volume: int = 0) -> None:
-        """Fail unless `fsck.ocfs2 -fn` finds nothing on a volume that nobody has mounted."""
-        command = ("fsck.ocfs2", "-fn", self.disks[volume].image)
-        done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-        # It exits with 0 even after it has offered a repair.
-        clean = (
-            done.returncode == 0
-            and "All passes succeeded" in done.stdout
-            and not re.search(r"\[[A-Z_]+\]|Skipping journal replay", done.stdout)
-        )
-        assert clean, f"fsck.ocfs2: {done.returncode}\n{done.stdout[:3000]}{done.stderr[:1000]}"
-
     def replays(self, number: int) -> int:
         """How many journals of this node the kernels have replayed so far."""
         for each in self.on:
@@ -440,7 +397,7 @@ class StockCluster(Cluster):
 
     def _fence(self, ask: Path) -> None:
         # If two nodes fence each other, the request of the one that is already off is ignored.
-        if self.fences.is_set() and any(ask.is_relative_to(self.guests[number].out) for number in self.on):
+        if any(ask.is_relative_to(self.guests[number].out) for number in self.on):
             super()._fence(ask)
 
     # Teardown.

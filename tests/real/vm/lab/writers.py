@@ -4,7 +4,7 @@ import shlex
 from pathlib import Path
 
 from tests.real.vm.lab import cache
-from tests.real.vm.lab.stock import StockCluster
+from tests.real.vm.lab.corosync import Cluster
 
 
 class Writers:
@@ -16,7 +16,7 @@ class Writers:
         rest: milliseconds between two files of a writer.
     """
 
-    def __init__(self, cluster: StockCluster, volume: int = 0, rest: int = 150) -> None:
+    def __init__(self, cluster: Cluster, volume: int = 0, rest: int = 150) -> None:
         self._cluster = cluster
         self._volume = volume
         self._rest = rest
