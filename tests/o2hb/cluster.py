@@ -263,12 +263,12 @@ class HeartbeatCluster:
         self.nodes[number].troubled = True
         self.region.beating[number].delay = lands, completes
 
-    def stop_heartbeat(self, number, *, force=False):
+    def stop_heartbeat(self, number, *, force=False, written=True):
         """Unmount the control volume; return whether the heartbeat stopped. With `force`, root removes the pin."""
         if self.nodes[number].pinned and not force:
             return False
         self.nodes[number].troubled = True
-        self.region.stop(number)
+        self.region.stop(number, written=written)
         return True
 
     def send(self, number):

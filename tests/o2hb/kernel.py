@@ -49,10 +49,11 @@ class Region:
     def start(self, node):
         self.beating[node] = Heartbeat(next(self._generations), self.now)
 
-    def stop(self, node):
-        """A clean stop, which cancels the timer."""
+    def stop(self, node, *, written=True):
+        """A clean stop. It cancels the timer first, and does not repeat its last write if that fails."""
         del self.beating[node]
-        self.slots[node] = Slot(self.now, 0, DEAD)
+        if written:
+            self.slots[node] = Slot(self.now, 0, DEAD)
 
     def tick(self):
         """Advance by one second; return the nodes that reset themselves."""

@@ -113,7 +113,28 @@ def heartbeat_is_stopped_by_force():
     cluster.stop_heartbeat(2, force=True)
     cluster.wait(4 * DEAD)
     assert cluster.roster.members == (1,)
-    return 1
+    return 1 + heartbeat_restarts_without_a_reboot()
+
+
+def heartbeat_restarts_without_a_reboot():
+    """Rule 5: the heartbeat disk of n2 stalls, and root restarts its heartbeat before the timer has reset it."""
+    variants = list(product(range(0, WRITE_TIMEOUT - 2, 2), (0, 4, DEAD), (False, True)))
+    for stall, pause, stop_is_written in variants:
+        cluster = HeartbeatCluster.running(2)
+        restart_heartbeat(cluster, stall, pause, stop_is_written=stop_is_written)
+        cluster.wait(3 * DEAD)
+        assert cluster.nodes[2].lockspace
+    return len(variants)
+
+
+def restart_heartbeat(cluster, stall, pause, *, stop_is_written):
+    """Stall the heartbeat of n2 for some seconds, stop it, and start it again after a pause. It keeps its lockspace."""
+    cluster.kill(2)
+    cluster.delay(2, inf, inf)
+    cluster.wait(stall)
+    cluster.stop_heartbeat(2, force=True, written=stop_is_written)
+    cluster.wait(pause)
+    cluster.region.start(2)
 
 
 def lonely_node_hangs():

@@ -8,8 +8,9 @@ import pytest
 from libo2cb.engine.o2cb import log, roster, witness
 from libo2cb.engine.o2cb.follower import Follower
 from tests.o2hb import simulation
-from tests.o2hb.cluster import InvariantViolation
-from tests.o2hb.search import SCENARIOS, writes_are_delayed
+from tests.o2hb.cluster import HeartbeatCluster, InvariantViolation
+from tests.o2hb.kernel import DEAD
+from tests.o2hb.search import SCENARIOS, restart_heartbeat, writes_are_delayed
 
 REMOVALS = {
     "1: no sync": (log.Log.append, "self._directory.sync()", "pass"),
@@ -26,6 +27,11 @@ REMOVALS = {
     "4: no pin": (Follower._intent, "self.machine.pin()", "pass"),
     "4: leaving under a lockspace": (Follower._intent, "self.machine.dlm_in_use()", "False"),
     "5: dead in o2hb is fenced": (roster._judged, " and is_reset(facts.witnesses, number, entry.armed)", ""),
+    "5: a new heartbeat proves a reboot": (
+        roster._judged,
+        "return entry._replace(member=False) if",
+        "return entry._replace(member=False, armed=entry.armed * (number not in facts.live)) if",
+    ),
     "6: anybody proves silence": (witness.why_unprovable, "beat.count < MIN_BEATS", "False"),
     "7: one dead time": (witness._is_silent, "2 * beat", "beat"),
     "7: our own stall is ignored": (witness._is_silent, "max(beat.latest, witness.steady_since)", "beat.latest"),
@@ -56,6 +62,27 @@ def test_scenario_fails_without_its_rule(monkeypatch, name):
     remove(monkeypatch, name)
     with pytest.raises(InvariantViolation):
         SCENARIOS[int(name[0])]()
+
+
+def test_a_quick_reboot_looks_like_a_restarted_heartbeat_and_so_asks_for_the_operator():
+    rebooted, running = HeartbeatCluster.running(2), HeartbeatCluster.running(2)
+    rebooted.power_off(2)
+    rebooted.wait(DEAD + 8)
+    rebooted.boot(2)
+    restart_heartbeat(running, 8, DEAD, stop_is_written=False)
+    for _ in range(4 * DEAD):
+        rebooted.wait(1)
+        running.wait(1)
+        assert rebooted.nodes[1].process.witness == running.nodes[1].process.witness
+    assert running.nodes[2].lockspace
+
+    def why():
+        return roster.why_no_fence(rebooted.roster, rebooted.nodes[1].process.witnesses(), 2)
+
+    assert "was restarted, so it may still be running, or have rebooted without its network" in why()
+    rebooted.stop_heartbeat(2)  # with local heartbeat, the mount that fails does that
+    rebooted.wait(DEAD)
+    assert "was stopped, so it may still be running, or have rebooted without its network" in why()
 
 
 def test_two_random_histories_violate_no_guarantee():
