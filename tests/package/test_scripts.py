@@ -137,6 +137,7 @@ def test_the_package_is_not_removed_while_proxmox_may_need_its_plugin(node):
     done = node.run("ocfs2-controld.prerm", "remove")
     assert (done.returncode, node.calls("deb-systemd-invoke")) == (1, [])
     assert "has storage of the type ocfs2: vm web\n" in done.stderr
+    assert done.stderr.index("built for the new release") < done.stderr.index("pvesm remove")
     assert node.run("ocfs2-controld.prerm", "upgrade").returncode == 0
     node.file("/etc/pve/storage.cfg", others)
     assert node.run("ocfs2-controld.prerm", "remove").returncode == 0
