@@ -51,6 +51,7 @@ class O2cbCluster(StockCluster):
     """In heartbeats of two seconds. O2CB's default is 31, and its minimum 7."""
     idle_timeout_ms = 8000
     step_seconds = 150
+    control_device = "/dev/vda"
     block_bytes = 4096
     """Of the control volume."""
 
@@ -116,7 +117,10 @@ class O2cbCluster(StockCluster):
             self._put(node, path, text)
         # The service leaves o2hbmonitor running, which must not keep the command's output open.
         start = "/etc/init.d/o2cb start >/out/o2cb.output 2>&1 </dev/null || cat /out/o2cb.output"
-        self.do(node, f"mkdir -p /run/lock; {start}; mount -t ocfs2 -o noatime /dev/vda {CONTROL}; modprobe gfs2")
+        self.do(
+            node,
+            f"mkdir -p /run/lock; {start}; mount -t ocfs2 -o noatime {self.control_device} {CONTROL}; modprobe gfs2",
+        )
 
     def configure(self, number: int) -> None:
         fencing = self._wire_plugs(number) if self._has_agents else ""
@@ -236,6 +240,12 @@ class O2cbCluster(StockCluster):
         report = self.do(first, "fsck.gfs2 -n /dev/vg/web; echo exit $?", check=False)
         self._mount([first])
         return report.split()[-1] == "0"
+
+
+class PlainCluster(O2cbCluster):
+    """With O2CB's default time-outs, and without the programs for LVM and GFS2."""
+
+    packages, dead_threshold, idle_timeout_ms, step_seconds = (), 31, 30_000, 300
 
 
 @contextmanager
