@@ -1,7 +1,20 @@
-"""Writes files so that a crash leaves either the old or the new content."""
+"""Writes files so that a crash leaves either the old or the new content, and an error names its file."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+
+
+@contextmanager
+def naming(path: Path | str) -> Iterator[None]:
+    """Add this name to an OSError that has none, as is the case for every call on an open file."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno and not isinstance(error.filename, str | bytes):
+            error.filename = os.fspath(path)
+        raise
 
 
 def replace_file(path: Path, text: str, *, mode: int = 0o666, draft: Path | None = None) -> None:
@@ -13,7 +26,7 @@ def replace_file(path: Path, text: str, *, mode: int = 0o666, draft: Path | None
     """
     draft = draft or path.with_suffix(".new")
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
-    with os.fdopen(os.open(draft, flags, mode), "w", encoding="utf-8") as file:
+    with naming(path), os.fdopen(os.open(draft, flags, mode), "w", encoding="utf-8") as file:
         file.write(text)
     draft.replace(path)
 
@@ -23,6 +36,7 @@ def sync(*paths: Path) -> None:
     for path in paths:
         descriptor = os.open(path, os.O_RDONLY)
         try:
-            os.fsync(descriptor)
+            with naming(path):
+                os.fsync(descriptor)
         finally:
             os.close(descriptor)

@@ -4,6 +4,7 @@ import argparse
 from pathlib import Path
 
 from libo2cb.config import ConfigError
+from libo2cb.files import naming
 from libo2cb.history import logs, svg, text
 from libo2cb.history.incidents import EVENTS, incidents
 from libo2cb.kernel.labels import labels
@@ -46,4 +47,5 @@ def _draw(path: Path, picture: str) -> None:
     # In `--svg n1.log n2.log` the picture's name was forgotten.
     if path.suffix.lower() != ".svg" and path.is_file() and path.stat().st_size:
         raise common.Failure(f"{path} exists and is not named *.svg, so it is not overwritten: choose another name")
-    path.write_text(picture, "utf-8")
+    with naming(path):
+        path.write_text(picture, "utf-8")

@@ -36,14 +36,25 @@ def run(options: argparse.Namespace) -> int:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
         raise common.Failure(f"{path} already exists: name a new file with -o") from None
+    except OSError as error:
+        raise _unwritable(path, error) from None
     try:
         with os.fdopen(descriptor, "wb") as file:
-            _write(file, name, _gather(find_config(options.config).absolute(), options.days, options.timeout))
+            files = _gather(find_config(options.config).absolute(), options.days, options.timeout)
+            try:
+                with file:  # closing it writes the rest
+                    _write(file, name, files)
+            except OSError as error:
+                raise _unwritable(path, error) from None
     except BaseException:
         path.unlink()
         raise
     common.print_result(clean(str(path)))
     return 0
+
+
+def _unwritable(path: Path, error: OSError) -> common.Failure:
+    return common.Failure(f"cannot write {path}: {error.strerror}; name a file in another place with -o")
 
 
 def _gather(config_path: Path, days: int, timeout: int) -> dict[str, str]:

@@ -14,6 +14,7 @@ from typing import Final, NoReturn
 
 from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, model
 from libo2cb.config.reading import read_text
+from libo2cb.interpreter import why_unsuitable
 from protocol.frozen import frozen
 
 VERSION: Final = "0.5.0"
@@ -38,7 +39,7 @@ class Options:
 
 
 def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> Options:
-    """Parse a daemon's command line. Exits for -h and -V, and with code 2 on a usage error.
+    """Parse a daemon's command line. Exits for -h, -V and an unsuitable Python, and with code 2 on a usage error.
 
     Args:
         purpose: one sentence for -h.
@@ -58,6 +59,8 @@ def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> 
     )
     parser.add_argument("--port", type=_port, metavar="PORT", help="TCP port of the cluster, overriding cluster.port")
     found = parser.parse_args(arguments)
+    if why := why_unsuitable():
+        fail(daemon, why)
     return Options(found.config, found.port, found.debug)
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from libo2cb.errors import O2cbError
+from libo2cb.interpreter import why_unsuitable
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox import arguments, first_steps, power
 from libo2cb.sandbox.arguments import DAEMONS, HOME
@@ -46,6 +47,8 @@ Daemons = Sequence[tuple[str, Sequence[str]]]
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command. Exit codes: 0 success, 1 refused or failed (the message says what to do), 2 usage error."""
     options = _parser().parse_args(argv)
+    if why := why_unsuitable():
+        return _fail(why)
     try:
         sandbox = Sandbox(arguments.home(options.home, getattr(options, "directory", None)))
     except SandboxError as error:

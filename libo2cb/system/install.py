@@ -7,6 +7,8 @@ from importlib.metadata import distribution
 from pathlib import Path
 from typing import Final
 
+from libo2cb.files import naming
+
 HERE: Final = Path(__file__).parent
 FILES: Final = (
     ("../daemon/units", "*.service", "{units}/{name}", 0o644),
@@ -86,6 +88,7 @@ def _write(file: Path, text: str, mode: int) -> Path:
     """Replace a file by renaming, since a shell may be reading the old script."""
     file.parent.mkdir(parents=True, exist_ok=True)
     new = file.with_name(f".{file.name}.new")
-    new.write_text(text, "utf-8")
+    with naming(new):
+        new.write_text(text, "utf-8")
     new.chmod(mode)
     return new.replace(file)

@@ -11,6 +11,7 @@ from libo2cb.client.report import Unanswered
 from libo2cb.config.problems import ConfigError
 from libo2cb.daemon.imports import without_pydantic_plugins
 from libo2cb.errors import O2cbError
+from libo2cb.interpreter import why_unsuitable
 from libo2cb.kernel.verbose import trace_everything
 from libo2cb.tools import common
 from protocol.framing import BadMessage
@@ -74,6 +75,9 @@ def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int,
     """Call `action`, and turn every expected error into a message and an exit code. The arguments are as for `main`."""
     _open_streams()
     without_pydantic_plugins()
+    if why := why_unsuitable():
+        common.print_stderr(command, why)
+        return failed
     try:
         return action()
     except common.UsageError as error:

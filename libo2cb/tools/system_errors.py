@@ -28,14 +28,4 @@ def explain(error: OSError) -> str:
         package = _PACKAGES.get(name)
         return f"{name} is not installed: " + (f"apt-get install {package}" if package else "install its package")
     do = shortage(error.errno) or next((do for codes, do in _REMEDIES.items() if error.errno in codes), _OTHERWISE)
-    return f"{name or _origin(error)}: {errno_text(error.errno) if error.errno else error}; {do}"
-
-
-def _origin(error: OSError) -> str:
-    """A call on a descriptor names no file, so the innermost of our functions stands in for it."""
-    found, trace = "", error.__traceback__
-    while trace:
-        if (module := str(trace.tb_frame.f_globals.get("__name__"))).startswith("libo2cb."):
-            found = f"{module}.{trace.tb_frame.f_code.co_name}"
-        trace = trace.tb_next
-    return f"a system call in {found}" if found else "a system call"
+    return f"{name or 'a system call has failed'}: {errno_text(error.errno) if error.errno else error}; {do}"

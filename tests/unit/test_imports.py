@@ -33,7 +33,7 @@ LIBRARY_LAYERS = (
     "engine",
     "config",
     "kernel",
-    "drivers error_table errors events files moved programs threads wording",
+    "drivers error_table errors events files interpreter moved programs threads wording",
 )
 """The parts of libo2cb, from the top down."""
 

@@ -13,7 +13,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.files import sync
+from libo2cb.files import naming, sync
 from libo2cb.tools.common import Failure
 from protocol.frozen import frozen
 
@@ -116,7 +116,8 @@ def read(directory: Path) -> Journal | None:
     """
     path, entries = directory / FILE, []
     try:
-        first, *others = path.read_bytes().split(b"\n")
+        with naming(path):
+            first, *others = path.read_bytes().split(b"\n")
         fields = json.loads(first)
         if fields.pop("version") != VERSION:
             raise Failure(f"{path} was written by a later release: conclude that drill with it, or remove the file")

@@ -2,11 +2,13 @@
 
 import errno
 import os
+from pathlib import Path
 
 import pytest
 
-from libo2cb import programs
+from libo2cb import files, programs
 from libo2cb.bug_report.collect import run_all
+from libo2cb.ctl import history
 from libo2cb.fence.runner import execute
 from libo2cb.kernel import block
 from libo2cb.tools import helper
@@ -32,10 +34,12 @@ def test_each_way_to_run_a_tool_searches_the_system_directories(tool, tmp_path):
     ("action", "said"),
     [
         (lambda: programs.run_program(["no-such-tool"]), "no-such-tool is not installed: install its package"),
+        (lambda: history._draw(Path("/dev/full"), "<svg/>"), "/dev/full: ENOSPC (No space left on device); free"),
+        (lambda: files.sync(Path("/dev/null")), "/dev/null: EINVAL"),
         (lambda: os.stat("/no/such"), "/no/such: ENOENT (No such file or directory); check the name"),  # noqa: PTH116
         (
             lambda: block.by_number(0),
-            "a system call in libo2cb.kernel.block.number_text: EIO (Input/output error); see",
+            "a system call has failed: EIO (Input/output error); see",
         ),
     ],
 )

@@ -3,6 +3,8 @@
 import json
 import shutil
 import stat
+import subprocess
+import sys
 import tarfile
 from contextlib import suppress
 from pathlib import Path
@@ -140,3 +142,14 @@ def test_an_existing_file_is_not_overwritten(tmp_path, capsys):
     assert main(["report", "-o", str(tmp_path / "mine")]) == 1
     assert "already exists" in capsys.readouterr().err
     assert (tmp_path / "mine").read_text() == "precious"
+
+
+def test_an_archive_that_does_not_fit_is_named_with_the_way_out(node, tmp_path):
+    archive = tmp_path / "report.tar.gz"
+    command = ("prlimit", "--fsize=100", sys.executable, "-B", "-m", "libo2cb.ctl", "report", "--timeout", "1")
+    done = subprocess.run(
+        (*command, "-o", archive, "--config", node.config), check=False, capture_output=True, text=True
+    )
+    assert done.returncode == 1
+    assert f"cannot write {archive}: File too large; name a file in another place with -o" in done.stderr
+    assert not archive.exists()
