@@ -5,18 +5,19 @@
 # make test    every part once, in about 10 minutes; as root on Debian it installs what it needs, and asks first
 # make long    the further cases: 25 to 45 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
-# make apart   all tests outside CI for MINUTES (60), the longest unrun first, and records which passed: needs root
+# make release-check  the tests outside CI that have not passed on this source; takes hours, and can be resumed: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
 # make bench   timings beside their floor, as JSON: more than an hour
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
+# make venv    only installs the commands and the tests' tools, into .venv
 # make clean   removes .venv and all that was made
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures clean venv lint system
+.PHONY: help release-check demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures clean venv lint system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -40,6 +41,9 @@ DEBIAN += corosync iproute2 util-linux hostname
 DEBIAN += prometheus systemd-journal-remote
 # What runs the storage plugin for Proxmox VE.
 DEBIAN += perl
+
+help:
+	@sed -n 's/^# make /make /p' Makefile
 
 venv: $(STAMP)
 
@@ -101,6 +105,9 @@ proofs: $(STAMP)
 	$(BIN)/pytest -m apart tests/simulation tests/search tests/mutation tests/process/test_soak.py
 
 apart: system kernel
+	@$(BIN)/python -m tests.apart --again --jobs 1 --minutes $(or $(MINUTES),60) $(ARGS)
+
+release-check: system kernel
 	@$(BIN)/python -m tests.apart $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
 
 failures: system $(STAMP)

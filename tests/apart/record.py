@@ -15,6 +15,7 @@ class LastRun(NamedTuple):
         began: in UTC, as ISO 8601; empty if the file has never run.
         outcome: "passed", "failed", or "skipped" if some of its tests could not run.
         last_passed: the commit at which all of them last passed; with a plus sign if it had been edited.
+        source: the hash of the product and the tests in this run (source.py).
     """
 
     file: str
@@ -22,6 +23,7 @@ class LastRun(NamedTuple):
     seconds: str = ""
     outcome: str = "unrun"
     last_passed: str = "never"
+    source: str = "unknown"
 
 
 def read(path: Path) -> dict[str, LastRun]:

@@ -15,6 +15,7 @@ def test_the_longest_unrun_file_goes_first_and_only_a_whole_pass_moves_its_commi
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setenv("PYTEST_ADDOPTS", "-v")
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = apart\n")
+    (tmp_path / ".gitignore").write_text("__pycache__\n")
     (tmp_path / "test_in_ci.py").write_text("def test(): pass\n")
     for name, body in BODIES.items():
         (tmp_path / f"test_{name}.py").write_text(f"import pytest\n@pytest.mark.apart\ndef test(): {body}\n")
@@ -25,7 +26,7 @@ def test_the_longest_unrun_file_goes_first_and_only_a_whole_pass_moves_its_commi
     def results():
         return {run.file: (run.outcome, run.last_passed) for run in record.read(table).values()}
 
-    assert main(["--record", str(table), "--minutes", "0"]) == 0
+    assert main(["--record", str(table), "--again", "--jobs", "1", "--minutes", "0"]) == 0
     assert results() == {"test_broken.py": ("passed", "1234567"), "test_good.py": ("passed", commit)}
     assert main(["--record", str(table)]) == 1
     assert results() == {
@@ -35,10 +36,20 @@ def test_the_longest_unrun_file_goes_first_and_only_a_whole_pass_moves_its_commi
     }
 
 
-def test_the_list_says_what_each_file_tests(tmp_path, monkeypatch, capsys):
+def test_a_pass_counts_until_the_source_changes(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    text = '"""Its subject.\n\nDetails."""\nimport pytest\n@pytest.mark.apart\ndef test(): assert False\n'
+    text = '"""Its subject.\n\nDetails."""\nimport pytest\n@pytest.mark.apart\ndef test(): pass\n'
     (tmp_path / "test_one.py").write_text(text)
-    assert main(["--record", str(tmp_path / "record.tsv"), "--list"]) == 0
-    assert capsys.readouterr().out.endswith(" test_one.py\n    Its subject.\n")
+    (tmp_path / ".gitignore").write_text("__pycache__\n")
+    subprocess.run(["sh", "-ec", COMMIT], check=True)
+
+    def output(*words):
+        assert main(["--record", str(tmp_path / "record.tsv"), *words]) == 0
+        return capsys.readouterr().out
+
+    assert "passed   test_one.py" in output()
+    (tmp_path / "README.md").write_text("Prose outdates nothing.")
+    assert output().startswith("0 of 1 files have not passed")
+    (tmp_path / "product.py").touch()
+    assert output("--list").endswith(" test_one.py\n    Its subject.\n")
