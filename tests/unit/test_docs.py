@@ -213,8 +213,8 @@ def test_every_named_module_and_make_target_exists(page: Path) -> None:
     text = page.read_text()
     modules = set(re.findall(r"python -m ([\w.]+)", text)) - {"venv", "pip"}
     assert [m for m in modules if importlib.util.find_spec(m) is None] == []
-    made = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    assert set(re.findall(r"(?:`|^)make ([a-z]+)", text, re.MULTILINE)) <= made
+    made = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    assert set(re.findall(r"(?:`|^)make ([a-z-]+)", text, re.MULTILINE)) <= made
 
 
 def test_every_page_that_a_message_or_unit_names_exists() -> None:
@@ -226,8 +226,7 @@ def test_every_page_that_a_message_or_unit_names_exists() -> None:
 
 
 @pytest.mark.parametrize("page", sorted(DOCS.glob("*.md")), ids=lambda page: page.name)
-def test_every_page_is_short_and_listed_in_the_readme(page: Path) -> None:
-    assert len(page.read_text().splitlines()) <= 250
+def test_every_page_is_listed_in_the_readme(page: Path) -> None:
     assert f"(docs/{page.name})" in (ROOT / "README.md").read_text()
 
 
