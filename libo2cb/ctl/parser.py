@@ -52,6 +52,7 @@ SUBCOMMANDS: Final = {
 }
 """The summary of each subcommand. A name that begins other names is a group: it comes first and has no module."""
 
+_SUBCOMMAND: Final = "SUBCOMMAND"
 _DESCRIPTION: Final = "Inspect and control a node of an OCFS2, GFS2 or shared LVM cluster."
 _EPILOG: Final = f"""\
 examples:
@@ -68,8 +69,9 @@ class Parser(argparse.ArgumentParser):
         super().__init__(allow_abbrev=False, formatter_class=argparse.RawDescriptionHelpFormatter, **settings)
 
     def error(self, message: str) -> NoReturn:
-        """Report a usage error and exit."""
-        self.exit(1, f"{self.prog}: {clean(message)}\n{self.format_usage()}")
+        """Report a usage error and exit. If the subcommand is missing, list the subcommands."""
+        usage = self.format_help() if message.endswith(f": {_SUBCOMMAND}") else self.format_usage()
+        self.exit(1, f"{self.prog}: {clean(message)}\n{usage}")
 
 
 class _Version(argparse.Action):
@@ -126,7 +128,7 @@ def build(arguments: Sequence[str] | None = None) -> Parser:
 
 
 def _subparsers(parser: Parser) -> "argparse._SubParsersAction[Parser]":
-    return parser.add_subparsers(title="subcommands", metavar="SUBCOMMAND", required=True)
+    return parser.add_subparsers(title="subcommands", metavar=_SUBCOMMAND, required=True)
 
 
 def _load(parser: Parser, name: str) -> None:

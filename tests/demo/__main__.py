@@ -21,8 +21,8 @@ from tests.invariants.loading import load
 from tests.process.lab import KEEP
 
 KEPT: Final = "demo: no invariant was violated"
-SHORT: Final = {"dlm": DlmPlay, "links": RacePlay}
-ALL: Final = {"dlm": DlmPlay, "links": Play}
+SHORT: Final = {"links": RacePlay, "dlm": DlmPlay}
+ALL: Final = {"links": Play, "dlm": DlmPlay}
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -1,5 +1,7 @@
 """The scenarios with the dlm driver, which is the one for stock kernels."""
 
+import subprocess
+import sys
 from typing import Final
 
 from libo2cb.sandbox import power
@@ -18,6 +20,7 @@ class DlmPlay(Play):
         self._node_fails()
         self._asked_to_end()
         self._daemons_are_killed()
+        self._history()
 
     def _mount(self) -> None:
         self._scenario(
@@ -69,3 +72,9 @@ class DlmPlay(Play):
             self._kill_and_restart(daemon)
         shown = self._show({"n1": {"KILLED", "ADOPTS", "RUNS", "FREEZE"}, "n2": {"AWAY", "FREEZE", "FENCE"}})
         assert not {"FREEZE", "FENCE"} & shown
+
+    def _history(self) -> None:
+        self._scenario("The timeline of the recovery", "Afterwards, one command says where the time went.")
+        command = (sys.executable, "-m", "libo2cb.ctl", "history", "--config", self._stage["n1"].home.config)
+        done = subprocess.run(command, check=True, capture_output=True, text=True)
+        self._paper.screen("n1# ocfs2_ctl history", done.stdout.splitlines(), done.returncode)

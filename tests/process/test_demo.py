@@ -29,6 +29,7 @@ DLM_SCENARIOS = (
     "A node fails and is fenced",
     "The daemons refuse to stop under a live mount",
     "Both daemons are killed under a live mount",
+    "The timeline of the recovery",
 )
 SCENARIOS = (
     "A healthy cluster",
@@ -107,16 +108,18 @@ def test_the_race_is_shown_from_both_sides(played: tuple[list[str], Path]) -> No
     assert place(SCENARIOS[3], ocfs2, "FINISH") < place(SCENARIOS[3], o2cb, "SEES")
 
 
-def test_the_short_demo_leads_with_dlm_and_ends_with_the_original_race() -> None:
+def test_the_short_demo_leads_with_the_original_race_and_ends_with_a_timeline() -> None:
     run = subprocess.run(COMMAND, cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
     assert run.returncode == 0, run.stdout + run.stderr
     lines = run.stdout.splitlines()
-    assert [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))] == [*DLM_SCENARIOS, RACE]
-    assert len(lines) <= 100
+    assert [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))] == [RACE, *DLM_SCENARIOS]
+    assert len(lines) <= 115
     assert lines[-1] == KEPT
     recovery = ["QUEUED", "FREEZE", "OFF", "UNLINK", "RMDIR", "THAW"]
-    rest = ["REFUSES", "VETO", "KILLED", "MOUNT", "MRESULT", "QUEUED", "UNLINK", "RMDIR"]
-    assert in_order([step["verb"] for step in map(STEP.match, lines) if step], [*recovery, *rest])
+    race = ["MOUNT", "MRESULT", "QUEUED", "UNLINK", "RMDIR"]
+    assert in_order(
+        [step["verb"] for step in map(STEP.match, lines) if step], [*race, *recovery, "REFUSES", "VETO", "KILLED"]
+    )
 
 
 @pytest.mark.long
@@ -148,7 +151,7 @@ def test_an_interrupted_demo_leaves_nothing_behind() -> None:
         text = ""
         for line in out:
             text += line
-            if DLM_SCENARIOS[1] in line:
+            if RACE in line:
                 process.send_signal(signal.SIGINT)
                 break
         text += out.read()

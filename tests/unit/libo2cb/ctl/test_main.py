@@ -120,6 +120,12 @@ def test_every_example_is_accepted(name):
         assert parser.parse_args(words).module.startswith("libo2cb.ctl."), example
 
 
+@pytest.mark.parametrize(("arguments", "one"), [([], "status"), (["fence"], "fence ack")])
+def test_a_missing_subcommand_lists_them(capsys, arguments, one):
+    assert main(arguments) == 1
+    assert SUBCOMMANDS[one] in " ".join(capsys.readouterr().err.split())
+
+
 def test_the_manual_lists_every_subcommand():
     manual = (ROOT / "docs" / "commands.md").read_text()
     assert [name for name in LEAVES if f"`{name}" not in manual] == []
