@@ -113,7 +113,7 @@ def test_the_short_demo_leads_with_the_original_race_and_ends_with_a_timeline() 
     assert run.returncode == 0, run.stdout + run.stderr
     lines = run.stdout.splitlines()
     assert [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))] == [RACE, *DLM_SCENARIOS]
-    assert len(lines) <= 115
+    assert len(lines) <= 100
     assert lines[-1] == KEPT
     recovery = ["QUEUED", "FREEZE", "OFF", "UNLINK", "RMDIR", "THAW"]
     race = ["MOUNT", "MRESULT", "QUEUED", "UNLINK", "RMDIR"]
