@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from libo2cb.errors import O2cbError
+from libo2cb.interpreter import why_unsuitable
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox import arguments, first_steps, power
 from libo2cb.sandbox.arguments import DAEMONS, HOME
@@ -50,6 +51,8 @@ _LOG_TAIL: Final = 1 << 16
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command. Exit codes: 0 success, 1 refused or failed (the message says what to do), 2 usage error."""
     options = _parser().parse_args(argv)
+    if why := why_unsuitable():
+        return _fail(why)
     try:
         sandbox = Sandbox(arguments.home(options.home, getattr(options, "directory", None)))
     except SandboxError as error:
