@@ -189,7 +189,9 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation("a-fenced-member-is-not-told", "invariant 9", COORDINATOR, "_expel_fenced(s, life, fence)", "pass"),
     Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ".put(life.node, eviction)", ""),
     Mutation("only-the-leader-evicts-a-fenced-member", "invariant 3", COORDINATOR, ", fenced_here=True", ""),
-    Mutation("evict-the-next-boot", "invariant 24", "ocfs2_controld/core/votes.py", "else state.engine.detection", "else 0.0"),
+    Mutation(
+        "evict-the-next-boot", "invariant 24", "ocfs2_controld/core/votes.py", "else state.engine.detection", "else 0.0"
+    ),
     Mutation("one-path-speaks-for-all", "invariant 23", PATHS, "if agree(working):", "if True:"),
     Mutation("a-path-that-disagreed-may-die", "invariant 23", PATHS, "sorted(doubted.difference(answered))", "[]"),
     Mutation("a-fence-counts-before-its-read", "invariant 23", ABORT, "if not progress.drained:", "if False:"),

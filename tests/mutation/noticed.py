@@ -4,6 +4,10 @@ A wrong entry costs time and nothing else.
 """
 
 NOTICED: dict[str, str] = {
+    "keep-a-cancelled-connect": "transcript dlm/rule_relock",
+    "count-a-cancelled-grant": "dlm-seed 64",
+    "evict-the-next-boot": "unit ocfs2_controld/group/test_eviction",
+    "only-the-leader-evicts-a-fenced-member": "unit ocfs2_controld/group/test_eviction",
     "join-with-a-copy": "unit ocfs2_controld/drivers/dlm/test_copies",
     "members-send-no-disks": "unit ocfs2_controld/drivers/dlm/test_copies",
     "disks-are-read-once": "unit ocfs2_controld/drivers/dlm/test_copies",

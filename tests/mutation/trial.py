@@ -34,6 +34,7 @@ UNITS = (
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
     "ocfs2_controld/fence/test_unseen_return",
+    "ocfs2_controld/group/test_eviction",
     "test_ancestor_bugs",
     "ocfs2_controld/plugins/stuck/test_rule",
     "ocfs2_controld/plugins/stuck/test_evidence",

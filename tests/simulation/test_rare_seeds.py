@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.administration import AdministrationRun
+from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import OperatorRun, ReservationsRun
 from tests.simulation.scheduler import Run
 
@@ -11,6 +12,7 @@ from tests.simulation.scheduler import Run
     ("kind", "seed"),
     [
         pytest.param(OperatorRun, 900196, id="an overdue answer to a START is the only wait"),
+        pytest.param(DlmRun, 64, id="a grant crosses its CANCEL, and the node unmounts and mounts again"),
         pytest.param(Run, 900120, id="a daemon is killed while its LOCK is being granted"),
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),

@@ -27,7 +27,7 @@ _FAULT: Final = re.compile(
     r"|Journal #\d+ .* is (dirty|corrupt)|jid=\d+: Failed|\w+ interrupted"
 )
 """A question of fsck.ocfs2, an error that it has passed over, a journal that is not clean, or a skipped part."""
-_WITHOUT_LOCK: Final = re.compile(r"WARNING!!! You have disabled the cluster|are absolutely sure|accessing it\. If")
+_WITHOUT_LOCK: Final = re.compile(r"WARNING!!! You have disabled the cluster|are absolutely sure|.*accessing it\. If")
 _QUESTION: Final = "Do you really want to continue (y/N): "
 
 

@@ -12,7 +12,7 @@ import pytest
 from libo2cb.ctl import hb_ctl
 from tests.process.lab import O2CB, OCFS2, until
 from tests.real.corosync.cluster import Cluster, Member, configuration
-from tests.support.corosync_nodes import fenced_by_dummy
+from tests.support.corosync_nodes import fenced_by_dummy, finding
 from tests.support.old_configuration import CONF, parts
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
@@ -121,3 +121,26 @@ def test_cluster_forms_with_the_converted_cluster_conf(tmp_path, capsys):
         for file in (one / "corosync.conf", two / "corosync.conf"):  # with the lab's sections system and logging
             file.write_text(printed.partition("logging {")[0] + "".join(file.read_text().partition("system {")[1:]))
         cluster.start_all()
+
+
+def test_what_would_end_corosync_or_keep_it_from_starting_is_named(tmp_path):
+    with fenced_by_dummy(tmp_path) as lab:
+        n1, n2 = lab["n1"], lab["n2"]
+        until("both daemons answer", lambda: "and back" in str(check(n1, "fine")))
+        for old, new, pattern in (
+            ("version: 2", "version: 2\n}", "corosync: corosync could not start .*brace"),
+            ("/var/log/corosync/", "/nowhere/", "corosync: corosync could not start .*logfile"),
+            ("cluster_name: demo", "cluster_name: prod", "corosync: totem.cluster_name is demo"),
+        ):
+            with edited(lab.cluster.seats[1].directory / "etc/corosync.conf", old, new):
+                names(n1, pattern)
+
+        def ok_to_stop(node):
+            return lab.run(node, [sys.executable, "-m", "libo2cb.ctl", "ok-to-stop"], {}).wait() == 0
+
+        lab.cluster.run(1, ("mount", "-o", "remount,bind,ro", "/var/lib/corosync")).check_returncode()
+        assert finding(n2, "corosync on n1 would exit").mentions("Read-only file system")
+        names(n1, "corosync: .*Read-only file system", alone=False)
+        assert (ok_to_stop(n1), ok_to_stop(n2)) == (True, False)
+        lab.cluster.run(1, ("mount", "-o", "remount,bind,rw", "/var/lib/corosync")).check_returncode()
+        until("n2 may stop", lambda: ok_to_stop(n2))

@@ -1,8 +1,13 @@
 """A node that must leave but does not is evicted from corosync by one node, unless that would cost the quorum."""
 
+import re
+import sys
+import time
+
 import pytest
 
 from tests.process.lab import OCFS2
+from tests.real.corosync import cluster
 from tests.real.corosync.lab import RealLab, Settings
 
 pytestmark = pytest.mark.process
@@ -51,3 +56,21 @@ def test_node_with_a_hung_daemon_is_evicted_once_its_vote_is_not_needed() -> Non
         assert not n2.lines(OCFS2, "node_put_out")
         n3.thaw(OCFS2)
         assert not lab.violations(), lab.final_violations()
+
+
+@pytest.mark.apart
+def test_an_eviction_does_not_reach_a_node_that_boots_before_its_death_is_noticed() -> None:
+    with RealLab.of(3, Settings(driver="dlm", corosync=cluster.Settings(token=10_000)), daemons=False) as lab:
+        n1, vm = lab["n1"], lab.volume("vm")
+        # Like a fence at the storage, this one leaves its target running.
+        n1.home.config.write_text(re.sub(r"(?m)^command = .*", 'command = ["/bin/true"]', n1.home.config.read_text()))
+        lab.start_daemons(*lab.nodes)
+        for node in lab.nodes.values():
+            node.mount(vm, "/vm")
+        lab.run(n1, [sys.executable, "-m", "libo2cb.ctl", "fence", "now", "--yes-i-am-sure", "n3"], {})
+        n1.event(OCFS2, "expelled")
+        lab.power_off("n3")
+        time.sleep(15)  # the boot: longer than the token, and shorter than token and consensus
+        lab.power_on("n3")
+        lab["n3"].mount(vm, "/vm")
+        assert not n1.lines(OCFS2, "node_put_out")

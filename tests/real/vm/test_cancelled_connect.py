@@ -1,8 +1,8 @@
-"""A fault of the kernel, with either daemon: a node never sends to a peer again after it has cancelled a connect.
+"""A fault of the kernel: a node never sends to a peer again after it has cancelled a connect.
 
 The DLM repeats a refused connect every second. If the node leaves its last lockspace meanwhile, the send worker is
 cancelled, but close_connection() leaves CF_SEND_PENDING set, because there is no socket. So the worker is never queued
-again, until the peer's entry in configfs is removed.
+again, until the peer's entry in configfs is removed. o2cb_controld does that before the next first mount.
 """
 
 import re
@@ -46,9 +46,8 @@ def segments(cluster, direction):
 
 
 @pytest.mark.parametrize("suite", [STABLE, FASTEST])
-@pytest.mark.parametrize("control", ["ours", "dlm_controld"])
-def test_the_next_mount_beside_that_peer_hangs(control, suite):
-    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=suite, control=control)) as cluster:
+def test_with_dlm_controld_the_next_mount_beside_that_peer_hangs(suite):
+    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=suite, control="dlm_controld")) as cluster:
         cancel_a_connect(cluster)
         cluster.mount(1).check()
         mount = cluster.begin(2, "sh -c 'mount -t ocfs2 /dev/vda /mnt/0; echo ended'", "mount")
@@ -59,9 +58,10 @@ def test_the_next_mount_beside_that_peer_hangs(control, suite):
             cluster.power_off(number)
 
 
-def test_a_restart_of_the_daemons_before_that_mount_prevents_it():
-    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=FASTEST)) as cluster:
+@pytest.mark.parametrize("suite", [STABLE, FASTEST])
+def test_with_our_daemons_it_works(suite):
+    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=suite)) as cluster:
         cancel_a_connect(cluster)
-        cluster.hand_over("ours")
         cluster.mount(1).check()
         cluster.mount(2).check()
+        cluster.run(2, "touch /mnt/0/file").check()

@@ -1,4 +1,4 @@
-"""A peer dies while a node mounts its volumes at boot, under the real systemd."""
+"""What a boot tries again and what it does not, under the real systemd. test_power_cut.py has a whole site."""
 
 import shlex
 
@@ -8,30 +8,70 @@ from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import everywhere, typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.usefixtures("uml")
+MKFS = "mkfs.ocfs2 -F -q -J size=4M --cluster-stack=cman --cluster-name=demo"
 POINTS = ("/srv/my-vm", "/srv/cancelled", "/srv/unmounted")
-UNITS = {
-    # It lets the test choose the moment between the cluster's admission and two of the mounts.
-    "hold": r"""[Unit]
+# It lets the test choose the moment between the cluster's admission and two of the mounts.
+HOLD = r"""[Unit]
 After=ocfs2-cluster.service
 Before=srv-my\x2dvm.mount srv-cancelled.mount
 [Service]
 Type=oneshot
 ExecStart=/bin/sh -c 'until [ -e /run/go ]; do sleep 0.5; done'
-""",
-    "writer": "[Unit]\nRequiresMountsFor=/srv/my-vm\n[Service]\nExecStart=touch /srv/my-vm/written\n",
-}
+"""
 
 
-def test_the_mount_is_repeated_with_its_service_and_what_the_administrator_has_stopped_is_not():
+def service(point, command, more=""):
+    return f"[Unit]\nRequiresMountsFor={point}\n{more}\n[Service]\nType=oneshot\nExecStart=sh -c '{command}'\n"
+
+
+def enable(cluster, **units):
+    for name, text in units.items():
+        typed(cluster, 1, f"echo {shlex.quote(text)} >/etc/systemd/system/{name}.service")
+    typed(cluster, 1, f"systemctl add-wants multi-user.target {' '.join(units)}")
+
+
+@pytest.mark.long
+def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_they_were_stopped():
+    """The disks appear when they get their labels. corosync fails at first, as it does without a name server."""
+    with site(nodes=1, luns=3) as cluster:
+        lines = {"my-vm": "", "stopped": "", "manual": ",noauto", "never": ""}
+        for name, more in lines.items():
+            options = f"{FSTAB_OPTIONS},x-systemd.device-timeout=20{more}"
+            typed(cluster, 1, f"echo LABEL={name} /srv/{name} ocfs2 {options} >>/etc/fstab")
+        enable(
+            cluster,
+            database=service("/srv/my-vm", "sleep 1; echo database >>/run/ran"),
+            application=service("/srv/my-vm", "echo application >>/run/ran", "After=database.service"),
+            unwanted=service("/srv/my-vm", "echo unwanted >>/run/ran"),
+            both=service("/srv/my-vm /srv/stopped", "echo both >>/run/ran"),
+            manual=service("/srv/manual", "echo manual >>/run/ran"),
+        )
+        typed(cluster, 1, "mv /etc/corosync/corosync.conf{,.away}")
+        cluster.reboot(1)
+        cluster.wait(1, "systemctl is-failed corosync")
+        typed(cluster, 1, "mv /etc/corosync/corosync.conf{.away,}")
+        cluster.wait(1, "journalctl -u unwanted | grep 'Dependency failed'")
+        typed(cluster, 1, "systemctl stop /srv/stopped unwanted")
+        cluster.wait(1, "ocfs2_ctl status | grep '/srv/my-vm: its disk LABEL=my-vm is missing; the boot goes on'")
+        for disk, name in zip(cluster.disks, ("manual", "stopped", "my-vm"), strict=True):
+            typed(cluster, 1, f"{MKFS} -L {name} {disk.device}; udevadm trigger --settle {disk.device}")
+
+        cluster.wait(1, "grep application /run/ran")
+        assert typed(cluster, 1, "cat /run/ran").split() == ["database", "application"]
+        assert typed(cluster, 1, "findmnt -rn -t ocfs2 -o TARGET").split() == ["/srv/my-vm"]
+        assert typed(cluster, 1, "systemctl show --value -p StatusText ocfs2-mount-retry").split() == ["/srv/never"]
+        cluster.shut_down(1)
+
+
+@pytest.mark.apart
+def test_a_mount_that_a_dying_peer_has_broken_is_repeated_with_its_service():
     with site(nodes=2, luns=len(POINTS)) as cluster:
         for disk, point in zip(cluster.disks, POINTS, strict=True):
-            typed(cluster, 1, f"mkfs.ocfs2 -F -q -J size=4M --cluster-stack=cman --cluster-name=demo {disk.device}")
+            typed(cluster, 1, f"{MKFS} {disk.device}")
             everywhere(cluster, f"echo {disk.device} {point} ocfs2 {FSTAB_OPTIONS} >>/etc/fstab")
         typed(cluster, 2, f"systemctl daemon-reload; systemctl start {' '.join(POINTS)}")
-        for name, text in UNITS.items():
-            typed(cluster, 1, f"echo {shlex.quote(text)} >/etc/systemd/system/{name}.service")
-        typed(cluster, 1, f"systemctl add-wants multi-user.target {' '.join(UNITS)}")
+        enable(cluster, hold=HOLD, writer=service("/srv/my-vm", "touch /srv/my-vm/written"))
         cluster.reboot(1)
         cluster.wait(1, "mountpoint /srv/unmounted")
         typed(cluster, 1, "umount /srv/unmounted")
@@ -39,9 +79,9 @@ def test_the_mount_is_repeated_with_its_service_and_what_the_administrator_has_s
         cluster.power_off(2)
         typed(cluster, 1, "touch /run/go")
         for point in POINTS[:2]:
-            cluster.wait(1, f"journalctl -u ocfs2-mount-retry | grep 'trying again.*{point}'")
-        cluster.wait(1, "systemctl list-jobs | grep srv-cancelled.mount")
-        typed(cluster, 1, "systemctl list-jobs; journalctl -u ocfs2-mount-retry; systemctl stop /srv/cancelled")
+            cluster.wait(1, f"systemctl is-failed {point}")
+        cluster.wait(1, "ocfs2_ctl status | grep '/srv/my-vm: a node has yet to be fenced'")
+        typed(cluster, 1, "systemctl stop /srv/cancelled; systemctl daemon-reload")
         assert "Dependency failed" in typed(cluster, 1, "journalctl -u writer")
         cluster.wait(1, "ocfs2_ctl fence ack n2 --yes-i-am-sure")
 
@@ -49,3 +89,4 @@ def test_the_mount_is_repeated_with_its_service_and_what_the_administrator_has_s
         cluster.wait(1, "! systemctl is-active ocfs2-mount-retry")
         assert typed(cluster, 1, "findmnt -rn -t ocfs2 -o TARGET").split() == ["/srv/my-vm"]
         assert "UNMOUNTED  /srv/cancelled, /srv/unmounted" in typed(cluster, 1, "ocfs2_ctl status")
+        assert not typed(cluster, 1, "systemctl list-units --no-legend 'ocfs2-wanted@*'")

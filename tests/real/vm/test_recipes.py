@@ -16,7 +16,7 @@ from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.support.recipes import steps
-from tests.support.stock_guests import everywhere, typed
+from tests.support.stock_guests import SlowWriter, everywhere, typed
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SETUP = "ocfs2_ctl setup volume --yes"
@@ -78,6 +78,35 @@ def test_a_node_is_added_and_removed_and_each_forgotten_step_is_named():
         all_share_the_volume(cluster, 1, 2)
 
 
+def test_the_cluster_is_shut_down_and_started_and_its_key_is_changed_under_a_writer():
+    with site(nodes=3) as cluster:
+        install(cluster)
+        # The lab's corosync is not encrypted, and that can be changed only while all nodes are down.
+        encrypt = "s/crypto_cipher: none/crypto_cipher: aes256/; s/crypto_hash: none/crypto_hash: sha256/"
+        everywhere(cluster, f"cd /etc/corosync; seq 200 >authkey; sed -i '{encrypt}' corosync.conf")
+        assert "a restart would cut this node off" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
+        prose = {3: lambda node: cluster.wait(node, "ocfs2_ctl status --strict")}
+        follow(cluster, "Shutting the cluster down and starting it", prose)
+        all_share_the_volume(cluster, 1, 2, 3)
+        everywhere(cluster, "! dmesg | grep -E 'replay journal|not unmounted cleanly'")
+
+        def fetch_key(node):
+            key = cluster.run(1, "base64 -w0 /run/tmp/authkey.new").check()
+            cluster.run(node, f"echo {key} | base64 -d >/run/tmp/authkey.new").check()
+
+        def is_warned(node):
+            assert "authkey has changed" in typed(cluster, node, "ocfs2_ctl check")
+
+        writer = SlowWriter(cluster, 2, "/srv/vm")
+        follow(cluster, "Changing corosync's key", {2: fetch_key, 3: is_warned})
+        typed(cluster, 3, "systemctl restart corosync")
+        cluster.wait(3, "ocfs2_ctl status --strict")
+        writer.goes_on()
+        writer.end()
+        writer.is_whole_on(3)
+        everywhere(cluster, "! journalctl -u ocfs2_controld | grep fence_begun")
+
+
 def test_a_dead_node_is_replaced():
     with site(nodes=2) as cluster:
         install(cluster)
@@ -124,8 +153,6 @@ def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
         assert "has the feature append-dio" in typed(cluster, 2, "ocfs2_ctl check")
         typed(cluster, 1, "systemctl stop /srv/vm")
         typed(cluster, 1, f"tunefs.ocfs2 --fs-features=noappend-dio {disk}", fails=True)  # n2 has it mounted
-        # n2 may still be connecting to the refused tool, and must not unmount meanwhile: see test_cancelled_connect.py.
-        typed(cluster, 1, "systemctl start /srv/vm")
 
         assert "append-dio" not in follow(cluster, "Removing append-dio")
         everywhere(cluster, "findmnt -no OPTIONS /srv/vm | grep barrier=1")

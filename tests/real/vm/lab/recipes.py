@@ -16,8 +16,11 @@ def follow(cluster, title, by_hand=None, *, subject=0, names=None, fstype="ocfs2
         names: what to type for words of the page.
         fstype: selects among the lines that are marked with a filesystem.
     """
-    output = []
+    output, switched_off = [], []
     for step in steps(title):
+        if switched_off:
+            cluster.power_on(*switched_off)
+            switched_off = []
         others = [node for node in cluster.on if node != subject]
         places = {"every node": cluster.on, "the other nodes": others, "one node": others[:1]}
         places |= {"one other node": others[:1], "the new node": [subject], "the old node": [subject]}
@@ -31,6 +34,9 @@ def follow(cluster, title, by_hand=None, *, subject=0, names=None, fstype="ocfs2
             command = f"cd /run/tmp; {as_typed(renamed(cluster, line, names))}"
             if line == "reboot":
                 cluster.reboot(*nodes)
+            elif line == "poweroff":
+                switched_off = list(nodes)
+                cluster.each(cluster.shut_down, switched_off)
             else:
                 output = cluster.each(lambda node, command=command: typed(cluster, node, command), nodes)
     return "".join(output)
@@ -47,6 +53,6 @@ def as_typed(line):
         return INSTALL if "ocfs2-controld" in line else "true"
     return (
         f"{line} --yes"
-        if " setup " in line or " drop " in line
+        if " setup " in line or " drop " in line or "ocfs2_ctl fsck " in line
         else " || ".join(f"echo y | {it}" for it in line.split(" || "))
     )

@@ -103,13 +103,15 @@ class Site(ScsiCluster):
 
 
 @contextmanager
-def site(nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST, megabytes: int = 100) -> Iterator[Site]:
+def site(
+    nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST, megabytes: int = 100, storage: Storage | None = None
+) -> Iterator[Site]:
     """A cluster as after step 3 of docs/install.md, with blank LUNs and the default time-outs.
 
     Raises:
         Unavailable: this machine cannot run it.
     """
-    storage = Storage()
+    storage = storage or Storage()
     packages = tuple(dict.fromkeys((*storage.packages, *PACKAGES, "dmsetup", *cache.lacking("systemd", "udev"))))
     rig = Rig(nodes, 0, luns, megabytes, kind="uml", suite=suite, control="nobody", packages=packages, transport="knet")
     with stock(rig, partial(Site, storage)) as cluster:

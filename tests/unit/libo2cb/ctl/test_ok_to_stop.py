@@ -7,8 +7,10 @@ import pytest
 from libo2cb.ctl.ok_to_stop import NO, YES, judge
 from libo2cb.engine.port import ConfiguredNode, EngineUp, Members
 from libo2cb.engine.votes import Votes
+from libo2cb.fence.tester import outcome
 from libo2cb.status.facts import Facts
-from libo2cb.status.schema import FenceTest, JournalReplay, QuorumDevice, Wait
+from libo2cb.status.reason import RebootHere, RebootTested
+from libo2cb.status.schema import FailingCorosync, FenceTest, JournalReplay, QuorumDevice, Wait
 from protocol.identity import Ring
 from tests.unit import samples
 
@@ -75,10 +77,32 @@ def test_a_volume_that_only_this_node_uses_gets_a_note():
     ],
 )
 @pytest.mark.parametrize("as_wait", [False, True])
-def test_broken_fencing_says_no_unless_a_reboot_is_the_remedy(do, code, as_wait):
+def test_with_a_daemon_without_codes_broken_fencing_says_no_unless_a_reboot_is_the_remedy(do, code, as_wait):
     test = FenceTest(node="n2", agent="fence_scsi", ok=False, text="no disk", do=do, at="")
     wait = Wait(what="this node cannot mount", seconds=9, why="no disk", do=do, code="fencing_not_ready")
     fencing = samples.ocfs2().fencing.model_copy(update={"tests": (test,)})
     found = answer(3, 3, report={"waits": (wait,)} if as_wait else {"fencing": fencing})
     assert found.code == code
     assert "fencing is broken" in (found.reasons if code == NO else found.notes)[0]
+
+
+@pytest.mark.parametrize(
+    ("tested", "do", "code"),
+    [
+        ("n2", "do not reboot this node", NO),
+        ("n2", RebootHere("edit controld.toml, and start the machine anew"), YES),
+        ("n2", RebootTested("start it anew"), NO),
+        ("n1", RebootTested("start it anew"), YES),
+    ],
+)
+def test_the_code_of_a_remedy_decides_and_not_its_text(tested, do, code):
+    fencing = samples.ocfs2().fencing.model_copy(update={"tests": (outcome(tested, "fence_scsi", "no key", do),)})
+    assert answer(3, 3, report={"fencing": fencing}).code == code
+
+
+@pytest.mark.parametrize(("count", "failing", "code"), [(3, 2, NO), (3, 1, YES), (2, 2, NO), (2, 1, YES), (5, 2, YES)])
+def test_a_member_whose_corosync_would_exit_counts_as_gone(count, failing, code):
+    report = {"failing_corosync": (FailingCorosync(name=f"n{failing}", number=failing, why="its disk is full"),)}
+    found = answer(count, count, report=report, two_node=count == 2)
+    assert found.code == code
+    assert ("n2 would exit too" in str(found)) == (failing == 2)

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -84,6 +85,19 @@ def test_exited_daemon_is_restarted_within_the_same_boot(box: Box) -> None:
     assert "n1 was already on; restarted: o2cb_controld" in box.ok("start", "n1", "--daemon", DAEMON)
     assert box.status()["n1"]["boot"] == boot
     assert "n1 is already on" in box.refused("start", "n1", "--daemon", DAEMON)
+
+
+@pytest.mark.long
+def test_start_waits_for_a_daemon_that_is_still_exiting(box: Box) -> None:
+    box.ok("up", "--nodes", "1")
+    node = Sandbox(box.root).node("n1")
+    daemon, log = dict(power.live_processes(node))["ocfs2_controld"], node.log / "ocfs2_controld.jsonl"
+    daemon.kill(signal.SIGSTOP)
+    with log.open("a") as file:
+        file.write('{"event": "exiting"}\n')
+    threading.Timer(3, daemon.kill, [signal.SIGKILL]).start()
+    assert "restarted: ocfs2_controld" in box.ok("start", "n1")
+    assert "n1 is already on" in box.refused("start", "n1")
 
 
 def test_sandbox_goes_through_up_kill_start_and_down(box: Box) -> None:

@@ -1,56 +1,83 @@
-"""Which failed mounts are repeated. tests/real/vm/test_mount_retry.py has the real systemd."""
+"""Which units of a boot are started again. tests/real/vm/test_mount_retry.py has the real systemd."""
 
-import errno
+from itertools import pairwise
 
 import pytest
 
-from libo2cb.status.schema import RefusedJoin
-from libo2cb.volumes.retry import DETECTION_SECONDS, Attempt, Watch, decide, is_disturbed
+from libo2cb.status.schema import Wait
+from libo2cb.volumes import boot
+from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide
 from tests.unit import samples
+
+FAILED, ACTIVE, ENDED, UNDER_WAY = Attempt.FAILED, Attempt.ACTIVE, Attempt.ENDED, Attempt.UNDER_WAY
+SERVICE = Watch(Role.DEPENDENT, frozenset({"m"}))
+
+
+def starts(seconds, disk_at=0, admitted_at=0):
+    """When a mount is started that always fails within a second."""
+    watched, found = {"m": Watch()}, []
+    for now in range(seconds):
+        missing, held = ["m"] * (now < disk_at), ["m"] * (now < admitted_at)
+        watched, start = decide(watched, {"m": FAILED}, now, without_disk=missing, held=held)
+        found += [now] * len(start)
+    return found
+
+
+def test_the_pause_doubles_up_to_five_minutes_and_the_boot_never_gives_up():
+    pauses = [later - earlier - 1 for earlier, later in pairwise(starts(20_000))]
+    assert pauses == [10, 20, 40, 80, 160, *[300] * 65]
+
+
+def test_a_disk_that_appears_is_tried_at_once():
+    assert starts(1020, disk_at=1000)[-3:] == [917, 1000, 1011]
+
+
+def test_nothing_is_tried_while_the_cluster_would_not_admit_it():
+    assert starts(1020, admitted_at=1000) == [1000, 1011]
 
 
 @pytest.mark.parametrize(
-    ("looks", "expected"),
+    ("mount", "service", "watched", "start"),
     [
-        ("RUNNING! RUNNING FAILED", ["repeat"]),
-        ("FAILED FAILED!", ["repeat"]),
-        ("FAILED FAILED FAILED FAILED!", ["give up"]),
-        ("QUEUED! RUNNING FAILED FAILED FAILED", ["give up"]),
-        ("FAILED! FAILED FAILED FAILED", ["repeat", "give up"]),
-        ("FAILED! QUEUED! FAILED!", ["repeat", "repeat"]),
-        ("RUNNING! ENDED FAILED!", []),
+        (FAILED, FAILED, "m s", "m"),
+        (UNDER_WAY, FAILED, "m s", ""),
+        (ACTIVE, FAILED, "", "s"),
+        (ACTIVE, UNDER_WAY, "", ""),
+        (ACTIVE, ENDED, "", ""),
+        (ENDED, FAILED, "", ""),
     ],
 )
-def test_a_mount_is_repeated_only_after_a_disturbance_of_that_attempt(looks, expected):
-    """A look with ! finds the cluster disturbed. Two pauses between looks make up the time for detection."""
-    watched, done = {"/m": Watch()}, []
-    for index, look in enumerate(looks.split()):
-        attempts = {"/m": Attempt[look.rstrip("!")]}
-        watched, repeat, give_up = decide(watched, attempts, index * DETECTION_SECONDS / 2, disturbed="!" in look)
-        done += ["repeat"] * len(repeat) + ["give up"] * len(give_up)
-    assert done == expected
+def test_a_service_follows_its_mount_unless_either_was_stopped(mount, service, watched, start):
+    decision = decide({"m": Watch(), "s": SERVICE}, {"m": mount, "s": service}, 0)
+    assert (list(decision.watched), decision.start) == (watched.split(), start.split())
 
 
-def test_the_pause_doubles_with_each_failure_up_to_a_limit():
-    watched, pauses = {"/m": Watch()}, []
-    for now in range(2000):
-        for attempt in (Attempt.QUEUED, Attempt.RUNNING, Attempt.FAILED):
-            watched = decide(watched, {"/m": attempt}, now, disturbed=True).watched
-        pauses.append(watched["/m"].pause)
-    assert pauses[:7] == [0, 10, 20, 40, 80, 160, 300]
-    assert set(pauses[7:]) == {300}
+def test_a_service_does_not_bring_up_a_mount_with_noauto():
+    assert decide({"s": SERVICE}, {"m": FAILED, "s": FAILED}, 0) == ({}, [])
 
 
-def test_what_counts_as_a_disturbance():
+def test_services_wait_for_another_volume_only_if_that_has_its_disk():
+    watched, attempts = {"other": Watch(), "s": SERVICE}, {"m": ACTIVE, "other": UNDER_WAY, "s": FAILED}
+    assert decide(watched, attempts, 0).start == []
+    assert decide(watched, attempts, 0, without_disk=["other"]).start == ["s"]
+
+
+@pytest.mark.parametrize(("mount", "start"), [(UNDER_WAY, ["corosync"]), (ENDED, [])])
+def test_corosync_is_repeated_only_for_a_mount(mount, start):
+    watched = {"m": Watch(), "corosync": Watch(Role.PREREQUISITE)}
+    assert decide(watched, {"m": mount, "corosync": FAILED}, 0).start == start
+
+
+def test_what_holds_a_mount_back():
     calm = samples.healthy().ocfs2
+    assert not cluster_obstacle(calm)
+    assert cluster_obstacle(None)
+    assert cluster_obstacle(samples.dead().ocfs2)
+    for field in ("up", "quorate"):
+        assert cluster_obstacle(calm.model_copy(update={"engine": calm.engine.model_copy(update={field: False})}))
 
-    def refused(number, ago):
-        return {"refused_joins": (RefusedJoin(lockspace="a", errno=number, why="", ago=ago, at=""),)}
 
-    for change in ({}, refused(errno.ETIMEDOUT, 9), refused(errno.EHOSTUNREACH, 1)):
-        assert not is_disturbed(calm, calm.model_copy(update=change), 3)
-    other_ring = {"engine": calm.engine.model_copy(update={"ring": "9.99"})}
-    for change in (other_ring, {"pid": calm.pid + 1}, {"ready": False}, refused(errno.ETIMEDOUT, 1)):
-        assert is_disturbed(calm, calm.model_copy(update=change), 3)
-    assert is_disturbed(calm, None, 3)
-    assert is_disturbed(samples.dead().ocfs2, samples.dead().ocfs2, 3)
+def test_a_fenced_boot_gives_up(monkeypatch):
+    fenced = samples.ocfs2(waits=(Wait(what="", seconds=9, why="", code="self_fenced"),))
+    monkeypatch.setattr(boot, "ask_daemon", lambda: fenced)
+    assert boot.look(None, {"m": Watch()}) == {}

@@ -1,0 +1,65 @@
+"""After a power cut everything comes back without an operator, under the real systemd, udev and multipathd."""
+
+import shlex
+import time
+from dataclasses import dataclass
+
+import pytest
+
+from tests.real.vm.lab.site import site
+from tests.real.vm.scsi.lab import Storage
+from tests.support.stock_guests import everywhere, typed
+
+pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+ARRAY_DELAY = 300
+SERVICE = "[Unit]\nRequiresMountsFor=/srv/%i\n[Service]\nExecStart=touch /srv/%i/%H /run/served-%i\n"
+
+
+@dataclass(frozen=True, slots=True)
+class LateStorage(Storage):
+    """The boot does not wait for the iSCSI login, which is repeated. systemd starts multipathd."""
+
+    def connect(self, target, number, _luns):
+        return f"""
+            printf '%s\\n' 'defaults {{' 'find_multipaths no' 'reservation_key file' '}}' >/etc/multipath.conf
+            mkdir -p /etc/multipath /run/systemd/system/sysinit.target.wants
+            ln -s /lib/systemd/system/multipathd.service /run/systemd/system/sysinit.target.wants
+            sed -i /^ConditionVirtualization/d /lib/systemd/system/multipathd.service
+            modprobe -a dm_multipath dm_service_time
+            setsid bash -c {shlex.quote(target.login(number))} >/out/login.output 2>&1 </dev/null &
+        """
+
+
+def test_three_nodes_mount_and_serve_when_the_array_returns_five_minutes_after_them():
+    """OCFS2 on a whole LUN, and both OCFS2 and GFS2 on shared LVM."""
+    with site(nodes=3, luns=2, megabytes=400, storage=LateStorage(paths=2)) as cluster:
+        plain, shared = (disk.device for disk in cluster.disks)
+        cluster.each(lambda node: cluster.wait(node, "ls /sys/block/dm-*/slaves | grep -c ^sd | grep 4"), cluster.on)
+        everywhere(cluster, f"udevadm settle; ocfs2_ctl fence setup scsi --yes {plain} {shared}")
+        typed(cluster, 1, f"systemctl start lvmlocks; vgcreate --shared vg {shared}")
+        typed(cluster, 1, "lvcreate -L 200M -n web vg; lvcreate -L 160M -n db vg")
+        volumes = {"vm": (plain, "ocfs2"), "web": ("/dev/vg/web", "gfs2"), "db": ("/dev/vg/db", "ocfs2")}
+        for name, (device, fstype) in volumes.items():
+            typed(cluster, 1, f"ocfs2_ctl setup volume --yes --format --type {fstype} {device} /srv/{name}")
+        everywhere(cluster, f"echo {shlex.quote(typed(cluster, 1, 'cat /etc/fstab'))} >/etc/fstab")
+        everywhere(cluster, f"echo {shlex.quote(SERVICE)} >/etc/systemd/system/shop@.service")
+        everywhere(cluster, "systemctl add-wants multi-user.target shop@{vm,web,db}; systemctl daemon-reload")
+        everywhere(cluster, f"udevadm trigger --settle {plain}; systemctl start /srv/{{vm,web,db}}")
+        everywhere(cluster, "echo kept | tee /srv/{vm,web,db}/$HOSTNAME.old; sync /srv/*/$HOSTNAME.old")
+
+        cluster.each(cluster.save, cluster.on)
+        cluster.each(cluster.power_off, cluster.on)
+        cluster.target.guest.power_off()
+        cluster.power_on(1, 2, 3)
+        returns_at = time.monotonic() + ARRAY_DELAY
+        cluster.wait(1, "journalctl -u shop@vm | grep 'Dependency failed'")
+        assert "/srv/web: its disk /dev/vg/web is missing" in typed(cluster, 1, "ocfs2_ctl status", fails=True)
+        typed(cluster, 1, "systemctl is-active remote-fs.target")  # logins wait for it
+        time.sleep(max(0, returns_at - time.monotonic()))
+        cluster.target.restart()
+        returned = time.monotonic()
+        cluster.each(lambda node: cluster.wait(node, "ls /run/served-{vm,web,db}"), cluster.on)
+        print(f"all services ran {time.monotonic() - returned:.0f} s after the array had returned")
+        cluster.each(lambda node: cluster.wait(node, "ocfs2_ctl status --strict"), cluster.on)
+        assert typed(cluster, 3, "cat /srv/*/*.old").split() == ["kept"] * 9
+        everywhere(cluster, "journalctl -o cat -u ocfs2-mount-retry; ! journalctl -u ocfs2_controld | grep fence_begun")

@@ -1,0 +1,72 @@
+"""Who keeps a check from running, and what the real fsck programs' passes show. See also real/vm/test_repair.py."""
+
+import os
+import re
+import subprocess
+
+import pytest
+
+from libo2cb.ctl.repair import obstacles
+from libo2cb.ctl.repair.passes import Checker, Result, judge
+from libo2cb.programs import find_program
+from libo2cb.status.schema import ListedNode
+from protocol.damage import Answer
+from tests.unit import samples
+
+
+@pytest.mark.parametrize(
+    ("of_n2", "expected"),
+    [
+        ({}, ""),
+        ({"mounted": True}, "it is in use on n2"),
+        ({"trying": True}, "a mount is still being tried on n2"),
+        ({"unknown_sources": ("LABEL=vm",)}, "a mount is still being tried on n2"),
+        ({"unknown_sources": ("LABEL=other",)}, ""),
+        (None, "ocfs2_controld on n2 does not say whether it is in use"),
+    ],
+)
+def test_each_member_has_to_say_that_it_leaves_the_volume_alone(of_n2, expected):
+    nodes = tuple(ListedNode(name=f"n{n}", number=n, address="") for n in (1, 2))
+    report = samples.ocfs2(engine=samples.engine(2, 2).model_copy(update={"nodelist": nodes}))
+    answers = {1: Answer("", 1)} | ({} if of_n2 is None else {2: Answer("", 2, **of_n2)})
+    assert "".join(obstacles.of_the_nodes(report, "F", answers, "LABEL=vm".__eq__)).partition(":")[0] == expected
+
+
+def test_a_lost_member_may_be_writing():
+    assert "n3 may be writing unseen" in next(obstacles.of_the_cluster(samples.dead().ocfs2, samples.vm().fs))
+    assert not list(obstacles.of_the_cluster(samples.healthy().ocfs2, samples.vm().fs))
+
+
+@pytest.mark.parametrize("line", ['Journal #1 ("journal0") is dirty', "jid=0: Failed", "pass2 interrupted   "])
+def test_a_pass_that_skips_something_is_not_clean(line):
+    assert judge(["Initializing fsck", "fsck.gfs2 complete"]) is Result.CLEAN
+    assert judge(["Initializing fsck", line, "fsck.gfs2 complete"]) is Result.FAULTS
+    assert judge(["Initializing fsck"]) is Result.FAULTS
+
+
+@pytest.mark.skipif(not find_program("fsck.ocfs2"), reason="needs ocfs2-tools")
+@pytest.mark.parametrize(
+    ("file", "offset"), [("/lost+found", 42), ("//journal:0000", 184)], ids=["link count", "dirty journal"]
+)
+def test_faults_are_seen_although_fsck_ocfs2_exits_with_0(tmp_path, capsys, file, offset):
+    image = tmp_path / "image"
+
+    def tool(name, *words):
+        return subprocess.run((find_program(name), *words, image), check=True, capture_output=True, text=True).stdout
+
+    image.touch()
+    os.truncate(image, 64 << 20)
+    checker = Checker(str(image), "ocfs2")
+    assert checker.run("n") is Result.NOT_BEGUN
+    tool("mkfs.ocfs2", "-F", "-b4096", "-N2", "-Jsize=4M", "--cluster-stack=cman", "--cluster-name=demo")
+    assert checker.run("n") is Result.CLEAN
+    inode = tool("debugfs.ocfs2", "-R", f"stat {file}")
+    with image.open("r+b") as disk:
+        os.pwrite(disk.fileno(), b"\1", int(re.search(r"Inode: (\d+)", inode)[1]) * 4096 + offset)
+        if "journal" in file:  # s_start of its superblock
+            first = int(re.search(r"Block#.*\n\s*0\s+0\s+\d+\s+(\d+)", inode)[1])
+            os.pwrite(disk.fileno(), b"\1", first * 4096 + 31)
+    tool("fsck.ocfs2", "-fn")
+    assert [checker.run(flags) for flags in ("n", "yF")] == [Result.FAULTS] * 2
+    assert checker.run("n") is Result.CLEAN
+    assert "continue" not in capsys.readouterr().out.replace("will not continue", "")
