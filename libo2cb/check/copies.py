@@ -38,7 +38,8 @@ def find_duplicates(
             do = "hide the copy, or run"
         else:
             continue
-        do += f" {_separate(volume, tables)} on the copy; to read files from it, follow {copies.TO_RESTORE}"
+        do += f" {_separate(volume, tables)} on the copy, while no node has it mounted;"
+        do += f" to read files from it, follow {copies.TO_RESTORE}"
         if line := next(filter(None, map(named.get, tags_of(volume))), None):
             found[path] = failed("volumes", f"{what}: {line.origin} may mount a different one on each node", do)
         else:

@@ -118,7 +118,7 @@ def _check_namespace(disk: Disk) -> Iterator[CheckLine]:
         files = " ".join(f"/sys/class/nvme/{name}/ctrl_loss_tmo" for name in expiring)
         yield note("fencing", what, f"echo -1 | tee {files}; for later boots, connect with --ctrl-loss-tmo=-1")
     if (kept := disk.persistence()) and not kept.active and disk.read().keys:
-        yield _forgetful(disk, "reboot a node, whose registration turns that on" if kept.capable else "")
+        yield _forgetful(disk, "reboot a node that ok-to-stop allows, which turns that on" if kept.capable else "")
 
 
 def _forgetful(disk: Disk, do: str) -> CheckLine:

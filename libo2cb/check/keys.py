@@ -49,7 +49,8 @@ def _check_registrations(disk: Disk, reading: Reading, key: int, node: str) -> I
     count, paths = reading.listed.count(key), len(block.paths(disk.path))
     if count > paths:
         what = f"{disk.path} has {count} registrations of this node, which has {paths} path{'s' * (paths > 1)} to it"
-        do = f"unmount its volumes, run `ocfs2_ctl fence now {shlex.quote(node)}` on another node, and reboot this one"
+        do = "once ocfs2_ctl ok-to-stop agrees, move this node's guests away, "
+        do += f"unmount its volumes, run `ocfs2_ctl fence now {shlex.quote(node)}` on another node, and reboot this one"
         yield note("fencing", f"{what}: old ones pile up until the storage refuses a new one", do)
 
 

@@ -8,10 +8,11 @@ from libo2cb.status.findings_kernel import lockless_reason
 from libo2cb.volumes import bare, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.lockless import lockless_mounts
+from protocol.frozen import replace
 
 
-def check_mounts(entries: Sequence[FstabLine]) -> Iterator[CheckLine]:
-    """Only what is wrong."""
+def check_mounts(entries: Sequence[FstabLine], *, damage: bool = False) -> Iterator[CheckLine]:
+    """Only what is wrong. With `damage`, some volume is known to be damaged."""
     mounts = table.mounted()
     for device, point in lockless_mounts():
         what, reason = lockless_reason(device, point)
@@ -20,7 +21,8 @@ def check_mounts(entries: Sequence[FstabLine]) -> Iterator[CheckLine]:
     written = {point: bare.listing(found) for point, entry in volumes.items() if (found := _bare_files(entry, mounts))}
     uncovered = {point: files for point, files in written.items() if point not in mounts}
     expected = table.expected_mounts(entries, mounts)
-    yield from check_mounted(expected, uncovered)
+    first = "if it is the damaged volume, first run ocfs2_ctl fsck; then " * damage
+    yield from (replace(line, do=first + line.do) for line in check_mounted(expected, uncovered))
     due = {entry.mount_point for entry, _ in expected}
     for point, files in sorted(written.items()):
         if point in mounts:

@@ -60,7 +60,7 @@ def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
     if online:
         yield failed("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
     elif _o2cb_is_enabled(root):
-        off = "systemctl disable --now ocfs2 o2cb"
+        off = "unmount its volumes here, whose users a stop would kill; then systemctl disable --now ocfs2 o2cb"
         yield failed("stacks", "the service o2cb is enabled", f"{off}; {do}" if traits(driver).lockspaces else off)
 
 

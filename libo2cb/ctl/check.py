@@ -117,7 +117,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
-    yield from _check_volumes(config, engine)
+    yield from _check_volumes(config, engine, damage=bool(facts.ocfs2 and facts.ocfs2.damaged_volumes))
 
 
 def _engine_name(config: Config) -> str:
@@ -133,7 +133,7 @@ def _facts(config: Config) -> Facts:
     return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"fencing": untested}))
 
 
-def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
+def _check_volumes(config: Config, engine: EngineUp | None, *, damage: bool) -> Iterator[CheckLine]:
     try:
         mounted = [device for device, _ in common.mounted(config)]
     except (O2cbError, OSError, common.Failure) as error:
@@ -175,4 +175,4 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
     yield from direct_writes.check_layouts(seen, name)
-    yield from () if in_sandbox(config) else check_mounts(entries)
+    yield from () if in_sandbox(config) else check_mounts(entries, damage=damage)

@@ -176,6 +176,12 @@ def _end(config: Config, device: Path, reports: Sequence[Damage]) -> None:
             say(f"the finding stays: {report.node} has found the damage on {other.there}, and this is {other.here}")
         else:
             ended.append(report)
-    if ended:
-        for line in (*daemons.unsaved(daemons.ask(config, ended[0].lockspace, ended)), "the finding has ended"):
-            say(line)
+    if not ended:
+        return
+    try:
+        replies = daemons.ask(config, ended[0].lockspace, ended)
+    except Failure as failure:
+        waive = shlex.join(("ocfs2_ctl", "waive", "volume_damaged", ended[0].lockspace))
+        raise Failure(f"{failure}\nthe finding may have stayed; to end it without another check: {waive}") from None
+    for line in (*daemons.unsaved(replies), "the finding has ended"):
+        say(line)

@@ -209,8 +209,8 @@ def _port_conflict(config: Config) -> ConfigurationError | None:
                     'kernel.driver = "dlm"',
                     says="differs from what runs in the kernel",
                     why=f"the o2cb stack has cluster {shown(cluster)}, and listens on port {config.cluster.port}",
-                    do="if the o2cb service made it: systemctl disable --now ocfs2 o2cb; if o2cb_controld did, start"
-                    " it with the previous kernel.driver, stop it, and then switch",
+                    do="if the o2cb service made it: unmount its volumes, then systemctl disable --now ocfs2 o2cb;"
+                    " if o2cb_controld did, start it with the previous kernel.driver, stop it, and then switch",
                 )
     return None
 

@@ -78,12 +78,12 @@ REMEDIES: Final[Mapping[str, Remedies]] = {
     "corosync": Remedies(
         cluster_key="cluster_name in the totem section of corosync.conf",
         cluster="on all nodes set cluster_name in the totem section of corosync.conf to 1 to 16 bytes without spaces or"
-        " slashes, and restart corosync",
+        " slashes, and restart corosync once no node has a volume mounted",
         number="set nodeid in its node section of corosync.conf to a number from 1 to 254 on all nodes, and restart"
-        " corosync there: a reload does not renumber a running node",
+        " corosync there once it has unmounted: a reload does not renumber a running node",
         name="set name in its node section of corosync.conf to 1 to 64 bytes without a slash",
         address="set ring0_addr in its node section of corosync.conf to an IPv4 address such as 10.0.0.3, or add one as"
-        " ring1_addr, on all nodes, and restart corosync there",
+        " ring1_addr, on all nodes, and restart corosync there once it has unmounted",
     ),
     "sandbox": DEFAULT_REMEDIES._replace(
         cluster="give `o2cb_sandbox up` a --cluster of 1 to 16 bytes without spaces or slashes",
@@ -94,7 +94,7 @@ REMEDIES: Final[Mapping[str, Remedies]] = {
 DLM_REMEDIES: Final[Mapping[str, Remedies]] = {
     "corosync": REMEDIES["corosync"]._replace(
         number="on all nodes set nodeid in its node section of corosync.conf, or clear_node_high_bit: yes in the totem"
-        " section, and restart corosync",
+        " section, and restart corosync once no node has a volume mounted",
         address="set dlm_addr in its node section of corosync.conf on all nodes, and run corosync-cfgtool -R",
     ),
     "sandbox": REMEDIES["sandbox"]._replace(

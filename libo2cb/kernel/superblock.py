@@ -220,7 +220,7 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
         name,
         says="is not an OCFS2 volume",
         why="there is no superblock at 1, 2, 4 or 8 KiB",
-        do="check the name of the device, or create the volume with mkfs.ocfs2",
+        do="check the name of the device; only if it is a new disk that no node uses, format it with mkfs.ocfs2",
     )
 
 

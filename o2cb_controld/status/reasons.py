@@ -167,10 +167,11 @@ def local_node_problem(state: State) -> Reason | None:
     engine = state.engine
     if engine.renumbered:
         why = f"this node is running as number {engine.local}, but the nodelist now has {engine.renumbered}"
-        return action(_NODELIST, why, f"unmount here, then systemctl restart corosync: {_NO_RELOAD}")
+        leave = "unmount here" + " and leave all other lockspaces" * state.setup.traits.lockspaces
+        return action(_NODELIST, why, f"{leave}, then systemctl restart corosync: {_NO_RELOAD}")
     here = next((c for c in engine.configured if c.number == engine.local), None)
     if here is None:
-        do = "add it to the nodelist on all nodes, then restart the membership layer here; or stop it here"
+        do = "add it to the nodelist on all nodes, then restart the membership layer here; or unmount, and stop it"
         return action(_NODELIST, f"the nodelist does not contain this node (number {engine.local})", do)
     invalid = why_invalid(identity_of(here, state.port), state.remedies, state.limits)
     return action("node_invalid", invalid, "") if invalid else None  # status has the remedy with the node itself

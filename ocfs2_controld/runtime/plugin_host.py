@@ -24,7 +24,7 @@ P = ParamSpec("P")
 
 TIMEOUT: Final = 5.0
 """Seconds that a plugin may take to start or to close. Far below the grace time, after which the node is fenced."""
-RESTART: Final = "see the log of ocfs2_controld, then restart it (mounts stay): systemctl restart ocfs2_controld"
+RESTART: Final = "see the log of ocfs2_controld, then restart it (mounts stay): ocfs2_ctl replace ocfs2_controld"
 
 
 class PluginHost:

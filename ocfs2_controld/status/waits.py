@@ -138,7 +138,7 @@ def _expulsion_waits(state: State, now: float) -> Iterator[Wait]:
         if answers.expulsion_costs_quorum(state, node):
             name = state.engine.name(node)
             why = f"ocfs2_controld on {name} does not answer, but without its vote the others would have no quorum"
-            do = f"see ocfs2_ctl status on {name}, and restart its daemons or reboot it"
+            do = f"see ocfs2_ctl status on {name}, and restart its daemons; a reboot stops all volumes meanwhile"
             yield _stated(f"{name} is not expelled yet", due, action("vote_needed", why, do), node)
 
 
@@ -149,6 +149,7 @@ def _eviction_waits(state: State, now: float) -> Iterator[Wait]:
         why = f"{out.why}, but without its vote the others {without} have no quorum"
         missing = {n.number for n in state.engine.nodes} - state.engine.members
         do = f"{'bring the missing nodes up, or ' if missing else ''}reboot {name}"
+        do += f", which {without} stop all volumes until it is back"
         yield _stated(f"{name} is not evicted yet", out.due, action("vote_needed", why, do), node)
 
 

@@ -113,6 +113,9 @@ SHELLS = {
     "ocfs2_controld.plugins.validation.disks",
     "ocfs2_controld.plugins.validation.plugin",
     "ocfs2_controld.plugins.validation.turn_runner",
+    "ocfs2_controld.plugins.corosync_state",
+    "ocfs2_controld.plugins.damage.kernel",
+    "ocfs2_controld.plugins.damage.plugin",
     "ocfs2_controld.plugins.peer_check",
     "ocfs2_controld.plugins.quorum_device",
 }

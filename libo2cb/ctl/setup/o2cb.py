@@ -118,7 +118,8 @@ def _control_volume(device: str, cluster: str, nodes: int, *, global_heartbeat: 
     if volume.stack != "o2cb" or volume.cluster not in {"", cluster}:
         raise Failure(f"{device} is not a volume of the O2CB cluster {cluster}: name one that all its nodes can mount")
     if volume.slots < nodes:
-        raise Failure(f"{device} has {volume.slots} slots for {nodes} nodes: tunefs.ocfs2 -N {nodes} {path}")
+        do = f"unmount it on all nodes, then: tunefs.ocfs2 -N {nodes} {path}"
+        raise Failure(f"{device} has {volume.slots} slots for {nodes} nodes: {do}")
     return volume
 
 

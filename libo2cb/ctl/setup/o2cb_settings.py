@@ -58,7 +58,8 @@ class RunningCluster:
             ours, its = ("global", "local") if self.global_heartbeat else ("local", "global")
             raise Failure(
                 f"O2CB runs with {ours} heartbeat, but {device} was made for {its} heartbeat and cannot be mounted."
-                f" Run on one node: tunefs.ocfs2 --update-cluster-stack {shlex.quote(device)}"
+                " If no node of any cluster has it mounted, run on one node:"
+                f" tunefs.ocfs2 --update-cluster-stack {shlex.quote(device)}"
             )
         regions = self._tree.glob("heartbeat/*/dev") if self.global_heartbeat else ()
         for path in (device, *(f"/dev/{system_files.read(each).strip()}" for each in regions)):

@@ -6,7 +6,8 @@ volumes and /etc/fstab. It changes nothing. Run it as root on every node.
 It compares each peer's nodelist and settings, and tests cluster.port in both
 directions with a single SYN. It finds two disks with one UUID, such as a LUN
 and its snapshot. The volumes in fstab and in mount units must be mounted, wait
-for the cluster, and run no fsck at boot.
+for the cluster, and run no fsck at boot. corosync must be able to store its
+ring id, and to start again with the files as they are now.
 
 Exit status: 0 if no check fails, 2 if one does, 1 if it cannot run.
 """

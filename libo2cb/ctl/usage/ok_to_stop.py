@@ -6,6 +6,7 @@ reserves nothing: of two nodes that are each safe to stop, stop only one.
 The answer is no if the others would lose quorum, a member has no daemon, a
 failed node is not fenced yet, or a volume is recovering. It is also no while
 automatic fencing is broken, unless a reboot of that node is the remedy.
+A member whose corosync would exit at that change counts as gone too.
 
 Exit status: 0 yes, 2 no, 3 not known because a daemon or corosync does not
 answer, 1 on an error.

@@ -185,6 +185,6 @@ class RingTooLarge(O2cbError):
             f"node {node}",
             says="cannot join the CPG group",
             why=f"more than {seats} nodes are configured, and corosync's library supports no larger ring",
-            do="remove the nodes that do not mount OCFS2 from the nodelist",
+            do="shut down the nodes that do not mount OCFS2, and then remove them from the nodelist",
         )
         self.args = (node, seats)

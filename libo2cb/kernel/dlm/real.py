@@ -159,7 +159,7 @@ class KernelLog:
         return [text for _, text in found], whole
 
     def read_numbered(self) -> tuple[list[tuple[int, str]], bool]:
-        """The same, with the number that each message has within this boot."""
+        """Like `read`, with each message's number in this boot."""
         found: list[tuple[int, str]] = []
         whole = True
         while True:

@@ -92,7 +92,11 @@ class DamageRecord(Plugin):
             return
         self._record = self._saved = record
         await self._has_cluster.wait()
-        self._log = KernelLog()
+        if record.boot != (boot := self._state.settings.boot):
+            self._record = replace(record, boot=boot, line=-1)
+        kernel_log = KernelLog()
+        await in_thread(partial(self._search, kernel_log), "damage")  # the whole log would hold the loop up
+        self._log = kernel_log
         await self._channel.start(self.context.guard(self._receive))
         self._server = await asyncio.start_unix_server(self._serve, self._socket)
         self._socket.chmod(0o600)
@@ -100,19 +104,20 @@ class DamageRecord(Plugin):
             await self._catch_up()
             await asyncio.sleep(INTERVAL)
 
+    def _search(self, kernel_log: KernelLog) -> None:
+        for number, line in kernel_log.read_numbered()[0]:
+            if (sign := self._finder.read(line)) and number > self._record.line:
+                self._signs[sign] = number, line
+
     async def _catch_up(self) -> None:
         """Take in the new lines of the kernel's log, and store the record. What fails is repeated by the next call."""
         async with self._busy:
-            boot = self._state.settings.boot
-            known = self._record.line if self._record.boot == boot else -1
-            for number, line in self._log.read_numbered()[0] if self._log else ():
-                if (sign := self._finder.read(line)) and number > known:
-                    self._signs[sign] = number, line
+            if self._log is not None:
+                self._search(self._log)
             try:
                 for sign, (number, line) in list(self._signs.items()):
-                    await self._add(sign, f"{boot}/{number}", line)
-                    known = max(known, number)
-                    self._record = replace(self._record, boot=boot, line=known)
+                    await self._add(sign, f"{self._record.boot}/{number}", line)
+                    self._record = replace(self._record, line=max(self._record.line, number))
                     del self._signs[sign]
                 # The position in the log alone is not worth a write: while a report is open, its repeats are ignored.
                 record = self._record
@@ -192,7 +197,8 @@ class DamageRecord(Plugin):
         with closing(writer), suppress(OSError, ValueError):  # ValueError: the line is too long
             if peer_credentials(writer.get_extra_info("socket"))[1] != os.geteuid():
                 return
-            request = damage.decode(await asyncio.wait_for(reader.readline(), damage.ANSWER_SECONDS))
+            async with asyncio.timeout(damage.ANSWER_SECONDS):
+                request = damage.decode(await reader.readline())
             if isinstance(request, Request) and request.id not in self._answers:
                 lines: list[Message] = [*await self._ask_all(request)]
                 lines += (each for each in self._record.open if each.lockspace == request.lockspace)

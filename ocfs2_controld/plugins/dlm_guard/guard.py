@@ -102,8 +102,9 @@ def join_block(known: GuardState, state: State) -> tuple[str, bool]:
         return NOT_CHECKED, False
     nodes = ", ".join(state.engine.name(each.node) for each in sorted(known.running or known.members - known.ours))
     if known.running:
-        return f"dlm_controld runs on {nodes}, and two lock managers destroy a volume: stop it on every node", True
+        do = "unmount there, then stop it on every node"
+        return f"dlm_controld runs on {nodes}, and two lock managers destroy a volume: {do}", True
     if known.migrating:
         nodes = ", ".join(map(state.engine.name, sorted(known.migrating)))
         return f"{nodes}: dlm_controld has exited there; start o2cb_controld and ocfs2_controld", False
-    return (f"{nodes}: dlm_controld may be running there; stop it" if nodes else ""), False
+    return (f"{nodes}: dlm_controld may be running there; unmount there, then stop it" if nodes else ""), False

@@ -27,7 +27,8 @@ def describe(
     silent = problem.kind is Kind.NODE_SILENT
     if silent and problem.seconds >= max(SILENCE_SECONDS, 2 * engine.detection):
         why = "the cluster should have removed it by now, so corosync may be hung"
-        do = f"on {engine.name(node)}: if corosync-quorumtool -s hangs, kill corosync and start it again (mounts stay)"
+        do = f"on {engine.name(node)}: if corosync-quorumtool -s hangs, kill corosync with SIGKILL and start it"
+        do += " again; mounts stay, unless the others have fenced that node by then"
         return what, Reason(problem.kind.value, why, do, needs_operator=True)
     return what, Reason(problem.kind.value, why, do, needs_operator=not silent)
 

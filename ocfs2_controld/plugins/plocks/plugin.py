@@ -49,7 +49,7 @@ MAX_SEARCHED: Final = 16
 
 _REFUSED: Final = "new POSIX locks fail with ENOLCK on this node"
 _ALL_REFUSED: Final = f"{_REFUSED}, and other nodes get no new ones on its filesystems"
-_RESTART: Final = "restart ocfs2_controld (mounts and locks stay): systemctl restart ocfs2_controld"
+_RESTART: Final = "restart ocfs2_controld (mounts and locks stay): ocfs2_ctl replace ocfs2_controld"
 _UNMOUNT: Final = "unmount all OCFS2 and GFS2 filesystems on this node and mount them again, or reboot it"
 
 

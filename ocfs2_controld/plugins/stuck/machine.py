@@ -163,7 +163,7 @@ class Machine:
                     yield _logged(message)
             case Barred() if message.incarnation == state.settings.incarnation:
                 why = f"this node was fenced twice within an hour, because {rule.FAULTS[message.cause]}"
-                do = "repair that, then allow mounts again on this node: systemctl restart ocfs2_controld"
+                do = "repair that, then allow mounts again on this node: ocfs2_ctl replace ocfs2_controld"
                 yield FencingReadiness("stuck", why, do, may_fence=True)
             case None:  # it may have said that its last evidence no longer holds
                 self._evidence.pop(sender, None)

@@ -58,6 +58,8 @@ COMMANDS = {
     "setup volume --dry-run /none /srv/none": ("needs systemd", ONLY_DLM),
     "setup o2cb --dry-run /none": ("O2CB is not online|runs this cluster", {"o2cb": "/none"}),
     "grow /none": ("/none", ONLY_DLM),
+    "fsck /none": ("/none is not a block device", NO_SANDBOX),
+    "waive volume_damaged /none": ("is no device", {f"links classic {SANDBOXES}": "does not apply"}),
     "convert /none": ("/none", {}),
     "history": ("No failures|journal", {}),
     "metrics": ("^ocfs2_", {}),

@@ -30,7 +30,10 @@ def play(state, *events, known=None):
 def test_nothing_is_joined_before_the_group_is_known_to_be_ours():
     assert play(IDLE)[2] == play(IDLE, group(A, B), ChannelDown("gone"))[2] == (NOT_CHECKED, False)
     assert play(IDLE, group(A, B))[2] == FREE
-    assert play(IDLE, group(A, B, C))[2] == ("n3: dlm_controld may be running there; stop it", False)
+    assert play(IDLE, group(A, B, C))[2] == (
+        "n3: dlm_controld may be running there; unmount there, then stop it",
+        False,
+    )
 
 
 def test_exit_of_one_of_our_daemons_is_not_a_conflict():
