@@ -50,10 +50,12 @@ def test_a_classic_volume_is_not_called_unused(cluster):
     assert ours(cluster, "ocfs2_hb_ctl -I --count") == "1\n"
 
 
-def test_a_validation_passes_and_advises_no_drill(cluster):
+def test_a_validation_needs_no_device_and_advises_no_drill(cluster):
     said = ours(cluster, "ocfs2_ctl validate")
     assert "--crash" not in said
-    assert "PASSED" in said
+    assert "ok      check" in said
+    unproved = [line.split()[1] for line in said.splitlines() if line.startswith(("skipped", "FAIL "))]
+    assert unproved == ["network"], "only that test needs a second node"
 
 
 def test_reservations_are_refused_and_those_of_an_older_setup_are_released_under_the_mount(cluster):
