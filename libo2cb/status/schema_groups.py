@@ -41,6 +41,8 @@ class Fencing(Part):
         heartbeat: whether O2CB's disk heartbeat proves that a node has reset itself; kind is then "command".
         title: the method's name in the headline of status; empty from a daemon of release 0.2 or older.
         attempt: what status calls one run of the method, as in "fence agent for n3".
+        preemption: with reservations, how a fence by this node removes a key, in words; otherwise empty.
+        plain_preempt: the disks whose abort is not trusted. They get a plain PREEMPT, and the fence then waits.
     """
 
     kind: Literal["none", "manual", "command"]
@@ -52,6 +54,8 @@ class Fencing(Part):
     heartbeat: bool = False
     title: Text = ""
     attempt: Text = "fence command"
+    preemption: Text = ""
+    plain_preempt: tuple[Text, ...] = ()
 
 
 class Member(Part):

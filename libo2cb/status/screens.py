@@ -238,6 +238,8 @@ def _summary(facts: Facts) -> str:
 
 
 def _fencing(report: Ocfs2Report) -> str:
+    if report.fencing.preemption:
+        return clean(f"{report.fencing.title} ({report.fencing.preemption})")
     if report.fencing.title:
         return clean(report.fencing.title)
     # An older daemon sends no title.
