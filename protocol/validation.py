@@ -108,11 +108,13 @@ class Poll:
         serial: of its turn.
         round: counts the polls of that turn, from 0.
         change: the membership change in which the turn began.
+        heeds_no_abort: the victim acts on the field `no_abort` of the votes. Release 0.4 does not.
     """
 
     serial: int
     round: int
     change: str
+    heeds_no_abort: bool = False
 
 
 @frozen
@@ -122,6 +124,8 @@ class Vote:
     Attributes:
         objection: empty if it consents.
         has_key: it could remove the victim's key.
+        no_abort: in the first poll, the disks that must get a plain PREEMPT, because they are in use or their abort is
+            not trusted. None from release 0.4, which as the peer always sends PREEMPT AND ABORT.
     """
 
     victim: int
@@ -129,15 +133,21 @@ class Vote:
     round: int
     objection: str
     has_key: bool
+    no_abort: tuple[str, ...] | None = None
 
 
 @frozen
 class Offer:
-    """The victim agrees that this peer removes its key from these disks, each named by its identifier or its path."""
+    """The victim agrees that this peer removes its key from these disks, each named by its identifier or its path.
+
+    Attributes:
+        no_abort: the disks for which some member has asked for a plain PREEMPT.
+    """
 
     serial: int
     peer: int
     disks: tuple[str, ...]
+    no_abort: tuple[str, ...] = ()
 
 
 @frozen
@@ -149,6 +159,7 @@ class Removed:
         problem: what has gone wrong with the last disk that it tried; empty if nothing has.
         do: the remedy.
         pending: that disk has not answered, and may yet carry the command out.
+        no_abort: the disks to which it has sent a plain PREEMPT.
     """
 
     victim: int
@@ -157,25 +168,35 @@ class Removed:
     problem: str = ""
     do: str = ""
     pending: bool = False
+    no_abort: tuple[str, ...] = ()
 
 
 @frozen
 class Verdict:
-    """The disks that have refused the victim on all paths, and those that have let it write without its key."""
+    """The disks that have refused the victim on all paths, and those that have let it write without its key.
+
+    Attributes:
+        untestable: the disks that lack the command with which a write is tried.
+    """
 
     passed: tuple[str, ...]
     failed: tuple[str, ...]
+    untestable: tuple[str, ...] = ()
 
 
 Answer: TypeAlias = Clock | Findings | Account
 TurnMessage: TypeAlias = Poll | Vote | Offer | Removed
 Message: TypeAlias = Request | Answer | TurnMessage | Verdict
 _KINDS: Final = {kind.__name__.lower(): kind for kind in get_args(Message)}
+_ADDED_FIELDS: Final = frozenset({"heeds_no_abort", "no_abort", "untestable"})
+"""The messages of release 0.4 lack these."""
 
 
 def encode(message: Message) -> bytes:
-    """The message as it is sent."""
-    return json.dumps({"version": VERSION, "kind": type(message).__name__.lower(), **asdict(message)}).encode()
+    """The message as it is sent. An added field is left out while it has its default."""
+    defaults = [(each.name, each.default) for each in fields(message) if each.name in _ADDED_FIELDS]
+    data = {name: value for name, value in asdict(message).items() if (name, value) not in defaults}
+    return json.dumps({"version": VERSION, "kind": type(message).__name__.lower(), **data}).encode()
 
 
 def decode(payload: bytes) -> Message | None:
@@ -185,7 +206,8 @@ def decode(payload: bytes) -> Message | None:
 
 def _build(data: dict[str, Any]) -> Message:
     kind = _KINDS[data["kind"]]
-    message: Message = kind(**{each.name: _value(data[each.name], each.type) for each in fields(kind)})
+    given = (each for each in fields(kind) if each.name in data or each.name not in _ADDED_FIELDS)
+    message: Message = kind(**{each.name: _value(data[each.name], each.type) for each in given})
     return message
 
 

@@ -38,10 +38,11 @@ def check_keys(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[Ch
 
 
 def _removal(disk: Disk, path: str, own: int, key: int) -> str:
+    """The command that removes a key. No recovery follows, so it needs no abort, which can hang Linux's target."""
     if disk.tool is NVME_CLI:
-        return f"nvme {NVME_CLI.preempting.format(key=own, victim=key)} {shlex.quote(path)}"
+        return f"nvme {NVME_CLI.plain_preempting.format(key=own, victim=key)} {shlex.quote(path)}"
     keys = f"--param-rk={own:#x} --param-sark={key:#x}"
-    return f"sg_persist --out --preempt-abort --prout-type=5 {keys} {shlex.quote(path)}"
+    return f"sg_persist --out --preempt --prout-type=5 {keys} {shlex.quote(path)}"
 
 
 def _check_registrations(disk: Disk, reading: Reading, key: int, node: str) -> Iterator[CheckLine]:

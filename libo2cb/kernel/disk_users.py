@@ -3,7 +3,7 @@
 import os
 import re
 import stat
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -17,18 +17,31 @@ _MAPPED_PARTITION: Final = re.compile(r"part\d+-")
 """The beginning of the UUID that kpartx gives a partition of a multipath device."""
 
 
-def user_of(path: str) -> str:
-    """What uses a disk, one of its partitions or one of its paths; empty if nothing does."""
-    if (device := block.in_sysfs(path)) is None:
-        return ""
-    disk = device.parent if (device / "partition").exists() else device
-    parts = [disk, *_partitions(disk)]
+def users_of(paths: Iterable[str]) -> dict[str, str]:
+    """For each of these disks that is in use, what uses it, one of its partitions or one of its paths."""
+    users: dict[str, str] = {}
+    disk_of_file: dict[str, str] = {}
+    for path in paths:
+        if (device := block.in_sysfs(path)) is None:
+            continue
+        disk = device.parent if (device / "partition").exists() else device
+        parts = [disk, *_partitions(disk)]
+        if user := _exclusive_user(parts):
+            users[path] = user
+        else:
+            disk_of_file |= {file: path for each in (*parts, *block.leaves(disk)) for file in _device_files(each)}
+    for file, user in _writers(disk_of_file) if disk_of_file else ():  # one walk of /proc can take seconds
+        users.setdefault(disk_of_file[file], user)
+    return users
+
+
+def _exclusive_user(parts: Collection[Path]) -> str:
     for part in parts:
         for holder in (each for each in _holders(part) if each not in parts):
             return f"{block.title(holder)} is built on it"
         if not block.has_holders(part) and KernelMounts().busy(block.device_node(part.name)) is Busy.BUSY:
             return f"{block.title(part)} is mounted, or a program has it open exclusively"
-    return next(_writers({name for each in (*parts, *block.leaves(disk)) for name in _device_files(each)}), "")
+    return ""
 
 
 def _holders(device: Path) -> list[Path]:
@@ -45,11 +58,12 @@ def _device_files(device: Path) -> list[str]:
     return [block.device_node(device.name), block.title(device), *generic]
 
 
-def _writers(files: Collection[str]) -> Iterator[str]:
+def _writers(files: Collection[str]) -> Iterator[tuple[str, str]]:
     """QEMU and sbd do not open a disk exclusively. multipathd and udev keep it open too, but only for reading."""
     for process in (each for each in _PROC.iterdir() if each.name.isdecimal()):
         with suppress(OSError):  # it has exited
             for link in (process / "fd").iterdir():
                 with suppress(OSError):  # closed meanwhile
                     if (file := os.fspath(link.readlink())) in files and link.lstat().st_mode & stat.S_IWUSR:
-                        yield f"{program_name(int(process.name))} (pid {process.name}) has {file} open for writing"
+                        program = program_name(int(process.name))
+                        yield file, f"{program} (pid {process.name}) has {file} open for writing"

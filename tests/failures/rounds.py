@@ -353,7 +353,7 @@ def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], rel
     context.isolate([boot])
     others = [it for it in context.nodes if it is not boot]
     context.until_logged("fence_begun", others)
-    with suppress(AssertionError):  # PREEMPT AND ABORT waits for the commands that the target has begun
+    with suppress(AssertionError):  # the hold ends well within the fence's wait of 30 s
         cluster.until("the fence", lambda: context.has_logged("life_fenced", others), deadline=8)
     fenced = sector() if context.has_logged("life_fenced", others) else None
     release()
@@ -365,13 +365,9 @@ def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], rel
         context.checker.find("late write", f"a write of n{boot.number} reached the disk after its fence")
 
 
-@_round(lambda plan: plan.reservations, weight=0, family=Family.IN_FLIGHT)
+@_round(lambda plan: plan.reservations, weight=2, family=Family.IN_FLIGHT)
 def write_held_in_the_target(context: RoundContext) -> None:
-    """LIO fails this, so it runs only on request.
-
-    It files every command under the key of the reservation's holder (target_scsi3_pr_reservation_check). So PREEMPT AND
-    ABORT aborts no command of another node, and those of all nodes if the holder is fenced.
-    """
+    """LIO aborts none of the victim's writes, so the fence has to outlast the hold."""
     target = context.cluster.target
     _write_during_the_fence(context, lambda: target.hold(0), lambda: target.release(0))
 

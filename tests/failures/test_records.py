@@ -36,7 +36,7 @@ def test_the_printed_command_repeats_a_series():
 
 
 def test_the_least_played_kinds_come_first():
-    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 0, "pause": 2, "write-held-in-the-target": 0}
+    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 0, "pause": 2}
     chosen = coverage.choose(draw(3, ""), 4, before)
     assert (chosen[:2], set(chosen[2:])) == (["reboot", "reboot"], {"reboot", "pause"})
 
@@ -49,7 +49,7 @@ def test_consecutive_seeds_meet_the_quotas_without_many_further_rounds():
         played = [RoundRecord(it, 1, "passed", [], victim_ran=rounds.ROUNDS[it].family in running) for it in names]
         records.append(replace(SERIES, suite="", nodes=plan.nodes, filesystems=plan.filesystems, rounds=played))
     assert {name: quota for name, quota in coverage.quotas(records).items() if not quota.met} == {}
-    assert not coverage.played(records)["write-held-in-the-target"]
+    assert coverage.played(records)["write-held-in-the-target"]
 
 
 def test_a_pause_leaves_out_rests_victims_and_the_time_in_which_a_writer_should_not_run():

@@ -70,6 +70,10 @@ class Device(ABC):
         """Whether the device says that it keeps its node from the storage. Only called on the node itself."""
         raise DeviceError(f"{self.agent.name} cannot be asked for its status", "use a fence agent that can")
 
+    def longest_wait(self) -> float:
+        """For how many seconds a fence may wait by design, besides the time-outs of its commands."""
+        return self.fence_seconds() or 0.0
+
     def fence_seconds(self) -> float | None:
         """How long a successful fence waits by design, not counting the agent's `delay`.
 

@@ -65,7 +65,7 @@ class ReservationDevice(Device):
         own, delay, progress = self._record().own, self.agent.timing.delay, abort.Progress()
         readings: dict[str, rules.Reading] = {}
         due = list(self._disks)
-        tried: dict[rules.Preempt, DeviceError | None] = {}
+        tried: dict[rules.Preempt, str] = {}
         while True:
             readings |= {path: self._read_disk(path) for path in due}
             due = list(self._disks)
@@ -83,14 +83,18 @@ class ReservationDevice(Device):
                 case rules.Preempt() if step in tried:
                     cause = tried[step] or "the disk has ignored the command, or it was registered again"
                     why = f"key {step.key:#x} is still on {step.disk}: {cause}"
-                    raise DeviceError(why, "check that the storage supports PREEMPT AND ABORT")
+                    command = abort.command_name(aborts=not self._disks[step.disk].why_no_abort())
+                    raise DeviceError(why, f"check that the storage supports {command}")
                 case rules.Preempt() if delay:
                     time.sleep(delay)  # then everything is decided anew
                     delay = 0
                 case rules.Preempt(disk, key):
-                    tried[step] = self._disks[disk].preempt(key, own=own.key)
-                    self.agent.note("off", f"key {key:#x} on {disk}: {tried[step] or 'preempted and aborted'}")
-                    progress, due = abort.after(progress, step, ok=tried[step] is None), [disk]
+                    aborts = not self._disks[disk].why_no_abort()
+                    answer = self._disks[disk].send_preempt(key, own.key, abort=aborts)
+                    tried[step] = "" if answer.ok else answer.text
+                    done = "preempted and aborted" if aborts else "preempted without an abort"
+                    self.agent.note("off", f"key {key:#x} on {disk}: {tried[step] or done}")
+                    progress, due = abort.after(progress, step, ok=answer.ok and aborts), [disk]
                 case _:
                     self._let_writes_end(step, readings)
                     progress = abort.after(progress, step)
@@ -127,14 +131,17 @@ class ReservationDevice(Device):
         return Caveat(f"{text}; {unknown[0]}") if unknown else text
 
     def _test_abort(self, reading: rules.Reading, own: int) -> str:
-        """Fail if the disk has no PREEMPT AND ABORT. Returns why that is not known; empty if it has the command."""
-        answer = self._disks[reading.disk].try_preempt(own, reading)
+        """Fail if the disk lacks the command that a fence sends. Returns why that is not known; empty if it has it."""
+        disk, command = self._disks[reading.disk], abort.command_name(aborts=True)
+        answer = disk.try_preempt(own, reading)
+        if answer.outcome is Outcome.UNSUPPORTED and disk.why_no_abort():
+            answer, command = disk.try_preempt(own, reading, abort=False), abort.command_name(aborts=False)
         if answer.outcome is Outcome.UNSUPPORTED:
-            why = f"{reading.disk} does not support PREEMPT AND ABORT, so no node can be fenced: {answer.text}"
+            why = f"{reading.disk} does not support {command}, so no node can be fenced: {answer.text}"
             raise DeviceError(why, "use other storage, or another method such as: ocfs2_ctl fence setup sbd DEVICE")
         if answer.outcome in {Outcome.DONE, Outcome.CONFLICT}:
             return ""
-        return f"only a real fence can show whether {reading.disk} supports PREEMPT AND ABORT: {answer.text}"
+        return f"only a real fence can show whether {reading.disk} supports {command}: {answer.text}"
 
     def _read_disk(self, path: str) -> rules.Reading:
         return doubts.read(self._disks[path], self.context.run_dir)
@@ -163,6 +170,10 @@ class ReservationDevice(Device):
                 why = f"this node's NVMe host id has the key {each.host_key:#x} on {each.disk}"
                 raise DeviceError(why, "start ocfs2_controld")
             self._disks[each.disk].register(own.key, present=own.key in each.keys)
+
+    def longest_wait(self) -> float:
+        """The wait that follows an abort which was not sent or not confirmed."""
+        return abort.UNSEEN_ABORT_SECONDS
 
     def fence_seconds(self) -> None:
         """The disk lets only one of two nodes win, so neither needs a head start."""

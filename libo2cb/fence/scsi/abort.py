@@ -1,9 +1,11 @@
 """When the writes of a node without a key have ended, so that its journal may be replayed. Pure.
 
-The storage removes the key at once, and answers PREEMPT AND ABORT when the aborted writes are over. LIO answers while
-it still holds some. So once the keys are gone, a read has to get through each disk, behind what was queued there. If
-this fence has not seen the command succeed, it then waits as well: an earlier attempt may have timed out, or its node
-may have died, and the abort may still be running.
+The storage removes the key at once, and should answer PREEMPT AND ABORT only when the aborted writes are over. In case
+it still holds some, a read then has to get through each disk, behind what was queued there.
+
+Unless every disk has confirmed an abort to this fence, it then waits as well, once for all disks. A disk whose abort is
+not trusted gets a plain PREEMPT (lio.py). Or an earlier attempt has timed out or lost its node, and its abort may still
+be running.
 
 This is a precaution. No command proves that a storage has no write left.
 """
@@ -24,8 +26,8 @@ class Progress:
     """What one fence call has done.
 
     Attributes:
-        succeeded: the commands that the disks have confirmed.
-        failed: the others.
+        succeeded: the preemptions whose abort the disks have confirmed.
+        failed: all other preemptions, including those that were sent without an abort.
         drained: a read has got through each disk since the last of them.
         waited: the wait has passed since then.
     """
@@ -68,7 +70,7 @@ def next_step(
 
 
 def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) -> Progress:
-    """Note a step that has been carried out."""
+    """Note a step that has been carried out. For a Preempt, `ok` means that the disk has confirmed an abort."""
     if isinstance(step, Drain):
         return replace(progress, drained=True)
     if isinstance(step, Wait):
@@ -76,3 +78,8 @@ def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) 
     if ok:
         return Progress(progress.succeeded | {step}, progress.failed)
     return Progress(progress.succeeded, progress.failed | {step})
+
+
+def command_name(*, aborts: bool) -> str:
+    """The name of the command that removes a key, for messages."""
+    return "PREEMPT AND ABORT" if aborts else "PREEMPT"

@@ -7,16 +7,18 @@ that keep separate keys look alike.
 import os
 import random
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.runner import execute
-from libo2cb.fence.scsi import nvme, parallel, paths, tools, topology
+from libo2cb.fence.scsi import lio, nvme, parallel, paths, tools, topology
 from libo2cb.fence.scsi.keys import NOBODYS_KEY, Keys
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.sg import Scsi
+from libo2cb.fence.scsi.tables import PLAIN_PREEMPT
 from libo2cb.fence.scsi.tools import MAX_ATTEMPTS, NVME_CLI, SG_PERSIST, Answer, Outcome, Persistence, Tool
 from libo2cb.fence.scsi.transport import Transport
 from libo2cb.fence.secret_file import DeviceError
@@ -86,6 +88,12 @@ class Disk:
         """Whether it has several paths, of which the kernel chooses one for each command."""
         return self.tool is NVME_CLI and nvme.hides_paths(self.path)
 
+    def why_no_abort(self) -> str:
+        """Why a fence sends this disk a plain PREEMPT and then waits; empty if its PREEMPT AND ABORT is trusted."""
+        if self.agent.option(PLAIN_PREEMPT):
+            return f"the option {PLAIN_PREEMPT} is set"
+        return "the storage is Linux's own target (LIO), whose abort is unsafe" if lio.serves(self.path) else ""
+
     def live_paths(self) -> list[str]:
         """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""
         if self.tool is NVME_CLI:  # the states of a controller are not those of a SCSI device
@@ -152,7 +160,7 @@ class Disk:
             raise tools.failure(answer, self.transport.tool)
 
     def preempt(self, key: int, agent: FenceAgent | None = None, *, own: int = 0) -> DeviceError | None:  # noqa: ARG002 (released)
-        """Remove a key, and wait for the abort of its writes. Only a reading tells whether the key is gone.
+        """Remove a key, with an abort if this disk's is trusted. Only a reading tells whether the key is gone.
 
         Args:
             key: the victim's.
@@ -162,12 +170,14 @@ class Disk:
         Returns:
             None if the disk has confirmed the command.
         """
-        answer = self.send_preempt(key, own or Keys(self.agent, "", self.timeout).of([self.agent]))
+        own = own or Keys(self.agent, "", self.timeout).of([self.agent])
+        answer = self.send_preempt(key, own, abort=not self.why_no_abort())
         return None if answer.ok else tools.failure(answer, self.transport.tool)
 
-    def send_preempt(self, key: int, own: int) -> Answer:
-        """The same, with the disk's answer."""
-        answer = self._on_one_path(lambda path: self.transport.preempt(path, own, key), lambda it: key in it.keys)
+    def send_preempt(self, key: int, own: int, *, abort: bool) -> Answer:
+        """Remove `key` by PREEMPT AND ABORT or by a plain PREEMPT, and return the disk's answer."""
+        send = partial(self.transport.preempt, key=own, victim=key, abort=abort)
+        answer = self._on_one_path(send, lambda it: key in it.keys)
         return answer or Answer(Outcome.FAILED, text="it has gone meanwhile")
 
     def _on_one_path(self, send: Callable[[str], Answer], is_needed: Callable[[Reading], bool]) -> Answer | None:
@@ -185,11 +195,11 @@ class Disk:
             answer = send(path)
         return answer
 
-    def try_preempt(self, own: int, reading: Reading) -> Answer:
+    def try_preempt(self, own: int, reading: Reading, *, abort: bool = True) -> Answer:
         """Preempt a key that is not there. A disk that has the command answers with a conflict, and changes nothing."""
         answer = Answer(Outcome.FAILED, text=f"somebody has registered the key {NOBODYS_KEY:#x}")
         for each in reading.paths if NOBODYS_KEY not in reading.keys else ():
-            answer = self.transport.preempt(each.disk, own or NOBODYS_KEY, NOBODYS_KEY)
+            answer = self.transport.preempt(each.disk, own or NOBODYS_KEY, NOBODYS_KEY, abort=abort)
             if answer.outcome in {*_FROM_THE_DISK, Outcome.UNSUPPORTED}:
                 break
         return answer
@@ -243,6 +253,11 @@ def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
                 raise
         else:
             found += [agent] if tools.tool_of(agent) else []
+    # The option describes the storage, so it also holds if only another node's table for the same disks has it.
+    plain = [set(named_disks(dict(it.options))) for it in fencing.device if dict(it.options).get(PLAIN_PREEMPT)]
+    for agent in found:
+        if any(disks == (ours := set(named_disks(agent.options))) or disks & ours for disks in plain):
+            agent.options[PLAIN_PREEMPT] = "1"
     return found
 
 

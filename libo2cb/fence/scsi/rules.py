@@ -1,7 +1,7 @@
 """The decisions of fencing by reservations, SCSI or NVMe. Pure: readings of the disks and a view of the cluster go in.
 
 Each node registers a key with every shared disk, and one of them reserves it. From then on only registered nodes can
-write, and to fence a node is to remove its key (PREEMPT AND ABORT). The disk serializes these commands and refuses them
+write, and to fence a node is to remove its key (a preemption). The disk serializes these commands and refuses them
 from a node without a key, so of two nodes that fence each other exactly one wins. The victim keeps running, though, and
 the disk would let it register again. Hence the rules:
 

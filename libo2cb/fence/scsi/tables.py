@@ -13,7 +13,13 @@ MULTIPATH: Final = "fence_mpath"
 NVME: Final = "nvme_reservations"
 """No program has this name. Releases before 0.4 would run one, and take its exit code for a fence."""
 
-_COMMON: Final = {"devices": "", "key": "", "plug": "", "port": "", "delay": "0", "power_wait": "0"}
+PLAIN_PREEMPT: Final = "plain_preempt"
+"""The option with which a table's disks are treated like those of LIO; see lio.py."""
+
+_COMMON: Final = dict.fromkeys(("devices", "key", "plug", "port", PLAIN_PREEMPT), "") | {
+    "delay": "0",
+    "power_wait": "0",
+}
 _TIMEOUTS: Final = {"login_timeout": "5", "power_timeout": "20", "shell_timeout": "3", "stonith_status_sleep": "1"}
 _WITHOUT_EFFECT: Final = dict.fromkeys(
     (

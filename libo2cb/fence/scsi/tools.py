@@ -28,6 +28,7 @@ class Tool:
         reserve: for a reservation that lets all registered nodes write, and no other.
         registering: unused. It stays because the class was released with it.
         preempting: for PREEMPT AND ABORT.
+        plain_preempting: for PREEMPT, which removes a key and lets the commands that are under way finish.
     """
 
     option: str
@@ -37,6 +38,7 @@ class Tool:
     reserve: str = ""
     registering: tuple[str, ...] = ()
     preempting: str = ""
+    plain_preempting: str = ""
 
 
 # -y opens the disk read-only: udev probes a disk again each time that it was open for writing.
@@ -47,6 +49,7 @@ SG_PERSIST: Final = Tool(
     register="-n -o -I -S {key:x}",
     reserve="-n -y -o -R -T 5 -K {key:x}",
     preempting="-n -y -o -A -T 5 -K {key:x} -S {victim:x}",
+    plain_preempting="-n -y -o -P -T 5 -K {key:x} -S {victim:x}",
 )
 MPATHPERSIST: Final = Tool(
     "mpathpersist_path", "multipath-tools", read="-i", register="-o --register-ignore --param-sark={key:x}"
@@ -60,6 +63,7 @@ NVME_CLI: Final = Tool(
     register="resv-register --rrega=0 --nrkey={key}",
     reserve="resv-acquire --racqa=0 --rtype=5 --crkey={key}",
     preempting="resv-acquire --racqa=2 --rtype=5 --crkey={key} --prkey={victim}",
+    plain_preempting="resv-acquire --racqa=1 --rtype=5 --crkey={key} --prkey={victim}",
 )
 """Type 5 is "all registrants" here. With "registrants only", Linux's target tells the holder that it has preempted a
 key, and leaves that key in place."""

@@ -77,11 +77,12 @@ class Transport(ABC):
         """Reserve the disk."""
         return self._run(path, self.tool.reserve.format(key=key))
 
-    def preempt(self, path: str, key: int, victim: int) -> Answer:
-        """Send PREEMPT AND ABORT. The storage removes the key first, and answers when the aborted writes have ended.
+    def preempt(self, path: str, key: int, victim: int, *, abort: bool = True) -> Answer:
+        """Remove the key `victim` by PREEMPT AND ABORT, or by a plain PREEMPT if `abort` is false.
 
-        So a failure may have begun the abort, of which the answer to a second command would say nothing.
+        The command is not repeated after a failure. The storage removes the key first, and answers when the aborted
+        writes have ended. So a failed command may have begun the abort, and a second answer would say nothing about it.
         """
-        arguments = self.tool.preempting.format(key=key, victim=victim)
+        arguments = (self.tool.preempting if abort else self.tool.plain_preempting).format(key=key, victim=victim)
         timeout = self._agent.timing.limit("", self._timeout)
         return tools.run(path, self._program, self.tool, arguments, timeout, once=True)

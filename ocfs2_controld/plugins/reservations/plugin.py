@@ -12,7 +12,7 @@ from typing import Final
 
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.fence.scsi import doubts, dropping, initiators, record, request, rules, sharing
+from libo2cb.fence.scsi import abort, doubts, dropping, initiators, record, request, rules, sharing
 from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
@@ -85,9 +85,13 @@ class Reservations(Plugin):
             self._follow()
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Show what is wrong with the disks, although mounts go ahead."""
+        """Show how keys are removed, and what is wrong with the disks although mounts go ahead."""
         tests = tuple(outcome(report.local_name or "", METHOD, why, do) for why, do in self._faults())
         fencing = report.fencing.model_copy(update={"tests": (*report.fencing.tests, *tests)})
+        if self._survey is not None:
+            plain = self._survey.without_abort
+            way = abort.command_name(aborts=not plain) + f" and {abort.UNSEEN_ABORT_SECONDS:g} s wait" * bool(plain)
+            fencing = fencing.model_copy(update={"preemption": way, "plain_preempt": plain})
         return report.model_copy(update={"fencing": fencing})
 
     def _faults(self) -> Iterator[tuple[str, str]]:
@@ -334,6 +338,11 @@ class Reservations(Plugin):
     def disks(self) -> list[Disk]:
         """The fence disks, in the order that all nodes share."""
         return list(self._survey.disks.values()) if self._survey else []
+
+    @property
+    def without_abort(self) -> tuple[str, ...]:
+        """The paths of the disks to which a fence sends a plain PREEMPT."""
+        return self._survey.without_abort if self._survey else ()
 
     @property
     def key(self) -> int:

@@ -34,6 +34,7 @@ class Survey:
         noted: the key with which fence_scsi was last switched on here; 0 if it was not.
         uncovered: a volume in use that lies on another disk; empty if there is none.
         in_use: the disks that hold a volume in use, each by its identifier or else by its path.
+        without_abort: the paths of the disks to which a fence sends a plain PREEMPT.
     """
 
     disks: dict[str, Disk]
@@ -42,6 +43,7 @@ class Survey:
     noted: int
     uncovered: str
     in_use: tuple[str, ...] = ()
+    without_abort: tuple[str, ...] = ()
 
 
 def inputs(state: State) -> object:
@@ -71,7 +73,8 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
     if topology.relied_on(fencing, local) and all(map(block.in_sysfs, disks)):
         outside = ((name, block.uncovered(device, disks)) for name, device in volumes)
         uncovered = next((f"{name} on {' '.join(below)}" for name, below in outside if below), "")
-    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered, _in_use(disks, volumes))
+    plain = tuple(path for path, disk in disks.items() if disk.why_no_abort())
+    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered, _in_use(disks, volumes), plain)
 
 
 def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[str, ...]:

@@ -1,15 +1,18 @@
 """The commands that a turn sends to the fence disks. Every call blocks."""
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from libo2cb.fence.scsi import doubts, rules, sharing
+from libo2cb.fence.scsi import abort, doubts, rules, sharing
 from libo2cb.fence.scsi.disk import Disk
-from libo2cb.fence.scsi.tools import Outcome
+from libo2cb.fence.scsi.tools import Answer, Outcome
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel.disk_users import users_of
 from ocfs2_controld.plugins.validation.findings import Write
-from ocfs2_controld.plugins.validation.turn import KeyRemoved
+from ocfs2_controld.plugins.validation.turn import KeyRemoved, RemoveKey
+from protocol.frozen import replace
 
 _STORAGE_LOG: Final = "see the storage's log"
 _OTHER_STORAGE: Final = "use other storage, or another method such as: ocfs2_ctl fence setup sbd DEVICE"
@@ -22,23 +25,42 @@ def try_writes(disk: Disk) -> dict[str, Write]:
     return {os.path.realpath(path): _RESULTS.get(it.outcome, it.text) for path, it in answers.items()}
 
 
-def remove_key(disk: Disk | None, victim: int, own: int, cluster: rules.Cluster, run_dir: Path) -> KeyRemoved:
-    """Do to one key on one disk what a fence does: PREEMPT AND ABORT, a reading of all paths, and a read.
+def needing_plain_preempt(disks: Sequence[Disk], cluster: rules.Cluster) -> tuple[str, ...]:
+    """The names of the disks whose abort is not trusted, or that the cluster or a program on this node may use."""
+    known = {disk.path for disk in disks if _abort_may_harm(disk, cluster)}
+    used = users_of(disk.path for disk in disks if disk.path not in known)
+    return tuple(disk.name for disk in disks if disk.path in known or disk.path in used)
+
+
+def _abort_may_harm(disk: Disk, cluster: rules.Cluster) -> bool:
+    """Any lockspace counts as a use of every disk: a node names the disks of a volume only after it has mounted it."""
+    return any(node.mounted for node in cluster.nodes) or bool(disk.why_no_abort())
+
+
+def remove_key(disk: Disk | None, action: RemoveKey, own: int, cluster: rules.Cluster, run_dir: Path) -> KeyRemoved:
+    """Remove the victim's key from one disk, and check the result as a fence does.
 
     Args:
         disk: None if this node does not have the one that the victim has named.
         own: this node's key.
     """
+    victim = action.victim
     key = next((node.key for node in cluster.nodes if node.number == victim and node.announced), 0)
     if disk is None:
         return KeyRemoved(False, "the two nodes have different fence disks", sharing.SAME_DISKS)
     if not key or any(node.key == key for node in cluster.nodes if node.number != victim):
         return KeyRemoved(False, "its key is not known, or is also that of another node", "see ocfs2_ctl status")
-    answer = disk.send_preempt(key, own)
+    plain = action.plain or _abort_may_harm(disk, cluster)
+    answer = disk.send_preempt(key, own, abort=not plain)
+    return replace(_check_removal(disk, key, abort.command_name(aborts=not plain), answer, run_dir), plain=plain)
+
+
+def _check_removal(disk: Disk, key: int, command: str, answer: Answer, run_dir: Path) -> KeyRemoved:
+    """Judge the disk's answer, read the keys on all paths, and read a block."""
     if answer.outcome is Outcome.UNSUPPORTED:
-        return KeyRemoved(False, f"{disk.path} does not support PREEMPT AND ABORT: {answer.text}", _OTHER_STORAGE)
+        return KeyRemoved(False, f"{disk.path} does not support {command}: {answer.text}", _OTHER_STORAGE)
     if not answer.ok:
-        why = f"PREEMPT AND ABORT has failed on {disk.path}: {answer.text}"
+        why = f"{command} has failed on {disk.path}: {answer.text}"
         return KeyRemoved(False, why, _STORAGE_LOG, pending=answer.outcome is Outcome.UNANSWERED)
     reading = doubts.read(disk, run_dir)
     if trouble := rules.unreadable([reading]):

@@ -3,7 +3,9 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from libo2cb.status.check_line import CheckLine, failed, passed, skipped
+from libo2cb.fence.scsi.abort import command_name
+from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
+from libo2cb.status.human import some
 from protocol.frozen import EMPTY, frozen
 from protocol.validation import Removed, Verdict
 
@@ -29,6 +31,7 @@ class DiskTest:
         before: with the victim's key.
         fenced: without it; empty if the key was not removed.
         after: after its new registration; empty if there was none.
+        trusts_abort: a real fence sends it PREEMPT AND ABORT.
     """
 
     name: str
@@ -37,6 +40,7 @@ class DiskTest:
     before: Mapping[str, Write]
     fenced: Mapping[str, Write] = EMPTY
     after: Mapping[str, Write] = EMPTY
+    trusts_abort: bool = True
 
     @property
     def is_testable(self) -> bool:
@@ -62,26 +66,33 @@ def verdict(tests: Sequence[DiskTest]) -> Verdict:
 
 
 def lines(victim: str, peer: str, tests: Sequence[DiskTest], removed: Removed | None) -> Iterator[CheckLine]:
-    """A line for each disk, and one for a problem of the peer."""
+    """A line for each disk, one for a problem of the peer, and a note if the abort of a real fence was left out."""
     if removed and removed.problem:
         what = f"{peer} could not fence {victim}: {removed.problem}"
         yield failed(TOPIC, what, removed.do) if removed.do else skipped(TOPIC, what, AGAIN)
-    yield from (_line(victim, peer, test) for test in tests)
+    plain = removed.no_abort if removed else ()
+    yield from (_line(victim, peer, test, command_name(aborts=test.name not in plain)) for test in tests)
+    if spared := [test.path for test in tests if test.fenced and test.trusts_abort and test.name in plain]:
+        what = (
+            f"the abort was not tested on {some(spared)}, because it could disturb another node that uses the storage"
+        )
+        yield note(TOPIC, what, "to test PREEMPT AND ABORT too, validate while no node uses the shared disks")
 
 
-def _line(victim: str, peer: str, test: DiskTest) -> CheckLine:
+def _line(victim: str, peer: str, test: DiskTest, command: str) -> CheckLine:
     def on(stage: Mapping[str, Write], result: bool) -> str:
         return " ".join(path for path, write in stage.items() if write is result)
 
     if paths := on(test.fenced, True):
-        what = f"{test.path} accepts writes of {victim} on {paths} after {peer} has removed its key, so a fence fails"
-        return failed(TOPIC, what, _OTHER_METHOD)
+        what = f"{test.path} accepts writes of {victim} on {paths} after {peer} has removed the key of {victim}"
+        return failed(TOPIC, f"{what}, so a fence fails", _OTHER_METHOD)
     if paths := on(test.before, False) or on(test.after, False):
         what = f"{test.path} refuses writes of {victim} on {paths} although it has registered its key"
         return failed(TOPIC, what, f"on {victim}: ocfs2_ctl fence unfence; ocfs2_ctl check")
     if test.has_passed:
         paths = "the path that the kernel has chosen" if test.chosen_by_kernel else on(test.fenced, False)
-        return passed(TOPIC, f"{test.path} refuses {victim} while {peer} has removed its key, on {paths}")
+        what = f"{test.path} refuses writes of {victim} after {peer} has removed the key of {victim} by {command}"
+        return passed(TOPIC, f"{what}, on {paths}")
     stages = (test.before, test.fenced, test.after)
     for path, why in ((path, it) for stage in stages for path, it in stage.items() if isinstance(it, str)):
         return skipped(TOPIC, f"a write of {victim} to {test.path} could not be tried on {path}: {why}", _BY_HAND)

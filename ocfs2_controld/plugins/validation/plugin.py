@@ -20,6 +20,7 @@ from libo2cb.threads import Worker, in_thread
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.reservations.plugin import Reservations
 from ocfs2_controld.plugins.validation import findings, turn, witness
 from ocfs2_controld.plugins.validation.turn_runner import TurnRunner
 from protocol import validation
@@ -104,7 +105,9 @@ class Validation(Plugin):
                 if is_ours:
                     self._begin_drill(asker)
                 else:
-                    self._watches[request.node] = witness.Watch(victim, self.context.now())
+                    reservations = self.context.plugin("reservations")
+                    waits = isinstance(reservations, Reservations) and bool(reservations.without_abort)
+                    self._watches[request.node] = witness.Watch(victim, self.context.now(), fence_waits=waits)
                 self._send(Account(request.id))
             case Step.ACCOUNT:
                 watch = self._watches.get(request.node)

@@ -12,6 +12,9 @@ This is the one case in which a node that has lost its key registers in the same
    `fence now` changes no membership, and a registration can be slow, which is why the last poll is needed.
 5. The peer acts only in that membership, and only soon after its own consent. A peer that was paused would otherwise
    remove the key of the victim's next boot.
+6. A disk that another node uses gets a plain PREEMPT, because a faulty abort would hit that node's writes. So does a
+   disk whose abort is not trusted. Each member names such disks in its first vote. If there are any, a daemon of
+   release 0.4, which knows no plain PREEMPT, is neither victim nor peer.
 """
 
 from enum import Enum, auto
@@ -27,6 +30,7 @@ HOLD: Final = "validate"
 """The name under which the controller is told that this node must neither join nor fence."""
 PROMPT_SECONDS: Final = 30.0
 """For the first poll, and from a peer's consent until its last command begins."""
+_OLD_RELEASE: Final = "release 0.4, whose test could disturb the shared disks"
 
 
 @frozen
@@ -90,6 +94,8 @@ class Turn:
         disks: those that take part; after the removal, those that have lost the key.
         votes: of the current poll, whether each member that has consented has a key.
         due: when it stops waiting for other nodes; None while it waits for its own disks.
+        no_abort: the disks for which some member has asked for a plain PREEMPT.
+        always_abort: the members whose daemon cannot send one.
     """
 
     serial: int
@@ -101,6 +107,8 @@ class Turn:
     peer: int = 0
     votes: FrozenMap[int, bool] = EMPTY
     due: float | None = None
+    no_abort: frozenset[str] = frozenset()
+    always_abort: frozenset[int] = frozenset()
 
 
 @frozen
@@ -114,12 +122,13 @@ class Consent:
 
 @frozen
 class Removal:
-    """This node as the peer. `done` are the first of `disks`."""
+    """This node as the peer. `done` are the first of `disks`, and those in `no_abort` get a plain PREEMPT."""
 
     victim: int
     serial: int
     disks: tuple[str, ...]
     done: tuple[str, ...] = ()
+    no_abort: tuple[str, ...] = ()
 
 
 @frozen
@@ -157,12 +166,18 @@ class Finished:
 
 @frozen
 class KeyRemoved:
-    """The result of RemoveKey. The fields after `confirmed` are those of the message Removed."""
+    """The result of RemoveKey. `problem`, `do` and `pending` are as in the message Removed.
+
+    Attributes:
+        confirmed: the disk has confirmed the command.
+        plain: it was a plain PREEMPT. A node may have begun to use the disk since its vote.
+    """
 
     confirmed: bool
     problem: str = ""
     do: str = ""
     pending: bool = False
+    plain: bool = False
 
 
 @frozen
@@ -209,10 +224,11 @@ class End:
 
 @frozen
 class RemoveKey:
-    """Remove the victim's key from one disk, as a fence does. Ends with KeyRemoved."""
+    """Remove the victim's key from one disk; with `plain`, without an abort. Ends with KeyRemoved."""
 
     victim: int
     disk: str
+    plain: bool = False
 
 
 Event: TypeAlias = Begin | Received | Finished | KeyRemoved | None
@@ -288,7 +304,7 @@ def _enter(trial: Trial, turn: Turn, phase: Phase, action: Action, due: float | 
 
 
 def _poll(trial: Trial, turn: Turn, phase: Phase, due: float) -> Result:
-    return _enter(trial, turn, phase, Poll(turn.serial, _POLLS.index(phase), turn.change), due)
+    return _enter(trial, turn, phase, Poll(turn.serial, _POLLS.index(phase), turn.change, heeds_no_abort=True), due)
 
 
 def _finished(trial: Trial, turn: Turn, now: float, done: Finished) -> Result:
@@ -300,7 +316,8 @@ def _finished(trial: Trial, turn: Turn, now: float, done: Finished) -> Result:
         case Phase.FIRST_WRITES:
             return replace(trial, turn=None), [End()]
         case Phase.AGREEMENT:
-            return _enter(trial, turn, Phase.REMOVAL, Offer(turn.serial, turn.peer, turn.disks), now + turn.patience)
+            offer = Offer(turn.serial, turn.peer, turn.disks, tuple(sorted(turn.no_abort)))
+            return _enter(trial, turn, Phase.REMOVAL, offer, now + turn.patience)
         case Phase.SECOND_WRITES if turn.disks:
             return _poll(trial, turn, Phase.SECOND_POLL, now + turn.patience)
         case Phase.SECOND_WRITES:  # the peer has removed nothing, so there is nothing to register
@@ -325,17 +342,28 @@ def _count(trial: Trial, turn: Turn, sender: int, vote: Vote) -> Result:
     if vote.objection:
         return _give_up(trial, turn, vote.objection)
     turn = replace(turn, votes=turn.votes.put(sender, vote.has_key))
+    if vote.no_abort is None:
+        turn = replace(turn, always_abort=turn.always_abort | {sender})
+    else:
+        turn = replace(turn, no_abort=turn.no_abort.union(vote.no_abort))
     if not turn.votes.keys() >= turn.members:
         return replace(trial, turn=turn), []
     if turn.phase is Phase.SECOND_POLL:
         return _enter(trial, turn, Phase.REGISTRATION, Register(turn.disks))
     if turn.phase is Phase.LAST_POLL:
         return replace(trial, turn=None), [End()]
-    # The next node in the order of ids, so that each node's commands are tested too.
-    able = sorted((n < vote.victim, n) for n, has_key in turn.votes.items() if has_key and n != vote.victim)
+    return _choose_peer(trial, turn, vote.victim)
+
+
+def _choose_peer(trial: Trial, turn: Turn, victim: int) -> Result:
+    """Take the next node in the order of ids, so that each node's commands are tested too."""
+    able = sorted((n < victim, n) for n, has_key in turn.votes.items() if has_key and n != victim)
     if not able:
         return _give_up(trial, turn, "no other node has a key with which it could fence")
-    return _enter(trial, replace(turn, peer=able[0][1]), Phase.AGREEMENT, Agree())
+    safe = [n for _, n in able if not (turn.no_abort and n in turn.always_abort)]
+    if not safe:
+        return _give_up(trial, turn, f"the other nodes run {_OLD_RELEASE}")
+    return _enter(trial, replace(turn, peer=safe[0]), Phase.AGREEMENT, Agree())
 
 
 # The members.
@@ -355,7 +383,14 @@ def _vote(trial: Trial, here: Situation, now: float, victim: int, poll: Poll) ->
     else:
         objection, consent = "", Consent(poll.serial, poll.change, now + PROMPT_SECONDS)
         trial = replace(trial, consents=trial.consents.put(victim, consent))
-    return trial, [Vote(victim, poll.serial, poll.round, objection, here.has_key)]
+    return trial, [Vote(victim, poll.serial, poll.round, objection, here.has_key, no_abort=())]
+
+
+def with_no_abort(vote: Vote, poll: Poll, disks: tuple[str, ...]) -> Vote:
+    """Complete a first vote with the disks that must get a plain PREEMPT. The caller needs some time to find those."""
+    if disks and not poll.heeds_no_abort:
+        return replace(vote, objection=f"it runs {_OLD_RELEASE}")
+    return replace(vote, no_abort=disks)
 
 
 def _consent(trial: Trial, victim: int, serial: int) -> Consent | None:
@@ -369,14 +404,15 @@ def _consent(trial: Trial, victim: int, serial: int) -> Consent | None:
 def _accept_offer(trial: Trial, here: Situation, now: float, victim: int, offer: Offer) -> Result:
     if trial.removal or not here.has_key:
         return trial, [Removed(victim, offer.serial, problem="it is not able to fence just now")]
-    return _remove_next(trial, Removal(victim, offer.serial, offer.disks), now)
+    return _remove_next(trial, Removal(victim, offer.serial, offer.disks, no_abort=offer.no_abort), now)
 
 
 def _key_removed(trial: Trial, removal: Removal, now: float, result: KeyRemoved) -> Result:
+    if result.plain and (disk := removal.disks[len(removal.done)]) not in removal.no_abort:
+        removal = replace(removal, no_abort=(*removal.no_abort, disk))
     removal = replace(removal, done=removal.disks[: len(removal.done) + result.confirmed])
     if result.problem:
-        report = Removed(removal.victim, removal.serial, removal.done, result.problem, result.do, result.pending)
-        return replace(trial, removal=None), [report]
+        return _end_removal(trial, removal, result.problem, result.do, pending=result.pending)
     return _remove_next(trial, removal, now)
 
 
@@ -389,5 +425,11 @@ def _remove_next(trial: Trial, removal: Removal, now: float) -> Result:
     elif consent.until <= now:
         problem = f"it has not reached all disks within {PROMPT_SECONDS:g} s"
     else:
-        return replace(trial, removal=removal), [RemoveKey(removal.victim, removal.disks[len(removal.done)])]
-    return replace(trial, removal=None), [Removed(removal.victim, removal.serial, removal.done, problem)]
+        disk = removal.disks[len(removal.done)]
+        return replace(trial, removal=removal), [RemoveKey(removal.victim, disk, plain=disk in removal.no_abort)]
+    return _end_removal(trial, removal, problem)
+
+
+def _end_removal(trial: Trial, removal: Removal, problem: str, do: str = "", *, pending: bool = False) -> Result:
+    report = Removed(removal.victim, removal.serial, removal.done, problem, do, pending, removal.no_abort)
+    return replace(trial, removal=None), [report]

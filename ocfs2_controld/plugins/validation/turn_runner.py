@@ -10,7 +10,7 @@ from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel.disk_users import user_of
+from libo2cb.kernel.disk_users import users_of
 from libo2cb.status.check_line import CheckLine, Grade, failed, note, skipped
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import FencingReadiness
@@ -20,7 +20,7 @@ from ocfs2_controld.plugins.reservations.plugin import Reservations
 from ocfs2_controld.plugins.validation import disks, findings, turn
 from ocfs2_controld.plugins.validation.findings import AGAIN, TOPIC, DiskTest
 from protocol.frozen import replace
-from protocol.validation import Message, Removed, Verdict
+from protocol.validation import Message, Poll, Removed, Verdict, Vote
 
 _TICK_SECONDS: Final = 1.0
 _LATER: Final = "run this again when that has changed; a node that is in use can be tested with ocfs2_ctl fence now"
@@ -54,11 +54,14 @@ class TurnRunner:
         """Take one step of the state machine."""
         self._trial, actions = turn.step(self._trial, turn.situation(self._state), self._context.now(), event)
         self._peer = self._trial.turn.peer if self._trial.turn else self._peer
+        poll = event.message if isinstance(event, turn.Received) and isinstance(event.message, Poll) else None
         for action in actions:
             if isinstance(action, turn.Hold):
                 self._context.post(_HELD)
             elif isinstance(action, turn.RemoveKey):
                 self._context.spawn(self._remove_key(action))
+            elif isinstance(action, Vote) and poll and not poll.round and not action.objection:
+                self._context.spawn(self._send_first_vote(action, poll))
             elif not isinstance(action, _Work | turn.End):
                 self._send(action)
             elif self._work is not None:
@@ -68,14 +71,28 @@ class TurnRunner:
         plugin = self._context.plugin("reservations")
         return plugin if isinstance(plugin, Reservations) else None
 
+    # A member.
+
+    async def _send_first_vote(self, vote: Vote, poll: Poll) -> None:
+        names: tuple[str, ...] = ()
+        if (reservations := self._reservations()) and (own := reservations.disks):
+            try:
+                names = await in_thread(partial(disks.needing_plain_preempt, own, reservations.cluster()), "validate")
+            except (O2cbError, OSError):  # any of them may be in use
+                names = tuple(disk.name for disk in own)
+        self._send(turn.with_no_abort(vote, poll, names))
+
     # The peer.
 
     async def _remove_key(self, action: turn.RemoveKey) -> None:
         result = turn.KeyRemoved(False, "it does not watch the reservations", "see ocfs2_ctl status there")
         if (reservations := self._reservations()) and reservations.disks:
             disk = next((each for each in reservations.disks if each.name == action.disk), None)
-            arguments = (action.victim, reservations.key, reservations.cluster(), self._context.config.sockets.run)
-            result = await in_thread(partial(disks.remove_key, disk, *arguments), "validate")
+            arguments = (action, reservations.key, reservations.cluster(), self._context.config.sockets.run)
+            try:
+                result = await in_thread(partial(disks.remove_key, disk, *arguments), "validate")
+            except OSError as error:  # the command may have been sent
+                result = turn.KeyRemoved(False, str(error), pending=True)
         name, cause = self._state.engine.name(action.victim), result.problem
         self._context.logger.write(log(Event.VALIDATION, "warning", name=name, device=action.disk, cause=cause))
         self.handle(result)
@@ -138,11 +155,11 @@ class TurnRunner:
     async def _first_writes(self, own: Sequence[Disk]) -> turn.Finished:
         if len({disk.name for disk in own}) < len(own):
             return turn.Finished(problem="two of its fence disks have the same identifier")
+        for path, user in (await in_thread(partial(users_of, [disk.path for disk in own]), "validate")).items():
+            return turn.Finished(problem=f"{path} is in use there: {user}")
         for disk in own:
-            if user := await in_thread(partial(user_of, disk.path), "validate"):
-                return turn.Finished(problem=f"{disk.path} is in use there: {user}")
-        for disk in own:
-            self._tests[disk.name] = DiskTest(disk.name, disk.path, disk.hides_paths, await _writes(disk))
+            test = DiskTest(disk.name, disk.path, disk.hides_paths, await _writes(disk))
+            self._tests[disk.name] = replace(test, trusts_abort=not disk.why_no_abort())
         return turn.Finished(tuple(name for name, test in self._tests.items() if test.is_testable))
 
     def _result(self, me: str, end: turn.End) -> list[CheckLine]:

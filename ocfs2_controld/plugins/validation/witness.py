@@ -9,25 +9,41 @@ from protocol.validation import Account
 
 @frozen
 class Watch:
-    """One drill. `since` is when the victim has announced it, by the controller's clock."""
+    """One drill.
+
+    Attributes:
+        since: when the victim has announced it, by the controller's clock.
+        fence_waits: this node fences by a plain PREEMPT, and then waits for the victim's last writes.
+        key_removed: during such a fence, all disks have been read without the victim's key.
+    """
 
     victim: Life
     since: float
     account: Account = Account(watched=True)
+    fence_waits: bool = False
+    key_removed: bool = False
 
 
 def observe(watch: Watch, state: State, now: float) -> Watch:
     """Note what has happened for the first time.
 
     Only this node's own call of the fence method counts as a fence. An operator's acknowledgement and a new boot of
-    the victim also let the volume run again, but prove nothing about the method.
+    the victim also let the volume run again, but prove nothing about the method. They may end the wait after a
+    plain PREEMPT, though: a virtual machine reboots in less time, and could otherwise never pass the drill.
     """
     seen, elapsed = watch.account, now - watch.since
     if seen.lost is None and state.engine.up and watch.victim.node not in state.engine.members:
         seen = replace(seen, lost=elapsed)
-    if seen.fenced is None and (fence := state.fences.get(watch.victim)) and fence.attempts:
+    fence = state.fences.get(watch.victim)
+    if watch.fence_waits and fence and fence.phase is FencePhase.RUNNING and not seen.result:
+        watch = replace(watch, key_removed=watch.key_removed or watch.victim.node in (state.fencing.keyless or ()))
+    if seen.fenced is None and fence and fence.attempts:
         seen = replace(seen, result=fence.text, fenced=elapsed if fence.phase is FencePhase.DONE else None)
     life, _, stopped = state.last_death or (None, 0.0, None)
     if seen.lost is not None and seen.resumed is None and life == watch.victim and stopped is not None:
         seen = replace(seen, resumed=elapsed, stopped=stopped)
+        if seen.fenced is None and watch.key_removed and not seen.result:
+            seen = replace(
+                seen, fenced=elapsed, result="cut off from the storage, and known to be down during the wait"
+            )
     return replace(watch, account=seen)

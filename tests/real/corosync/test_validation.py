@@ -75,17 +75,14 @@ def test_a_disk_that_refuses_passes_and_one_that_does_not_fails_on_every_node_s_
         n2.mount(volume, "/vm")
         keys = good["keys"]
         assert lines(begin(n2, "check", "--json"), "validate")[1][0][0] == "note"
-        assert lines(begin(n1, "validate", "--json")) == (
-            2,
-            [
-                ("fine", f"{good.path} refuses n1 while n2 has removed its key, on {good.path}"),
-                (
-                    "wrong",
-                    f"{bad.path} accepts writes of n1 on {bad.path} after n2 has removed its key, so a fence fails",
-                ),
-                ("skipped", "n2 was not the victim: it has a mounted volume or another lockspace"),
-            ],
-        )
+        code, found = lines(begin(n1, "validate", "--json"))
+        assert (code, [grade for grade, _ in found]) == (2, ["fine", "wrong", "note", "skipped"])
+        refused, accepted, spared, left_out = (what for _, what in found)
+        after = "after n2 has removed the key of n1"
+        assert refused == f"{good.path} refuses writes of n1 {after} by PREEMPT, on {good.path}"
+        assert accepted == f"{bad.path} accepts writes of n1 on {bad.path} {after}, so a fence fails"
+        assert (spared.startswith("the abort was not tested"), good["aborts"]) == (True, 0)
+        assert left_out == "n2 was not the victim: it has a mounted volume or another lockspace"
         assert (good["keys"], good["log"][-2:]) == (keys, ["n2 preempt", "n1 ignore"])
         assert lines(begin(n2, "check", "--json"), "validate") == (
             2,
@@ -110,6 +107,7 @@ def test_a_mount_waits_for_the_turn_which_outlives_its_command(tmp_path):
             until("status says why", lambda: "validate is testing" in lab["n1"].ocfs2().model_dump_json())
         assert mount.wait() == 0, mount.printed()
         assert storage.writers(lab.nodes) == [["n1", "n2"]]
+        assert storage.luns[0]["aborts"] == 1
 
 
 @pytest.mark.parametrize(

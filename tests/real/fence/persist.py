@@ -5,7 +5,7 @@ attention. If the script DISK.INITIATOR.ACTION exists, it is removed and run bef
 With "cannot_save" the disk answers as LIO does without its directory pr/. "prkey" is multipathd's stored key.
 "fails" gives the exit code of an action that is refused, and "fails_after" that of one that is carried out first.
 With "blank" it answers that it has neither keys nor a reservation, and with "ignores" a preemption changes nothing.
-With "unenforced" it accepts the writes of an initiator without a key.
+With "unenforced" it accepts the writes of an initiator without a key. "aborts" counts the preemptions with an abort.
 """
 
 # It starts very often, so it does without pathlib and subprocess.
@@ -39,12 +39,13 @@ ACTIONS = {
     "--rrega=0": "ignore",
     "--rrega=2": "register",
     "--racqa=0": "reserve",
+    "--racqa=1": "preempt",
     "--racqa=2": "preempt",
 }
 
 
 def empty():
-    return {"keys": {}, "holder": None, "attention": [], "log": [], "aptpl": False}
+    return {"keys": {}, "holder": None, "attention": [], "log": [], "aptpl": False, "aborts": 0}
 
 
 def show(tool, action, disk):
@@ -148,6 +149,7 @@ def carry_out(tool, me, action, disk, words):
     taken = tool == "nvme" and action == "ignore" and disk["keys"].get(me, new) != new
     if taken or not change(disk, me, action, key("-K", "--param-rk", "--crkey"), new):
         return conflict(tool)
+    disk["aborts"] += "-A" in words or "--preempt-abort" in words or key("--racqa") == 2
     if action in {"ignore", "register"} and disk.get("cannot_save"):
         print("PR out (Register): Device not ready", file=sys.stderr)
         return NOT_READY

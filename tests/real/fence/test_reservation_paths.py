@@ -56,6 +56,16 @@ def test_a_fence_reads_all_paths_and_preempts_on_one(array):
     assert (array.sent("-A"), set(array.sent("-k"))) == (["/dev/sda"], {"/dev/sda", "/dev/sdb"})
 
 
+@pytest.mark.parametrize(
+    ("attribute", "value"), [("wwid", "naa.6001405abc"), ("wwid", "t10.LIO-ORG disk:1"), ("vendor", "LIO-ORG ")]
+)
+def test_linux_s_own_target_gets_the_probe_but_no_abort_of_a_real_key(array, attribute, value):
+    (array.sysfs.sys / "sdb" / "device" / attribute).write_text(f"{value}\n")
+    result = array.n1.fence()
+    assert (result.ok, "waiting" in result.output, array.sent("-A"), array.sent("-P")) == (True, True, [], ["/dev/sda"])
+    assert (array.n1.test().ok, array.sent("-A")) == (True, ["/dev/sda"])
+
+
 def test_a_gateway_that_the_reservation_has_not_reached_fails_the_test_and_is_not_reserved(array):
     array.connect("sdb", array.second)
     array.first.set(holder=None), array.second.set(holder=None)

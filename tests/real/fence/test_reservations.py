@@ -11,7 +11,7 @@ from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.proof import Proof
 from libo2cb.fence.scsi import abort, record
-from libo2cb.fence.scsi.disk import agents_of
+from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import NOBODYS_KEY, Keys, hashed
 from libo2cb.fence.scsi.tables import BUILT_IN, MULTIPATH, NVME, SCSI
 from libo2cb.fence.secret_file import DeviceError
@@ -133,6 +133,24 @@ def test_a_fence_waits_unless_it_has_seen_the_abort_succeed(tmp_path, first):
         storage.luns[0].set(keys={"n1": 1}, holder="n1")
     result = n1.fence()
     assert (result.proved, "waiting 0.2 s" in result.output) == (Proof.STORAGE_LOST, first != "confirmed")
+
+
+@every_agent
+def test_an_option_leaves_the_abort_out_and_the_fence_waits_once_for_all_disks(tmp_path, agent):
+    storage = Storage(tmp_path, agent, luns=2)
+    pair(storage)
+    n1 = Machine(storage, 1, plain_preempt=True)
+    assert n1.test().ok
+    result = n1.fence()
+    assert (result.proved, result.output.count("waiting 0.2 s")) == (Proof.STORAGE_LOST, 1)
+    assert [(lun["keys"], lun["aborts"]) for lun in storage.luns] == [({"n1": 1}, 0)] * 2
+
+
+def test_that_option_holds_for_the_same_disks_in_every_table_and_for_no_others(tmp_path):
+    scsi, nvme = Storage(tmp_path), Storage(tmp_path, NVME)
+    tables = scsi.table("n1", "n1") + scsi.table("n1", "n2", plain_preempt=True) + nvme.table("n1")
+    disks = disks_of(agents_of(parse(HEAD + tables).fencing, "n1"), 60)
+    assert [disk.path for disk in disks if disk.why_no_abort()] == [str(scsi.luns[0].path)]
 
 
 def test_a_preemption_that_has_failed_is_not_repeated_into_a_success(tmp_path):

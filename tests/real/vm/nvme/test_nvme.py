@@ -4,6 +4,7 @@ import pytest
 
 from tests.real.vm.lab.writers import Writers
 from tests.real.vm.nvme.lab import cluster_on_nvme
+from tests.real.vm.scsi.load import Load
 from tests.real.vm.validation.lab import settled, validate
 
 
@@ -21,6 +22,17 @@ def test_a_node_that_is_cut_off_and_still_writes_is_fenced() -> None:
         assert writers.check(1)
         cluster.umount_all()
         cluster.fsck()
+
+
+@pytest.mark.apart
+def test_a_busy_survivor_keeps_the_disk_through_an_abort() -> None:
+    with cluster_on_nvme() as cluster:
+        cluster.mount_all()
+        assert "(PREEMPT AND ABORT)" in cluster.status(1)
+        load = Load(cluster, 1)
+        cluster.fence_while_it_writes(2)
+        cluster.replayed(2)
+        load.goes_on()
 
 
 @pytest.mark.apart

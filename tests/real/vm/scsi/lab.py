@@ -28,7 +28,7 @@ for disk in /sys/block/sd?; do
 done
 """
 _MULTIPATH: Final = """
-printf '%s\\n' 'defaults {' 'find_multipaths no' '}' >/etc/multipath.conf
+printf '%s\\n' 'defaults {' 'find_multipaths no' '}' >>/etc/multipath.conf
 mkdir -p /etc/multipath
 modprobe -a dm_multipath dm_service_time
 /lib/systemd/systemd-udevd --daemon
@@ -45,15 +45,20 @@ class Storage:
         release: of Debian, whose fence agents they have for daemons before 0.4: 12 or 13. None for no agents.
         paths: to each LUN. With more than one they run multipathd.
         gateways: each path leads to a gateway that keeps reservations of its own.
+        controllers: each path leads to a controller with an ALUA state of its own.
+        disguised: the target does not show that it is LIO, like many NAS boxes. So its abort is trusted.
     """
 
     release: int | None = None
     paths: int = 1
     gateways: bool = False
+    controllers: bool = False
+    disguised: bool = False
 
     def device(self, volume: int) -> str:
         """A volume's stable name in the guests."""
-        return f"/dev/disk/by-id/{'dm-uuid-mpath-3' if self.paths > 1 else 'wwn-0x'}{lio.wwn(volume)}"
+        wwn = lio.wwn(volume, disguised=self.disguised)
+        return f"/dev/disk/by-id/{'dm-uuid-mpath-3' if self.paths > 1 else 'wwn-0x'}{wwn}"
 
     @property
     def packages(self) -> tuple[str, ...]:
@@ -69,6 +74,8 @@ class Storage:
             script += f"tar -C {tree} -c {agents} | tar -C / -xm --keep-directory-symlink\n"
         if self.paths == 1:
             return script + _LINKS
+        if self.controllers:  # the default for LIO reads a block, which a path on standby refuses
+            script += "printf '%s\\n' 'overrides {' 'path_checker tur' '}' >/etc/multipath.conf\n"
         return (
             script + _MULTIPATH + "".join(f"until [ -b {self.device(it)} ]; do sleep 0.5; done\n" for it in range(luns))
         )
@@ -92,7 +99,8 @@ class ScsiCluster(StockCluster):
         super().__init__(lab, rig)
         self.storage = storage
         self.disks = [replace(disk, device=storage.device(volume)) for volume, disk in enumerate(self.disks)]
-        self.target = lio.Lio(lab, [disk.image for disk in self.disks], storage.paths, gateways=storage.gateways)
+        options = {name: getattr(storage, name) for name in ("gateways", "controllers", "disguised")}
+        self.target = lio.Lio(lab, [disk.image for disk in self.disks], storage.paths, **options)
 
     def _hardware(self, number: int) -> Hardware:
         return self.target.attach(super()._hardware(number))

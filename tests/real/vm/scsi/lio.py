@@ -7,6 +7,7 @@
 Each path is a network of its own, so a partition of the cluster's network leaves the storage alone.
 """
 
+import re
 import shutil
 import sys
 from collections.abc import Iterable, Sequence
@@ -20,16 +21,19 @@ from tests.real.vm.lab.guest import Guest
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.scsi import lio_setup
-from tests.real.vm.scsi.lio_setup import DATABASE, IQN, TARGET
+from tests.real.vm.scsi.lio_setup import DATABASE, IQN, OTHER_COMPANY, TARGET
 
 PACKAGES: Final = ("open-iscsi", "libopeniscsiusr", "libisns0")
 """What an initiator needs."""
+STANDBY, UNAVAILABLE = 2, 3
+"""ALUA states."""
 _NUMBER: Final = 100
+_FIRST_LUN: Final = "/sys/kernel/config/target/core/iblock_0/lun0"
 
 
-def wwn(lun: int) -> str:
+def wwn(lun: int, *, disguised: bool = False) -> str:
     """The identifier of a LUN, which LIO makes from its serial number."""
-    return f"6001405{lun:025x}"
+    return f"6{OTHER_COMPANY if disguised else '001405'}{lun:025x}"
 
 
 def _address(path: int, number: int) -> str:
@@ -40,11 +44,13 @@ class Lio:
     """Serves each image as a LUN to the hosts n1 to n16, until it is closed. Paths are numbered from 1.
 
     With `gateways`, each path has a device of its own over the image, so the paths do not share their reservations.
+    With `controllers`, each path has a target port and an ALUA state of its own. With `disguised`, neither the vendor
+    nor the identifiers show that it is LIO.
     """
 
-    def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1, *, gateways: bool = False) -> None:
+    def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1, **options: bool) -> None:
         self._lab = lab
-        self._option = "--gateways " if gateways else ""
+        self._option = "".join(f"--{name} " for name, wanted in options.items() if wanted)
         self._paths = range(1, paths + 1)
         tools = cache.layer("dmsetup", "libdevmapper1.02.1")
         self._hardware = replace(
@@ -98,6 +104,21 @@ class Lio:
     def release(self, lun: int) -> None:
         """Let them proceed to the disk."""
         self.guest.run(f"dmsetup resume --noudevsync lun{lun}").check()
+
+    def slow_down(self, milliseconds: int) -> None:
+        """From now on each write to the first LUN takes this long. Reads stay fast."""
+        table = f"0 $(blockdev --getsz /dev/vda) delay /dev/vda 0 0 /dev/vda 0 {milliseconds}"
+        load = f'modprobe dm_delay && dmsetup load lun0 --table "{table}"'
+        self.guest.run(f"{load} && dmsetup resume --nolockfs --noudevsync lun0").check()
+
+    def holder(self) -> int:
+        """The number of the host that holds the reservation of the first LUN."""
+        (number,) = re.findall(rf"{IQN}:n(\d+)", self.guest.run(f"cat {_FIRST_LUN}/pr/res_holder").check())
+        return int(number)
+
+    def set_state(self, path: int, state: int) -> None:
+        """With `controllers`: set the ALUA state of the first LUN on a path."""
+        self.guest.run(f"echo {state} >{_FIRST_LUN}/alua/c{path}/alua_access_state").check()
 
     def restart(self, *, keeps_keys: bool = True) -> None:
         """Cut its power, and boot it. Keys survive only if they were registered with APTPL."""

@@ -1,6 +1,7 @@
 """In the guest of lio.py: exports every disk through configfs, on the addresses that are its arguments.
 
-After --gateways, each address gets a portal group and devices of its own, with the same serial numbers.
+After --gateways, each address gets a portal group and devices of its own, with the same serial numbers. After
+--controllers, each gets a portal group and an ALUA group over the same devices. --disguised changes the vendor.
 """
 
 import re
@@ -13,6 +14,7 @@ IQN: Final = "iqn.2007-09.invalid.lab"
 TARGET: Final = f"{IQN}:disks"
 DATABASE: Final = Path("/out/target")
 """Where the kernel writes the keys that are to survive a power loss."""
+OTHER_COMPANY: Final = "02abcd"
 _TREE: Final = Path("/sys/kernel/config/target")
 _HOSTS: Final = [f"n{number}" for number in range(1, 17)]
 
@@ -32,6 +34,8 @@ def _backstore(name: str, lun: int, disk: Path) -> Path:
     mapped = f"/dev/dm-{len(list(Path('/sys/block').glob('dm-*'))) - 1}"
     store = _make(_TREE / f"core/iblock_0/{name}", control=f"udev_path={mapped}", enable=1)
     serial = f"{lun:025x}"
+    if "--disguised" in sys.argv:
+        _make(store / "wwn", vendor_id="NAS", company_id=f"0x{OTHER_COMPANY}")
     _make(store / "wwn", vpd_unit_serial=serial)
     saved = DATABASE / "pr" / f"aptpl_{serial}"
     for key in re.findall(r"(?s)PR_REG_START: \d+\n(.*?)PR_REG_END", saved.read_text() if saved.exists() else ""):
@@ -44,7 +48,8 @@ def main() -> None:
     _make(DATABASE / "pr")
     _make(_TREE, dbroot=DATABASE)  # possible only before a fabric is loaded
     subprocess.run(("modprobe", "iscsi_target_mod"), check=True)
-    groups = [[address] for address in sys.argv[2:]] if sys.argv[1] == "--gateways" else [sys.argv[1:]]
+    portals = [word for word in sys.argv[1:] if not word.startswith("--")]
+    groups = [[address] for address in portals] if {"--gateways", "--controllers"} & set(sys.argv) else [portals]
     for number, addresses in enumerate(groups, 1):
         _export(number, addresses)
 
@@ -54,7 +59,12 @@ def _export(number: int, addresses: list[str]) -> None:
     _make(group / "attrib", authentication=0)
     for lun, disk in enumerate(sorted(Path("/dev").glob("vd?"))):
         exported = _make(group / f"lun/lun_{lun}")
-        (exported / "disk").symlink_to(_backstore(f"lun{lun}" if number == 1 else f"lun{lun}-{number}", lun, disk))
+        name = f"lun{lun}-{number}" if number > 1 and "--gateways" in sys.argv else f"lun{lun}"
+        store = _TREE / f"core/iblock_0/{name}"
+        (exported / "disk").symlink_to(store if store.exists() else _backstore(name, lun, disk))
+        if "--controllers" in sys.argv:
+            _make(store / f"alua/c{number}", tg_pt_gp_id=number, alua_access_type=1, nonop_delay_msecs=0)
+            _make(exported, alua_tg_pt_gp=f"c{number}")
         for host in _HOSTS:  # saved keys are restored only for hosts that are listed
             (_make(group / f"acls/{IQN}:{host}/lun_{lun}") / "lun").symlink_to(exported)
     _make(group, enable=1)

@@ -11,8 +11,8 @@ BOTH, NEITHER = {"sda": True, "sdb": True}, {"sda": False, "sdb": False}
 @pytest.mark.parametrize(
     ("stages", "grade", "text"),
     [
-        ((BOTH, NEITHER, BOTH), "fine", "refuses n1 while n2 has removed its key, on sda sdb"),
-        ((BOTH, {"sda": False, "sdb": True}), "wrong", "accepts writes of n1 on sdb after n2 has removed its key"),
+        ((BOTH, NEITHER, BOTH), "fine", "removed the key of n1 by PREEMPT AND ABORT, on sda sdb"),
+        ((BOTH, {"sda": False, "sdb": True}), "wrong", "accepts writes of n1 on sdb after n2 has removed the key"),
         (({"sda": True, "sdb": False},), "wrong", "refuses writes of n1 on sdb although it has registered"),
         ((BOTH, NEITHER, {"sda": False, "sdb": True}), "wrong", "refuses writes of n1 on sda although"),
         ((BOTH, {"sda": False, "sdb": "timed out"}, BOTH), "skipped", "could not be tried on sdb: timed out"),

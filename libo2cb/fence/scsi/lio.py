@@ -1,0 +1,24 @@
+"""Recognises a disk of Linux's own SCSI target, LIO, which must never get a PREEMPT AND ABORT of a registered key.
+
+LIO files every command under the key of the reservation's holder, whichever node has sent it. So the abort of any other
+key aborts nothing, although LIO confirms it. The abort of the holder's key hits the writes of the surviving nodes, and
+can hang their connections until the target is rebooted.
+"""
+
+from typing import Final
+
+from libo2cb.kernel import block
+
+_VENDOR: Final = "LIO-ORG"
+_IDENTIFIERS: Final = ("naa.6001405", f"t10.{_VENDOR}")
+"""How its world-wide identifiers begin. 001405 is its default company id."""
+
+
+def serves(disk: str) -> bool:
+    """Whether any path of a disk shows LIO's identifier or vendor string. A product built on LIO can change both."""
+    device = block.in_sysfs(disk)
+    return any(
+        block.attribute(path, "device/wwid").startswith(_IDENTIFIERS)
+        or block.attribute(path, "device/vendor") == _VENDOR
+        for path in (block.leaves(device) if device else ())
+    )
