@@ -14,6 +14,7 @@ from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
 from libo2cb.check.mounts import check_mounts
+from libo2cb.check.panic import check_panic
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.stuck import check_stuck
@@ -107,6 +108,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from fencing.check_kind(config.fencing)
         yield from fence_test.device_lines(config, known) if is_testable(config.fencing) else ()
         yield from fencing.check_reservations(config.fencing)
+        yield from check_panic(config)
         names = {node.number: node.name for node in engine.nodes} if engine else {}
         local = names.get(engine.local if engine else 0) or socket.gethostname()
         yield from check_fence_disks(config.fencing, local, config.sockets.run)
