@@ -1,6 +1,7 @@
 """Checks this node's side of sbd and of reservations: the disks, and what sbd and multipathd really use."""
 
-from collections.abc import Iterator
+import shlex
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -9,6 +10,7 @@ from libo2cb.config import ConfigError, Fencing, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.scsi import multipath, nvme, record, topology
+from libo2cb.fence.scsi.abort import UNSEEN_ABORT_SECONDS
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.rules import UNFENCE
@@ -17,6 +19,7 @@ from libo2cb.fence.scsi.tools import MPATHPERSIST, NVME_CLI
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.status.human import some
 from libo2cb.wording import shown
 
 SBD_ENVIRONMENT = Path("/etc/default/sbd")
@@ -37,8 +40,16 @@ def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iter
         disks = disks_of(agents_of(fencing, node), fencing.timeout)
         for disk in disks:
             yield from _check_reserved_disk(disk, run_dir)
+        yield from _note_plain_preempt(disks)
         for why, do in topology.lvm_reservations([disk.path for disk in disks], fencing.timeout) if disks else ():
             yield failed("fencing", why, do)
+
+
+def _note_plain_preempt(disks: Sequence[Disk]) -> Iterator[CheckLine]:
+    reasons = {disk.path: why for disk in disks if (why := disk.why_no_abort())}
+    for why in dict.fromkeys(reasons.values()):
+        paths = some([path for path in reasons if reasons[path] == why])
+        yield note("fencing", f"a fence sends a plain PREEMPT to {paths}, and waits {UNSEEN_ABORT_SECONDS:g} s: {why}")
 
 
 def _check_sbd(table: FenceDevice, timeout: float) -> Iterator[CheckLine]:
@@ -116,7 +127,8 @@ def _check_namespace(disk: Disk) -> Iterator[CheckLine]:
     if expiring := nvme.expiring_controllers(disk.path):
         what = f"the kernel deletes a path to {disk.path} that stays down, and a fence on the other paths can then hang"
         files = " ".join(f"/sys/class/nvme/{name}/ctrl_loss_tmo" for name in expiring)
-        yield note("fencing", what, f"echo -1 | tee {files}; for later boots, connect with --ctrl-loss-tmo=-1")
+        by_hand = f"echo -1 | tee {files}, and connect with --ctrl-loss-tmo=-1 in later boots"
+        yield note("fencing", what, f"ocfs2_ctl fence setup nvme {shlex.quote(disk.path)}; or {by_hand}")
     if (kept := disk.persistence()) and not kept.active and disk.read().keys:
         yield _forgetful(disk, "reboot a node, whose registration turns that on" if kept.capable else "")
 
@@ -136,11 +148,16 @@ def _check_multipathd(disk: Disk, device: Path, run_dir: Path | None) -> Iterato
     elif setting.value != multipath.FROM_FILE and setting.key != key:
         what = f"multipathd has reservation_key {setting.value} for {disk.path}, but this node's key is {key:#x}"
         yield failed("fencing", what, "set it to file in /etc/multipath.conf or its conf.d; multipathd reconfigure")
-    elif key in disk.read().keys and (stored := multipath.stored_key(device, disk.timeout)) != key:
+    elif key not in disk.read().keys:
+        return
+    elif (stored := multipath.stored_key(device, disk.timeout)) != key:
         what = f"multipathd has stored {f'the key {stored:#x}' if stored else 'no key'} for {disk.path}, not {key:#x}"
         # multipathd registers each new path with this flag or without, which decides it for the keys of all nodes.
         stored_as = f"{key:#x}{':aptpl' if Scsi(disk.agent, disk.timeout).wants_aptpl(disk.live_paths()) else ''}"
         yield failed("fencing", what, f"multipathd setprkey map {block.attribute(device, 'dm/name')} key {stored_as}")
+    elif multipath.has_stopped_registering(device, disk.timeout):
+        what = f"multipathd has stopped registering the paths to {disk.path} that return, so writes on them can fail"
+        yield failed("fencing", what, f"multipathd setprstatus map {shlex.quote(block.attribute(device, 'dm/name'))}")
 
 
 def _own_key(disk: Disk, run_dir: Path | None) -> int:

@@ -22,13 +22,20 @@ def check_validated(config: Config, node: str, nodes: Collection[str]) -> Iterat
         nodes: the names of all nodes.
     """
     results, untested = validated.load(validated.directory(config)), []
+    untestable, lacking = validated.untestable(validated.directory(config)), []
     with suppress(DeviceError):  # the test of the devices reports it
         for disk in disks_of(agents_of(config.fencing, node), config.fencing.timeout):
             victims = validated.of_nodes(results, disk.name, nodes)
             if writers := [name for name, refused in victims.items() if not refused]:
                 what = f"in the last validation, {disk.path} accepted writes of {listed(writers)} without a key"
                 yield failed(TOPIC, what, "fence by a power device or sbd; or repair the storage: ocfs2_ctl validate")
-            untested += [] if victims else [disk.path]
+            elif not victims and disk.name in untestable:
+                lacking.append(disk.path)
+            elif not victims:
+                untested.append(disk.path)
+    if lacking:
+        what = f"the storage lacks the command with which validate tries a fenced node's write to {some(lacking)}"
+        yield note(TOPIC, what, "unless it has passed already, run the drill: ocfs2_ctl validate --crash MOUNTPOINT")
     if untested:
         what = f"it has never been tested whether a fenced node can write to {some(untested)}"
         yield note(TOPIC, what, "ocfs2_ctl validate, while some node does not use the shared disks")

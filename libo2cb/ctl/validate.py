@@ -34,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
     asked = asyncio.run(ask_engine(config))
     if isinstance(asked, CheckLine):
         raise Failure(f"{asked.what}; {asked.do}")
-    directory, output = validated.directory(config), Output(as_json=options.json)
+    directory, output = validated.directory(config), Output(as_json=options.json, strict=options.strict)
     with Daemons.joined(config, *asked) as daemons, output:
         if options.crash:
             lines = drill.run(config, daemons, options.crash, output, sure=options.sure)

@@ -8,9 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.config import Fencing
+from libo2cb.check import panic
+from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
-from libo2cb.ctl.setup.changes import Change, edit_configuration
+from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
@@ -168,6 +169,8 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
 def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options: Mapping[str, object]) -> Change:
     """The change of controld.toml: one table for all nodes, with the options of an old one and these."""
     kind, old = found.kind, list(filter(topology.names_reservations, fencing.device))
+    if any(dict(each.options).get(tables.PLAIN_PREEMPT) for each in filter(kind.has_table, old)):
+        options = {**options, tables.PLAIN_PREEMPT: True}  # it must also outlast a change to multipath
     table: dict[str, object] = {
         "agent": like.agent,
         "options": {**dict(like.options), "devices": ",".join(found.units), **options},
@@ -183,6 +186,15 @@ def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options:
     # The disk decides between two nodes, so neither has to wait, unless the operator prefers one.
     undelayed = len(old) == len(fencing.device) and fencing.delay is None and fencing.survivor is None
     return edit_configuration(path, table, is_replaced, {"delay": 0} if undelayed else {})
+
+
+def reboot_after_a_panic(config: Config) -> Iterator[Change]:
+    """The changes that set kernel.panic, now and in later boots. A value other than 0 is left as it is."""
+    if panic.stays_in_a_panic(config):
+        comment = "# Written by ocfs2_ctl fence setup. A node can panic when a fence takes its disks away."
+        yield edit_file(panic.SYSCTL_FILE, lambda _: f"{comment}\nkernel.panic = {panic.REBOOT_SECONDS}\n")
+        write = f"echo {panic.REBOOT_SECONDS} >{shlex.quote(str(panic.SETTING))}"
+        yield Command(f"Have this node reboot {panic.REBOOT_SECONDS} s after a kernel panic", ("sh", "-c", write))
 
 
 def configured_disks(fencing: Fencing, kind: Kind | None = None) -> list[str]:

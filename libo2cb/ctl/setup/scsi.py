@@ -48,6 +48,7 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     # The option only permits the flag. Each disk is asked whether it takes it.
     options = {} if multipath else {"key_value": "hash", **({"aptpl": True} if persistent else {})}
     changes = list(_multipath({wwid(unit) for unit in units})) if multipath else []
+    changes += reservations.reboot_after_a_panic(config)
     changes.append(reservations.edit(fencing, path, found, like, options))
     return Plan(tuple(found.units), tuple(notes), tuple(changes))
 

@@ -6,6 +6,9 @@ are configured already, or that hold a shared volume known to this node, are
 included. SCSI disks keep their own table. It then restarts the daemons. It shows
 its changes and asks first, and writes no data to the disks. It needs nvme-cli.
 Run it on every node.
+
+If kernel.panic is 0 it is set, so that a fenced node that panics reboots. A udev
+rule keeps the kernel from deleting a controller whose path stays down.
 """
 
 import argparse

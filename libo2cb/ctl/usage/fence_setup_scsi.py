@@ -5,6 +5,8 @@ one device table for all nodes to controld.toml. Disks that are configured
 already, or that hold a shared volume known to this node, are included. It then
 restarts the daemons. It shows its changes and asks first, and writes no data to
 the disks. It needs sg3-utils. Run it on every node.
+
+If kernel.panic is 0 it is set, so that a fenced node that panics reboots.
 """
 
 import argparse

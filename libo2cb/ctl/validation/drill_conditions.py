@@ -109,11 +109,12 @@ def _require_reservations_proved(config: Config, daemons: Daemons, mount: FstabL
     except DeviceError as trouble:
         raise Failure(f"{trouble}; {trouble.do}") from trouble
     directory = validated.directory(config)
-    results = validated.load(directory)
-    again = f"unmount {mount.mount_point} on this node, run ocfs2_ctl validate until it passes, and mount it again"
+    results, untestable = validated.load(directory), validated.untestable(directory)
+    again = f"unmount {mount.mount_point} on this node, run ocfs2_ctl validate, and mount it again"
     for disk in disks:
         victims = validated.of_nodes(results, disk.name, daemons.names.values())
-        if node not in victims or not all(victims.values()):
+        # For a disk that lacks the command for the harmless test, the drill is the only test there is.
+        if (node not in victims and disk.name not in untestable) or not all(victims.values()):
             raise Failure(f"{disk.path} has not been shown to refuse this node when it is fenced: {again}")
     if disks and has_failed(directory / LAST_RESULT):
         raise Failure("the last validation has failed: remove the cause, and run ocfs2_ctl validate again")

@@ -38,7 +38,11 @@ def inspect() -> Iterator[CheckLine]:
 
 
 def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterator[CheckLine]:
-    """One line for the fence devices and one for the rest of the check, or else each line that is not fine. Pure."""
+    """Condense the lines of `ocfs2_ctl check`. Pure.
+
+    What has passed becomes one line for the fence devices and one for the rest. Failures, skipped tests and the notes
+    about fencing are repeated in full. Other notes are only counted.
+    """
     lines = [line for line in checked if line.topic != validation.TOPIC]  # this validation is about to settle those
     devices = list(_remaining(node, "devices", [line for line in lines if line.topic == "fencing"]))
     fencing, drill = config.fencing, engine_kind(config.engine.kind).fence_drill
@@ -50,7 +54,9 @@ def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterat
     elif not devices:
         yield passed("devices", f"the fence devices of all other nodes answer {node}")
     yield from devices
-    notes = sum(line.grade is Grade.NOTE for line in lines)
+    noted = [line for line in lines if line.grade is Grade.NOTE]
+    yield from (replace(it, topic="devices", what=f"on {node}: {it.what}") for it in noted if it.topic == "fencing")
+    notes = len(noted)
     if others := list(_remaining(node, "check", [line for line in lines if line.topic != "fencing"])):
         yield from others
     elif not devices:

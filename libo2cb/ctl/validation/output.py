@@ -19,12 +19,18 @@ from libo2cb.tools import common
 
 LAST_RESULT: Final = "last-validation.json"
 LAST_DRILL: Final = "last-drill.json"
+EXIT_INCOMPLETE: Final = 3
 
 
 class Output:
-    """Progress goes to stderr. On a terminal, the next line replaces it."""
+    """Progress goes to stderr. On a terminal, the next line replaces it.
 
-    def __init__(self, *, as_json: bool) -> None:
+    Args:
+        strict: a test that could not be made gives the exit code EXIT_INCOMPLETE instead of 0.
+    """
+
+    def __init__(self, *, as_json: bool, strict: bool = False) -> None:
+        self._strict = strict
         self._as_json = as_json
         self._redraws = sys.stderr.isatty()
         self._drawn = False
@@ -53,15 +59,17 @@ class Output:
         grades = {line.grade for line in lines}
         code = EXIT_FAILED if Grade.WRONG in grades else 0
         head = {"schema": 1, "exit": code, "passed": grades <= {Grade.FINE, Grade.NOTE}, "at": utc_text(time.time())}
-        document = json.dumps({**head, "lines": [asdict(line) for line in lines]})
+        document = {**head, "lines": [asdict(line) for line in lines]}
         self._erase()
         try:
             record.parent.mkdir(mode=0o755, exist_ok=True)
-            replace_file(record, f"{document}\n", mode=0o600)
+            replace_file(record, f"{json.dumps(document)}\n", mode=0o600)
             sync(record, record.parent)
         except OSError as error:
             common.print_stderr(COMMAND, f"the result is not kept, because {record} cannot be written: {error}")
-        common.print_result(document if self._as_json else summary(lines))
+        if self._strict and not code and not head["passed"]:  # the record keeps 0, because nothing has failed
+            code = EXIT_INCOMPLETE
+        common.print_result(json.dumps(document | {"exit": code}) if self._as_json else summary(lines))
         return code
 
     def _erase(self) -> None:

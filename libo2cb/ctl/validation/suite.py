@@ -60,7 +60,7 @@ def _turns(daemons: Daemons, nodes: Sequence[int], output: Output) -> Iterator[C
         if stopped:
             yield skipped("storage", f"{name} was not the victim, because an earlier turn was interrupted")
             continue
-        output.progress(f"{name} is the victim")
+        output.progress(f"testing the storage with {name}, unless that node uses it")
         if (found := daemons.ask_one(Step.TURN, node, TURN_SECONDS)) is None:
             do = f"see ocfs2_ctl status on {name}, which says whether it has to be rebooted"
             found = [failed("storage", f"{name} has not finished its turn as the victim", do)], True

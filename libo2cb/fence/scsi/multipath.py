@@ -34,7 +34,7 @@ class KeySetting(NamedTuple):
 
 
 def wwid(device: Path) -> str:
-    """That of a multipath device; empty for any other."""
+    """The identifier of a multipath device; empty for any other device."""
     uuid = block.attribute(device, "dm/uuid")
     return uuid.removeprefix(block.MULTIPATH_PREFIX) if uuid.startswith(block.MULTIPATH_PREFIX) else ""
 
@@ -45,7 +45,7 @@ def maps(device: Path) -> list[Path]:
 
 
 def key_settings(text: str) -> Iterator[KeySetting]:
-    """Those in the sections defaults and multipath of a configuration, in order. Pure. See multipath.conf(5)."""
+    """The reservation_key lines in the sections defaults and multipath of a multipath.conf, in order. Pure."""
     sections: list[str] = []
     found: list[tuple[int, str]] = []
     device = ""
@@ -77,6 +77,14 @@ def in_force(device: Path, timeout: float) -> KeySetting | None:
 def stored_key(device: Path, timeout: float) -> int:
     """The key that the running multipathd uses for a multipath device; 0 if it has none. Blocks."""
     return _key(_ask("getprkey", "map", block.attribute(device, "dm/name"), timeout=timeout).strip())
+
+
+def has_stopped_registering(device: Path, timeout: float) -> bool:
+    """Whether multipathd takes this node for unregistered, and so gives no key to a path that returns. Blocks.
+
+    One failed or empty reading of the keys can cause that. Older versions answer with a number.
+    """
+    return _ask("getprstatus", "map", block.attribute(device, "dm/name"), timeout=timeout).strip() in {"0", "unset"}
 
 
 def _key(text: str) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final
 
+from libo2cb.fence.runner import TEXT_CHARACTERS
 from libo2cb.fence.scsi import tools
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.tools import NVME_CLI, Answer, Outcome, Persistence
@@ -18,6 +19,9 @@ from libo2cb.kernel import block
 
 _ALL_REGISTRANTS: Final = 5
 """The type "write exclusive, all registrants". It is also its bit in the capabilities."""
+_ENTRIES: Final = ("registrantext", "registrants", "regctlext", "regctls")
+"""The list of registrations in a report: its extended and its short form in nvme-cli 3, and the same in version 2."""
+_JSON: Final = " -o json"
 _NOT_UNDERSTOOD: Final = "the answer is incomplete or not understood"
 
 
@@ -28,7 +32,7 @@ def is_namespace(disk: str) -> bool:
 
 
 def lies_on_namespace(device: Path) -> bool:
-    """The same for its directory in sysfs."""
+    """Like `is_namespace`, for a device's directory in sysfs."""
     return any(leaf.name.startswith("nvme") for leaf in block.leaves(device))
 
 
@@ -38,8 +42,8 @@ def identity(disk: str) -> str:
     return block.attribute(block.leaves(device)[0], "wwid") if device else ""
 
 
-def _controllers(disk: str) -> list[Path]:
-    """The directories in sysfs of those that reach a namespace over a fabric. Others have no host id."""
+def fabric_controllers(disk: str) -> list[Path]:
+    """The sysfs directories of the controllers that reach a namespace over a fabric. Only those have a host id."""
     device = block.in_sysfs(disk)
     # With native multipath, `device` is the subsystem, which has a link to each controller.
     parents = [leaf / "device" for leaf in block.leaves(device)] if device else []
@@ -48,17 +52,17 @@ def _controllers(disk: str) -> list[Path]:
 
 
 def host_ids(disk: str) -> set[str]:
-    """Those under which this node's controllers reach a namespace, spelt as in a report."""
-    return {block.attribute(each, "hostid").replace("-", "") for each in _controllers(disk)}
+    """The host ids under which this node's controllers reach a namespace, spelt as in a report."""
+    return {block.attribute(each, "hostid").replace("-", "") for each in fabric_controllers(disk)}
 
 
 def expiring_controllers(disk: str) -> list[str]:
-    """The names of those that the kernel deletes if their path stays down; empty with a single path.
+    """The names of the controllers that the kernel deletes if their path stays down; empty with a single path.
 
     A namespace keeps a pointer into the controller that found it first (nvme_alloc_ns_head in Linux 7.2). Once that
     one is deleted, each command of nvme-cli on the other paths acts on freed memory, and can hang for good.
     """
-    controllers = _controllers(disk)
+    controllers = fabric_controllers(disk)
     expiring = (each.name for each in controllers if block.attribute(each, "ctrl_loss_tmo") not in {"", "off"})
     return list(expiring) if len(controllers) > 1 else []
 
@@ -68,7 +72,7 @@ def hides_paths(disk: str) -> bool:
 
     The device file of a controller takes a command for a namespace only if it has no other namespace.
     """
-    controllers = _controllers(disk)
+    controllers = fabric_controllers(disk)
     return len(controllers) > 1 and any(len(list(each.glob("nvme*n*"))) != 1 for each in controllers)
 
 
@@ -91,7 +95,8 @@ def _document(output: str) -> dict[str, Any]:
 def parse(disk: str, output: str, own_hosts: Collection[str] = ()) -> Reading:
     """The reading in a reservation report. Pure."""
     report = _document(output)
-    entries, kind, count = report.get("regctlext", report.get("regctls", [])), report.get("rtype"), report.get("regctl")
+    entries: object = next((report[name] for name in _ENTRIES if name in report), [])
+    kind, count = report.get("rtype"), report.get("regstrnt", report.get("regctl"))
     if not (isinstance(kind, int) and isinstance(count, int) and isinstance(entries, list)):
         return Reading(disk, error=_NOT_UNDERSTOOD)
     if not all(isinstance(each, dict) and isinstance(each.get("rkey"), int) for each in entries):
@@ -112,24 +117,38 @@ class Nvme(Transport):
 
     tool = NVME_CLI
 
+    def _query(self, path: str, arguments: str) -> Answer:
+        """Run a command that only reads, and prints JSON.
+
+        Newer versions of nvme-cli print its errors as JSON too, in several layouts and not always with the status code.
+        So the command is then repeated for plain text.
+        """
+        answer = self._run(path, arguments)
+        if answer.outcome is not Outcome.FAILED or not (error := _document(answer.output)):
+            return answer
+        plain = tools.run(path, self._program, NVME_CLI, arguments.replace(_JSON, ""), self._timeout, once=True)
+        return answer._replace(text=json.dumps(error)[:TEXT_CHARACTERS]) if plain.ok else plain
+
     def _report(self, path: str) -> Answer:
-        """Fabrics have host ids of 128 bits, which need the extended form. PCIe may have 64."""
-        extended = self._run(path, f"{NVME_CLI.read} --eds")
-        return self._run(path, NVME_CLI.read) if extended.outcome is Outcome.UNSUPPORTED else extended
+        """Get the reservation report. Fabrics have host ids of 128 bits, and need its extended form; PCIe may not."""
+        extended = self._query(path, f"{NVME_CLI.read} --eds")
+        return self._query(path, NVME_CLI.read) if extended.outcome is Outcome.UNSUPPORTED else extended
 
     def _capabilities(self, path: str) -> int:
-        found = _document(self._send(path, "id-ns -o json")).get("rescap")
+        if not (answer := self._query(path, f"id-ns{_JSON}")).ok:
+            raise tools.failure(answer, NVME_CLI)
+        found = _document(answer.output).get("rescap")
         if not isinstance(found, int):
             raise tools.failure(Answer(Outcome.FAILED, text=_NOT_UNDERSTOOD), NVME_CLI)
         return found
 
     def read(self, path: str) -> Reading:
-        """One report has the keys and the reservation."""
+        """Read the keys and the reservation, which come in one report."""
         answer = self._report(path)
         return parse(path, answer.output, host_ids(path)) if answer.ok else Reading(path, error=answer.text)
 
     def lack(self, path: str) -> str:
-        """By the field rescap."""
+        """Look for our type of reservation in the namespace's field rescap."""
         if not (capabilities := self._capabilities(path)):
             return "the storage offers none for it (Linux's own target needs version 6.13, and resv_enable)"
         return "" if capabilities >> _ALL_REGISTRANTS & 1 else 'it lacks the type "write exclusive, all registrants"'
@@ -139,19 +158,19 @@ class Nvme(Transport):
         return Persistence(capable, capable and bool(_document(self._report(path).output).get("ptpls")))
 
     def renew(self, path: str, key: int) -> Answer:
-        """It leaves the persistence as it is."""
+        """Replace our key by itself, without changing whether the keys survive a power loss."""
         return self._run(path, f"resv-register --rrega=2 --crkey={key} --nrkey={key}")
 
     def try_writes(self, disk: str) -> dict[str, Answer]:
-        """Flush, which the standard counts among the writes that a reservation refuses."""
-        device, controllers = block.in_sysfs(disk), _controllers(disk)
+        """Send a Flush, which the standard counts among the writes that a reservation refuses."""
+        device, controllers = block.in_sysfs(disk), fabric_controllers(disk)
         if device is None or len(controllers) <= 1 or hides_paths(disk):
             return {path: self._run(path, "flush") for path in block.paths(disk)}
         command = f"flush --namespace-id={block.attribute(block.leaves(device)[0], 'nsid')}"
         return {path: self._run(path, command) for path in (block.device_node(each.name) for each in controllers)}
 
     def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
-        """A key that the host id has already is replaced: the rules have seen that it is not another node's."""
+        """Register the host id. Any key that it has is replaced: the rules have seen that it is not another node's."""
         require_one_host_id(disk)
         arguments = NVME_CLI.register.format(key=key)
         if reading.host_key not in {None, key}:

@@ -28,6 +28,7 @@ from libo2cb.kernel import block
 SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
 """Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
 _SECTOR_BYTES: Final = 512
+_SENSE: Final = re.compile(r"Additional sense: (.+)")
 _HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
 
 
@@ -132,10 +133,12 @@ class Scsi(Transport):
         device = block.in_sysfs(path)
         size = int((device and block.attribute(device, "queue/logical_block_size")) or _SECTOR_BYTES)
         program = self._agent.option(SG_COMPARE_AND_WRITE.option) or "sg_compare_and_write"
-        arguments = f"--quiet --in=- --lba=0 --xferlen={2 * size}"
+        arguments = f"--verbose --in=- --lba=0 --xferlen={2 * size}"
         answer = tools.run(path, program, SG_COMPARE_AND_WRITE, arguments, self._timeout, given=2 * os.urandom(size))
         if answer.ok:
             return Answer(Outcome.FAILED, text="the storage or its driver reports that a random block has matched")
+        if sense := _SENSE.search(answer.output):  # with --verbose, the last line need not be the cause
+            answer = answer._replace(text=sense[1])
         return Answer(Outcome.DONE) if answer.outcome is Outcome.MISCOMPARE else answer
 
     def _take_over(self, path: str, key: int) -> None:

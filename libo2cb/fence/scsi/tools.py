@@ -85,6 +85,7 @@ class Outcome(Enum):
     UNSUPPORTED = auto()  # the disk does not know the command, or one of its flags
     ATTENTION = auto()  # the disk has reported a change instead of carrying it out
     NOT_READY = auto()
+    STANDBY = auto()  # the path reports that its controller takes nobody's I/O at present
     UNANSWERED = auto()  # it may still be running in the storage
     NOT_INSTALLED = auto()
     FAILED = auto()
@@ -125,14 +126,21 @@ _CODES: Final = {0: Outcome.DONE, None: Outcome.UNANSWERED, 126: Outcome.NOT_INS
 _SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED, 6: Outcome.ATTENTION}
 _SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 14: Outcome.MISCOMPARE, 24: Outcome.CONFLICT}
 _NVME_STATUS: Final = re.compile(r"NVMe status:.*\((?:0x)?([0-9a-f]{1,4})\)")
-_NVME_CODES: Final = {**dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED), 0x83: Outcome.CONFLICT}
-"""Invalid opcode, invalid field, and the wrong size of host ids."""
+_NVME_CODES: Final = {
+    **dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED),  # invalid opcode, invalid field, wrong size of host ids
+    0x83: Outcome.CONFLICT,
+    0x302: Outcome.STANDBY,  # asymmetric access inaccessible
+}
+_SCSI_STANDBY: Final = "target port in standby state"
+"""The sense code 04/0B, as sg3-utils print it with --verbose. Only their newer versions have an exit code for it."""
 _NVME_CODE_BITS: Final = 0x7FF
 
 
 def _outcome(tool: Tool, result: FenceResult) -> Outcome:
     if result.code is None or result.code in _CODES:
         return _CODES[result.code]
+    if _SCSI_STANDBY in result.output:
+        return Outcome.STANDBY
     if tool is not NVME_CLI:
         return (_SCSI_CODES if tool is MPATHPERSIST else _SG_CODES).get(result.code, Outcome.FAILED)
     status = _NVME_STATUS.search(result.output)  # its exit code is 1 for every failure

@@ -35,6 +35,15 @@ def load(state_dir: Path) -> Results:
     return {}
 
 
+def untestable(state_dir: Path) -> frozenset[str]:
+    """The names of the disks that lack the command with which a validation tries a write."""
+    with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
+        data = json.loads((state_dir / FILE).read_bytes())
+        if data["version"] == VERSION:
+            return frozenset(map(str, data["untestable"]))
+    return frozenset()
+
+
 def of_nodes(results: Results, disk: str, nodes: Collection[str]) -> dict[str, bool]:
     """The results of a disk for these victims. That of a node that has left the cluster could never be corrected."""
     return {node: refused for node, refused in results.get(disk, {}).items() if node in nodes}
@@ -49,6 +58,8 @@ def note(state_dir: Path, victim: str, verdict: Verdict) -> None:
     results = dict(load(state_dir))
     for disk in (*verdict.passed, *verdict.failed):
         results[disk] = {**results.get(disk, {}), victim: disk not in verdict.failed}
+    lacking = untestable(state_dir).difference(verdict.passed, verdict.failed).union(verdict.untestable)
+    content = {"version": VERSION, "disks": results, "untestable": sorted(lacking)}
     state_dir.mkdir(mode=0o755, exist_ok=True)
-    replace_file(state_dir / FILE, json.dumps({"version": VERSION, "disks": results}), mode=0o644)
+    replace_file(state_dir / FILE, json.dumps(content), mode=0o644)
     sync(state_dir / FILE, state_dir)

@@ -10,13 +10,18 @@ from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.tools import Answer, Outcome
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.disk_users import users_of
-from ocfs2_controld.plugins.validation.findings import Write
+from ocfs2_controld.plugins.validation.findings import NO_COMMAND, STANDBY, Write
 from ocfs2_controld.plugins.validation.turn import KeyRemoved, RemoveKey
 from protocol.frozen import replace
 
 _STORAGE_LOG: Final = "see the storage's log"
 _OTHER_STORAGE: Final = "use other storage, or another method such as: ocfs2_ctl fence setup sbd DEVICE"
-_RESULTS: Final = {Outcome.DONE: True, Outcome.CONFLICT: False}
+_RESULTS: Final[dict[Outcome, Write]] = {
+    Outcome.DONE: True,
+    Outcome.CONFLICT: False,
+    Outcome.STANDBY: STANDBY,
+    Outcome.UNSUPPORTED: NO_COMMAND,
+}
 
 
 def try_writes(disk: Disk) -> dict[str, Write]:

@@ -14,10 +14,12 @@ AGAIN: Final = "run ocfs2_ctl validate again"
 _OTHER_METHOD: Final = (
     "do not rely on reservations with this storage: ask its vendor, or fence by a power device or sbd"
 )
-_BY_HAND: Final = "repair that path; if the storage lacks the command, test with: ocfs2_ctl fence now NODE"
+_DRILL: Final = "the drill tests the fence instead: ocfs2_ctl validate --crash MOUNTPOINT"
 
 Write: TypeAlias = bool | str
 """Whether a path has accepted a write, or why that is not known."""
+STANDBY: Final = "the path is on standby"
+NO_COMMAND: Final = "the storage lacks the command for a write that changes no data"
 
 
 @frozen
@@ -53,16 +55,31 @@ class DiskTest:
         return True in self.fenced.values()
 
     @property
+    def lacks_command(self) -> bool:
+        """Whether every active path has rejected the test's command as unknown."""
+        return set(self.before.values()) - {STANDBY} == {NO_COMMAND}
+
+    @property
+    def standby(self) -> list[str]:
+        """The paths that have reported that state to every write. They take no node's writes, so they prove nothing."""
+        stages = [stage for stage in (self.before, self.fenced, self.after) if stage]
+        return [path for path in self.before if all(stage.get(path) == STANDBY for stage in stages)]
+
+    @property
     def has_passed(self) -> bool:
-        """Whether each path has accepted, refused and accepted."""
+        """Whether there is an active path, and each has accepted a write, refused one, and accepted one again."""
         stages = (self.before, self.fenced, self.after)
-        paths = {path for stage in stages for path in stage}
+        paths = {path for stage in stages for path in stage}.difference(self.standby)
         return bool(paths) and all([stage.get(path) for stage in stages] == [True, False, True] for path in paths)
 
 
 def verdict(tests: Sequence[DiskTest]) -> Verdict:
-    """What all nodes keep of a turn."""
-    return Verdict(tuple(it.name for it in tests if it.has_passed), tuple(it.name for it in tests if it.is_unsafe))
+    """The result of a turn, which all nodes store."""
+    return Verdict(
+        passed=tuple(it.name for it in tests if it.has_passed),
+        failed=tuple(it.name for it in tests if it.is_unsafe),
+        untestable=tuple(it.name for it in tests if it.lacks_command),
+    )
 
 
 def lines(victim: str, peer: str, tests: Sequence[DiskTest], removed: Removed | None) -> Iterator[CheckLine]:
@@ -92,9 +109,19 @@ def _line(victim: str, peer: str, test: DiskTest, command: str) -> CheckLine:
     if test.has_passed:
         paths = "the path that the kernel has chosen" if test.chosen_by_kernel else on(test.fenced, False)
         what = f"{test.path} refuses writes of {victim} after {peer} has removed the key of {victim} by {command}"
-        return passed(TOPIC, f"{what}, on {paths}")
-    stages = (test.before, test.fenced, test.after)
-    for path, why in ((path, it) for stage in stages for path, it in stage.items() if isinstance(it, str)):
-        return skipped(TOPIC, f"a write of {victim} to {test.path} could not be tried on {path}: {why}", _BY_HAND)
+        left_out = f"; on standby, and so not tested: {' '.join(test.standby)}" if test.standby else ""
+        return passed(TOPIC, f"{what}, on {paths}{left_out}")
+    return _why_untested(victim, test)
+
+
+def _why_untested(victim: str, test: DiskTest) -> CheckLine:
+    what = f"a write of {victim} to {test.path} could not be tried"
+    if test.lacks_command:
+        return skipped(TOPIC, f"{what}: {NO_COMMAND}", _DRILL)
+    if set(test.before.values()) == {STANDBY}:
+        return skipped(TOPIC, f"{what}: all its paths are on standby", f"connect {victim} to the active controller")
+    for path, write in (each for stage in (test.before, test.fenced, test.after) for each in stage.items()):
+        if isinstance(write, str) and write != STANDBY:
+            return skipped(TOPIC, f"{what} on {path}: {write}", f"repair that path, and {AGAIN}")
     why = "its paths have changed meanwhile" if test.after else "the turn has ended early"
     return skipped(TOPIC, f"{test.path} was not tested with {victim} as the victim: {why}", AGAIN)

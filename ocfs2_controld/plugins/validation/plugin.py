@@ -83,7 +83,7 @@ class Validation(Plugin):
         message = validation.decode(event.payload)
         if isinstance(message, Request):
             self._serve(state, event.sender, message)
-        elif isinstance(message, Verdict) and (message.passed or message.failed):
+        elif isinstance(message, Verdict) and (message.passed or message.failed or message.untestable):
             self.context.spawn(self._keep(state.engine.name(event.sender.node), message))
         elif isinstance(message, TurnMessage):
             self._runner(state).handle(turn.Received(event.sender.node, message))

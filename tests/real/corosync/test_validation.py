@@ -163,7 +163,9 @@ def test_no_node_is_the_victim_beside_one_of_the_last_release(tmp_path):
             lab["n2"].start(daemon, source=tmp_path / "old")
         for node in lab.nodes.values():
             node.ready()
-        document = json.loads(begin(lab["n1"], "validate", "--json").communicate()[0])
+        command = begin(lab["n1"], "validate", "--json", "--strict")
+        document = json.loads(command.communicate()[0])
+        assert command.returncode == document["exit"] == 3
         left_out = [it["what"] for it in document["lines"] if it["grade"] == "skipped"]
         assert not document["passed"]
         assert "older than release 0.4" in left_out[0]

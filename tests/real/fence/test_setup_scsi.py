@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from libo2cb.check import panic
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.config import load
@@ -40,6 +41,9 @@ class Machine(Sysfs):
         monkeypatch.setattr(reservations, "BY_ID", self.by_id)
         monkeypatch.setattr(scsi, "MULTIPATH_CONF", root / "multipath.conf")
         monkeypatch.setattr(scsi, "MULTIPATH_FILE", root / "conf.d" / "ours.conf")
+        monkeypatch.setattr(nvme, "UDEV_RULES", root / "nvme.rules")
+        monkeypatch.setattr(panic, "SETTING", root / "panic")
+        monkeypatch.setattr(panic, "SYSCTL_FILE", root / "panic.conf")
         self.config = root / "controld.toml"
         self.config.write_text(
             f'[engine]\nkind="sandbox"\nhub="{root}/hub"\nnode="n1"\n[kernel]\ndriver="dlm"\nroot="{root}/kernel"\n'
@@ -300,3 +304,45 @@ def test_a_renamed_node_replaces_the_key_of_its_host_id(machine):
     (disk,) = disks_of(agents_of(load(machine.config).fencing, "n1"), 60)
     disk.register(1, present=False)
     assert (disk.identity, namespace["keys"], namespace["aptpl"]) == ("eui.a", {"n1": 1}, True)
+
+
+@pytest.mark.parametrize(("kind", "before"), [("scsi", 0), ("nvme", 0), ("scsi", -1)])
+def test_a_node_that_would_stay_in_its_panic_is_set_to_reboot(machine, monkeypatch, capsys, kind, before):
+    monkeypatch.setattr(panic, "in_sandbox", lambda _: False)
+    panic.SETTING.write_text(f"{before}\n")
+    disk = machine.lun("sda", "1") if kind == "scsi" else machine.namespace("nvme0n1", "1")
+    assert machine.set_up(disk.path, kind=kind) == 0
+    assert int(panic.SETTING.read_text()) == (before or 10)
+    assert ("+ kernel.panic = 10" in capsys.readouterr().out) == panic.SYSCTL_FILE.exists() == (before == 0)
+    assert not list(panic.check_panic(load(machine.config)))
+    panic.SETTING.write_text("0\n")
+    assert [line.grade for line in panic.check_panic(load(machine.config))] == ["note"]
+
+
+def test_the_controllers_of_a_namespace_are_kept_now_and_after_a_boot(machine):
+    disk = machine.namespace("nvme0n1", "1")
+    controller = machine.sys / "nvme0n1/device/nvme0"
+    (controller / "subsysnqn").write_text('nqn.2007-09.invalid:"a" b\n')
+    (controller / "ctrl_loss_tmo").write_text("600\n")
+    assert machine.set_up(disk.path, kind="nvme") == 0
+    assert (controller / "ctrl_loss_tmo").read_text() == "-1\n"
+    assert '=="nqn.2007-09.invalid:*a*b", ATTR{ctrl_loss_tmo}="-1"' in nvme.UDEV_RULES.read_text()
+
+
+def test_a_change_to_multipath_keeps_the_plain_preempt(machine):
+    lun = machine.multipath_lun()
+    table = Storage(machine.programs).table("n1", devices=lun.path, plain_preempt=True)
+    machine.config.write_text(machine.config.read_text().replace('"manual"', '"agents"') + table)
+    assert machine.set_up(lun.path) == 0
+    assert any(grade == "note" and "plain_preempt is set" in what for grade, what in machine.check())
+
+
+@pytest.mark.parametrize(("status", "fails"), [("0", True), ("unset", True), ("1", False), ("set", False)])
+def test_the_check_finds_a_multipathd_that_has_stopped_registering(machine, status, fails):
+    lun = machine.multipath_lun()
+    lun.set(keys={"n1": 1}, aptpl=True)
+    table = f'[[fencing.device]]\nagent = "fence_mpath"\noptions = {{ devices = "{lun.path}", key = "1" }}\n'
+    machine.config.write_text(machine.config.read_text().replace('"manual"', '"agents"') + table)
+    answers = f"getprkey) echo 0x1;; getprstatus) echo {status};; *) printf 'defaults {{\\nreservation_key file\\n}}';;"
+    script(machine.programs / "multipathd", f"case $1 in {answers} esac")
+    assert ["has stopped registering" in what for _, what in machine.check()] == [True] * fails

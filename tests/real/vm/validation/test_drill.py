@@ -1,5 +1,7 @@
 """`ocfs2_ctl validate --crash` with each fence method, with fences that fail, and when it is killed."""
 
+import re
+import shlex
 import sys
 
 import pytest
@@ -7,6 +9,7 @@ import pytest
 from tests.failures.plan import LIAR, Plan
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.real.vm.validation.lab import (
     CRASH,
     POINT,
@@ -15,9 +18,11 @@ from tests.real.vm.validation.lab import (
     empty_cluster,
     mount,
     refusal,
+    settled,
     unmount,
     validate,
 )
+from tests.support.manual import DOCS
 
 pytestmark = pytest.mark.usefixtures("uml")
 UNBUFFERED = CRASH.replace("ours ocfs2_ctl", f"{sys.executable} -m libo2cb.ctl")
@@ -146,3 +151,28 @@ def test_a_killed_drill_ends_the_silence_and_without_a_fence_the_node_returns():
         cluster.run(1, f"touch {POINT}/x && rm {POINT}/x").check()
         assert "n2 could not fence n1" in validate(cluster, 1).having("wrong")[0]
         assert b"fence_begun" not in (cluster.boots[0].guest.out / f"{OCFS2}.jsonl").read_bytes()
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("plain", [False, True], ids=["exposes it", "passes with the option"])
+def test_the_manual_s_drill_under_load_on_a_target_that_hides_lio(plain):
+    (load,) = re.findall(r"(?s)```text load\n(.*?)```", (DOCS / "validation.md").read_text())
+    with cluster_on(Storage(disguised=True)) as cluster:
+        for number in cluster.on if plain else ():
+            cluster.run(number, "sed -i 's/^options = {/&plain_preempt = true, /' /etc/ocfs2/controld.toml").check()
+            cluster.stop(number, OCFS2, "USR1")
+            cluster.start(number, OCFS2)
+        settled(cluster)
+        assert validate(cluster, 1).passed
+        cluster.mount_all()
+        victim = cluster.target.holder()
+        cluster.target.slow_down(10)
+        output = cluster.begin(3 - victim, f"sh -c {shlex.quote(load.replace('/srv/vm', POINT))}", "load")
+        cluster.until("it writes", lambda: output.exists() and output.read_text().count("writing") == 4)
+        cluster.check_kernel_log = lambda: None  # a node that loses the disk may panic
+        begin(cluster, victim)
+        if plain:
+            cluster.event(3 - victim, OCFS2, "life_fenced")
+            cluster.until("the load survives", lambda: output.read_text().count("survived") == 4)
+        else:
+            cluster.until("the load fails", lambda: "dd:" in output.read_text() or 3 - victim not in cluster.on)

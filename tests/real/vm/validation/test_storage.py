@@ -7,9 +7,10 @@ import pytest
 
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scsi import lab as scsi
+from tests.real.vm.scsi import lio
 from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.real.vm.scsi.target import Target
-from tests.real.vm.validation.lab import VALIDATE, settled, validate
+from tests.real.vm.validation.lab import POINT, VALIDATE, refusal, settled, validate
 
 pytestmark = pytest.mark.apart
 
@@ -72,6 +73,47 @@ def test_a_wrong_clock_and_a_dead_path_are_named():
 
 
 @pytest.mark.usefixtures("uml")
+def test_a_path_on_standby_is_named_and_left_out_but_one_that_is_unavailable_is_not():
+    with cluster_on(Storage(paths=2, controllers=True)) as cluster:
+        settled(cluster)
+        cluster.target.set_state(2, lio.STANDBY)
+        result = validate(cluster, 1)
+        assert result.passed
+        assert ["on standby, and so not tested: /dev/sd" in it for it in result.having("fine", "storage")] == [True] * 2
+        cluster.mount_all()
+        assert "--yes-i-am-sure" in refusal(cluster, 1, f"{VALIDATE} --crash {POINT}")
+        cluster.umount(1).check()
+        cluster.target.set_state(2, lio.UNAVAILABLE)
+        assert "unavailable state" in validate(cluster, 1).having("skipped", "storage")[0]
+
+
+@pytest.mark.usefixtures("uml")
+def test_the_check_finds_what_keeps_a_node_or_a_path_from_coming_back_and_its_remedy_works():
+    with cluster_on(Storage(paths=2), nodes=1) as cluster:
+        cluster.mount_all()
+        assert cluster.run(1, "cat /proc/sys/kernel/panic").check().strip() == "10"
+        assert "kernel.panic" not in cluster.run(1, "ours ocfs2_ctl check").check()
+        name = cluster.run(1, "cat /sys/block/dm-0/dm/name").check().strip()
+        cluster.run(1, f"echo 0 >/proc/sys/kernel/panic; multipathd unsetprstatus map {name}").check()
+        found, remedy = (
+            " ".join(cluster.run(1, "ours ocfs2_ctl check").out.split()),
+            f"multipathd setprstatus map {name}",
+        )
+        assert ("kernel.panic is 0" in found, remedy in found) == (True, True), found
+        cluster.run(1, f"{remedy} && ours ocfs2_ctl check").check()
+
+
+@pytest.mark.usefixtures("uml")
+def test_the_drill_is_allowed_on_an_array_without_the_command_for_the_test():
+    with cluster_on(Storage()) as cluster:
+        settled(cluster)
+        cluster.target.guest.run("echo 0 >/sys/kernel/config/target/core/iblock_0/lun0/attrib/emulate_caw").check()
+        assert ["lacks the command" in it for it in validate(cluster, 1).having("skipped")] == [True] * 2
+        cluster.mount_all()
+        assert "--yes-i-am-sure" in refusal(cluster, 2, f"{VALIDATE} --crash {POINT}")
+
+
+@pytest.mark.usefixtures("uml")
 def test_two_gateways_with_separate_keys_fail():
     with cluster_on(Storage(paths=2, gateways=True), nodes=2) as cluster:
         for number in cluster.on:
@@ -112,6 +154,6 @@ def test_tgt_fails_and_no_node_is_left_fenced():
         cluster.umount_all()
         result = validate(cluster, 1)
         assert ["does not support PREEMPT AND ABORT" in it for it in result.having("wrong", "devices")] == [True] * 2
-        assert ["Invalid opcode" in it for it in result.having("skipped", "storage")] == [True] * 2
+        assert ["lacks the command" in it for it in result.having("skipped", "storage")] == [True] * 2
         cluster.mount_all()
         cluster.umount_all()

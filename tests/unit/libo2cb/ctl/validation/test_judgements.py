@@ -62,6 +62,17 @@ def test_a_check_is_summed_up_without_its_note_that_nothing_was_validated():
     ]
 
 
+def test_the_notes_about_fencing_are_shown():
+    assert ("note", "devices", "on n2: keys get lost") in summarized("pacemaker", note("fencing", "keys get lost"))
+
+
+@pytest.mark.parametrize(("line", "code"), [(note("a", "b"), 0), (skipped("a", "b"), 3), (failed("a", "b", "c"), 2)])
+def test_strict_exits_with_0_only_for_passed_and_does_not_keep_the_drill_from_running(tmp_path, capsys, line, code):
+    assert output.Output(as_json=True, strict=True).show([line], tmp_path / "last") == code
+    assert f'"exit": {code}' in capsys.readouterr().out
+    assert output.has_failed(tmp_path / "last") == (code == 2)
+
+
 def test_what_a_check_has_failed_or_skipped_never_counts_as_passed():
     assert summarized("pacemaker", failed("fencing", "no route", "repair it")) == [
         ("wrong", "devices", "on n2: no route")

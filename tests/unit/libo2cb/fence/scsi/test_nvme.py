@@ -1,10 +1,13 @@
-"""Reports as nvme-cli 2.3 prints them for Linux's target."""
+"""Reports and errors as the versions of nvme-cli print them."""
 
 import pytest
 
-from libo2cb.fence.scsi.nvme import expiring_controllers, parse
+from libo2cb.config.fencing import FenceDevice
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.scsi.nvme import Nvme, expiring_controllers, parse
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.kernel import block
+from tests.real.fence.agents import script
 
 HOST = "00000001000040008000000000000000"
 REPORT = f"""{{"gen":11,"rtype":5,"regctl":2,"ptpls":0,"regctlext":[
@@ -45,3 +48,29 @@ def test_a_path_that_would_be_deleted_is_named_if_there_are_others(tmp_path, mon
         (controller / "ctrl_loss_tmo").write_text(f"{timeout}\n")
     monkeypatch.setattr(block, "in_sysfs", lambda _: tmp_path)
     assert expiring_controllers("d") == expiring
+
+
+@pytest.mark.parametrize("entries", ["registrantext", "registrants"])
+def test_the_names_of_version_3_are_read_too(entries):
+    renamed = REPORT.replace("regctlext", entries).replace("regctl", "regstrnt")
+    assert parse("d", f"WARNING: 'resv-report' is deprecated\n{renamed}", {HOST}) == parse("d", REPORT, {HOST})
+
+
+def read_with(tmp_path, *cases):
+    tool = script(tmp_path / "nvme", f"case $* in {';; '.join(cases)};; esac; exit 1")
+    table = FenceDevice(agent="nvme_reservations", options={"nvme_path": str(tool)})
+    return Nvme(FenceAgent(table, 60), 60).read(str(tool))
+
+
+JSON_ERROR = """printf '{\\n  "error":"try again"\\n}\\n'"""
+
+
+@pytest.mark.parametrize("plain", ["echo try again", "exit 0"])
+def test_an_error_that_is_printed_as_json_is_shown(tmp_path, plain):
+    assert "try again" in read_with(tmp_path, f"*json*) {JSON_ERROR}", f"*) {plain}").error
+
+
+def test_such_an_error_does_not_hide_that_the_host_ids_are_short(tmp_path):
+    status = "echo 'NVMe status: Host Identifier Inconsistent Format(0x4018)'"
+    reading = read_with(tmp_path, f"*json*--eds*) {JSON_ERROR}", f"*--eds*) {status}", f"*) echo '{REPORT}'; exit 0")
+    assert reading.keys == {1, 2}
