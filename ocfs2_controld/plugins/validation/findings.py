@@ -5,7 +5,6 @@ from typing import Final, TypeAlias
 
 from libo2cb.fence.scsi.abort import command_name
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
-from libo2cb.status.human import some
 from protocol.frozen import EMPTY, frozen
 from protocol.validation import Removed, Verdict
 
@@ -89,10 +88,8 @@ def lines(victim: str, peer: str, tests: Sequence[DiskTest], removed: Removed | 
         yield failed(TOPIC, what, removed.do) if removed.do else skipped(TOPIC, what, AGAIN)
     plain = removed.no_abort if removed else ()
     yield from (_line(victim, peer, test, command_name(aborts=test.name not in plain)) for test in tests)
-    if spared := [test.path for test in tests if test.fenced and test.trusts_abort and test.name in plain]:
-        what = (
-            f"the abort was not tested on {some(spared)}, because it could disturb another node that uses the storage"
-        )
+    if any(test.fenced and test.trusts_abort and test.name in plain for test in tests):
+        what = f"the abort was not tested where {peer} has sent a plain PREEMPT, because another node uses the storage"
         yield note(TOPIC, what, "to test PREEMPT AND ABORT too, validate while no node uses the shared disks")
 
 
