@@ -28,6 +28,7 @@ class Tool:
         reserve: for a reservation that lets all registered nodes write, and no other.
         registering: unused. It stays because the class was released with it.
         preempting: for PREEMPT AND ABORT.
+        plain_preempting: for PREEMPT, which removes a key and lets the commands that are under way finish.
     """
 
     option: str
@@ -37,6 +38,7 @@ class Tool:
     reserve: str = ""
     registering: tuple[str, ...] = ()
     preempting: str = ""
+    plain_preempting: str = ""
 
 
 # -y opens the disk read-only: udev probes a disk again each time that it was open for writing.
@@ -47,6 +49,7 @@ SG_PERSIST: Final = Tool(
     register="-n -o -I -S {key:x}",
     reserve="-n -y -o -R -T 5 -K {key:x}",
     preempting="-n -y -o -A -T 5 -K {key:x} -S {victim:x}",
+    plain_preempting="-n -y -o -P -T 5 -K {key:x} -S {victim:x}",
 )
 MPATHPERSIST: Final = Tool(
     "mpathpersist_path", "multipath-tools", read="-i", register="-o --register-ignore --param-sark={key:x}"
@@ -60,6 +63,7 @@ NVME_CLI: Final = Tool(
     register="resv-register --rrega=0 --nrkey={key}",
     reserve="resv-acquire --racqa=0 --rtype=5 --crkey={key}",
     preempting="resv-acquire --racqa=2 --rtype=5 --crkey={key} --prkey={victim}",
+    plain_preempting="resv-acquire --racqa=1 --rtype=5 --crkey={key} --prkey={victim}",
 )
 """Type 5 is "all registrants" here. With "registrants only", Linux's target tells the holder that it has preempted a
 key, and leaves that key in place."""
@@ -81,6 +85,7 @@ class Outcome(Enum):
     UNSUPPORTED = auto()  # the disk does not know the command, or one of its flags
     ATTENTION = auto()  # the disk has reported a change instead of carrying it out
     NOT_READY = auto()
+    STANDBY = auto()  # the path reports that its controller takes nobody's I/O at present
     UNANSWERED = auto()  # it may still be running in the storage
     NOT_INSTALLED = auto()
     FAILED = auto()
@@ -121,14 +126,21 @@ _CODES: Final = {0: Outcome.DONE, None: Outcome.UNANSWERED, 126: Outcome.NOT_INS
 _SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED, 6: Outcome.ATTENTION}
 _SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 14: Outcome.MISCOMPARE, 24: Outcome.CONFLICT}
 _NVME_STATUS: Final = re.compile(r"NVMe status:.*\((?:0x)?([0-9a-f]{1,4})\)")
-_NVME_CODES: Final = {**dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED), 0x83: Outcome.CONFLICT}
-"""Invalid opcode, invalid field, and the wrong size of host ids."""
+_NVME_CODES: Final = {
+    **dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED),  # invalid opcode, invalid field, wrong size of host ids
+    0x83: Outcome.CONFLICT,
+    0x302: Outcome.STANDBY,  # asymmetric access inaccessible
+}
+_SCSI_STANDBY: Final = "target port in standby state"
+"""The sense code 04/0B, as sg3-utils print it with --verbose. Only their newer versions have an exit code for it."""
 _NVME_CODE_BITS: Final = 0x7FF
 
 
 def _outcome(tool: Tool, result: FenceResult) -> Outcome:
     if result.code is None or result.code in _CODES:
         return _CODES[result.code]
+    if _SCSI_STANDBY in result.output:
+        return Outcome.STANDBY
     if tool is not NVME_CLI:
         return (_SCSI_CODES if tool is MPATHPERSIST else _SG_CODES).get(result.code, Outcome.FAILED)
     status = _NVME_STATUS.search(result.output)  # its exit code is 1 for every failure
