@@ -22,7 +22,7 @@ from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.kernel import block
 from libo2cb.kernel.disk_names import is_unstable
-from libo2cb.kernel.disk_users import user_of
+from libo2cb.kernel.disk_users import user_of_device
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import Superblock, SuperblockError, Unreadable, read_superblock
 from libo2cb.programs import run_program
@@ -114,7 +114,7 @@ def _require_unused(config: Config, path: str, device: Path, volume: Volume) -> 
         if not found or time.monotonic() >= until:
             break
         time.sleep(1)
-    if not found and (user := user_of(path, whole_disk=False)):
+    if not found and (user := user_of_device(device)):
         found = [f"{user}: stop that, or name the device that is mounted"]
     if found:
         raise Failure("\n".join(f"{path} is not checked, because {each}" for each in found))

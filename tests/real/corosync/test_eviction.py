@@ -72,5 +72,6 @@ def test_an_eviction_does_not_reach_a_node_that_boots_before_its_death_is_notice
         lab.power_off("n3")
         time.sleep(15)  # the boot: longer than the token, and shorter than token and consensus
         lab.power_on("n3")
+        lab["n3"].until_ocfs2("it is back", lambda r: r.ready and r.engine.quorate)
         lab["n3"].mount(vm, "/vm")
         assert not n1.lines(OCFS2, "node_put_out")

@@ -90,7 +90,7 @@ def test_exited_daemon_is_restarted_within_the_same_boot(box: Box) -> None:
 @pytest.mark.long
 def test_start_waits_for_a_daemon_that_is_still_exiting(box: Box) -> None:
     box.ok("up", "--nodes", "1")
-    node = Sandbox(box.root).node("n1")
+    node = box.sandbox.node("n1")
     daemon, log = dict(power.live_processes(node))["ocfs2_controld"], node.log / "ocfs2_controld.jsonl"
     daemon.kill(signal.SIGSTOP)
     with log.open("a") as file:

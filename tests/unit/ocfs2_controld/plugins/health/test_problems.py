@@ -36,7 +36,14 @@ def logged(*lines):
     return "==> log <==\n", "\n".join(("==> log <==", *lines, ""))
 
 
+def gfs2_status(text):
+    return "==> log <==\n", f"==> sys/fs/gfs2/demo:web/status <==\n{text}\n==> log <==\n"
+
+
 EDITS = {
+    "frozen here": (gfs2_status("FS Freeze Initiator:      1\nFS Frozen:                1"),),
+    "frozen here on 6.1": (gfs2_status("FS Frozen:                1"),),
+    "frozen by a peer": (gfs2_status("FS Freeze Initiator:      0\nFS Frozen:                1"),),
     "healthy": (),
     "stuck": (
         ("recover_status <==\nff", "recover_status <==\n0"),
@@ -99,6 +106,13 @@ def test_stuck_recovery_and_a_dead_connection_are_problems_once_they_persist(cap
     assert after(10, lockspaces, sample) == {(Kind.RECOVERY_STUCK, 2), (Kind.CONNECTION_DEAD, 2)}
     stopped = {name: replace(space, start=None) for name, space in lockspaces.items()}
     assert after(60, stopped, sample, ports={2: PortProbe(Reach.BLOCKED)}) == set()
+
+
+@pytest.mark.parametrize("name", ["frozen here", "frozen here on 6.1", "frozen by a peer"])
+def test_the_node_that_has_frozen_gfs2_reports_that_after_a_minute(captured, name):
+    state = captured(name)
+    assert after(58, *state) == set()
+    assert after(62, *state) == ({(Kind.LEFT_FROZEN, 0)} if "here" in name else set())
 
 
 def test_a_pause_of_this_machine_is_not_counted(captured):
