@@ -31,7 +31,7 @@ def check_corosync() -> Iterator[CheckLine]:
     written: dict[str, str] = {}
     with suppress(ConfigError):  # corosync's own test says so
         written = parse(system_files.read(Path(path)))
-    running = state_directory.running_settings("totem.", state_directory.KEY) if started else None
+    running = state_directory.running_settings() if started else {}
     found = [*_directories(written, running or written), *_own_test(path), *_masked()]
     found += [*changed_settings(written, running), *_changed_key(running, started)] if running else ()
     yield from found or [passed(TOPIC, "it can store its ring id, and could start again")]

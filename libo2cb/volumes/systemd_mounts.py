@@ -15,8 +15,8 @@ from libo2cb.volumes.retry import Attempt, Role, Watch
 _SECONDS: Final = 120.0
 _ACTIVE_AT: Final = "ActiveEnterTimestampMonotonic"
 _BEGUN_AT: Final = "InactiveExitTimestampMonotonic"
-_COROSYNC: Final = "corosync.service"
-_PREREQUISITES: Final = frozenset({_COROSYNC, "corosync-qdevice.service", "sbd.service"})
+_COROSYNC, _QDEVICE = "corosync.service", "corosync-qdevice.service"
+_PREREQUISITES: Final = frozenset({_COROSYNC, _QDEVICE, "sbd.service"})
 """They give up if an address, a name server or their disk is late."""
 _ALL_MOUNTS: Final = "remote-fs.target"
 _MAX_UNIT_NAME: Final = 255
@@ -37,8 +37,13 @@ class SystemdMounts:
         mounts = {unit for unit in jobs & volumes.keys() if not volumes[unit].noauto}
         if not mounts or not (CLUSTER_UNIT in jobs or _is_booting()):
             jobs = mounts = set()
+        else:
+            jobs |= _never_active()
         roots = jobs & {*volumes, _COROSYNC}
         required = _requirements(roots, jobs)
+        if _QDEVICE in jobs:  # its start would also start a corosync that has been evicted
+            roots.add(_COROSYNC)
+            required[_QDEVICE].add(_COROSYNC)
         roles = dict.fromkeys(required.keys() - volumes.keys(), Role.DEPENDENT)
         roles |= dict.fromkeys(jobs & _PREREQUISITES, Role.PREREQUISITE) | dict.fromkeys(mounts, Role.MOUNT)
         self.due = {unit: Watch(role, frozenset(required[unit] & roots)) for unit, role in sorted(roles.items())}
@@ -109,6 +114,13 @@ def _named(properties: Mapping[str, str]) -> set[str]:
 
 def _quoted(unit: str) -> str:
     return unit.replace("\\", "\\\\")
+
+
+def _never_active() -> set[str]:
+    """The prerequisites that the boot has asked for in vain. They can fail before this program has started."""
+    shown = _show(_PREREQUISITES, "UnitFileState", "ActiveState", _ACTIVE_AT)
+    asked = (name for name, it in shown.items() if it["UnitFileState"] == "enabled" or it["ActiveState"] == "failed")
+    return {name for name in asked if shown[name][_ACTIVE_AT] == "0"}
 
 
 def _is_booting() -> bool:

@@ -66,8 +66,8 @@ class CorosyncStateWatch(Plugin):
 
     async def _test(self) -> None:
         if not self._directory:
-            settings = await in_thread(partial(state_directory.running_settings, state_directory.KEY), "corosync")
-            if settings is None:
+            settings = await in_thread(state_directory.running_settings, "corosync")
+            if not settings:
                 return
             self._directory = settings.get(state_directory.KEY, state_directory.DEFAULT)
         why = await in_thread(partial(state_directory.why_unwritable, self._directory), "corosync")

@@ -15,12 +15,12 @@ KEY: Final = "system.state_dir"
 TIMEOUT: Final = 5.0
 
 
-def running_settings(*prefixes: str) -> dict[str, str] | None:
-    """The running corosync's keys that have text, or None. A child process asks, because corosync may hang."""
+def running_settings() -> dict[str, str]:
+    """The texts in the running corosync's sections totem and system. Empty if it does not answer, as when it hangs."""
     with suppress(OSError):
-        if not (done := run_program(("corosync-cmapctl", *prefixes), TIMEOUT)).code:
-            return dict(re.findall(r"(?m)^(\S+) \(str\) = (.*)", done.stdout))
-    return None
+        shown = run_program(("corosync-cmapctl", "totem.", "system."), TIMEOUT).stdout
+        return dict(re.findall(r"(?m)^(\S+) \(str\) = (.*)", shown))
+    return {}
 
 
 def why_unwritable(directory: str) -> str:

@@ -47,10 +47,10 @@ def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_the
             both=service("/srv/my-vm /srv/stopped", "echo both >>/run/ran"),
             manual=service("/srv/manual", "echo manual >>/run/ran"),
         )
-        typed(cluster, 1, "mv /etc/corosync/corosync.conf{,.away}")
+        typed(cluster, 1, "echo } >>/etc/corosync/corosync.conf")
         cluster.reboot(1)
         cluster.wait(1, "systemctl is-failed corosync")
-        typed(cluster, 1, "mv /etc/corosync/corosync.conf{.away,}")
+        typed(cluster, 1, "sed -i '$d' /etc/corosync/corosync.conf")
         cluster.wait(1, "journalctl -u unwanted | grep 'Dependency failed'")
         typed(cluster, 1, "systemctl stop /srv/stopped unwanted")
         cluster.wait(1, "ocfs2_ctl status | grep '/srv/my-vm: its disk LABEL=my-vm is missing; the boot goes on'")
