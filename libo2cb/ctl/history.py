@@ -1,15 +1,20 @@
 """`ocfs2_ctl history`, which usage/history.py describes."""
 
 import argparse
+from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from libo2cb.config import ConfigError
+from libo2cb.drivers import traits
 from libo2cb.files import naming
 from libo2cb.history import logs, svg, text
 from libo2cb.history.incidents import EVENTS, incidents
 from libo2cb.kernel.labels import labels
 from libo2cb.status.human import DAY
 from libo2cb.tools import common
+
+_CLASSIC: Final = "kernel.driver is classic, where the kernel alone recovers a failed node: see journalctl -k"
 
 
 def run(options: argparse.Namespace) -> int:
@@ -20,7 +25,7 @@ def run(options: argparse.Namespace) -> int:
         # An incident that ends after --since may have begun well before it.
         entries = logs.read(paths, EVENTS, None if since is None else since - DAY)
     except logs.LogError as error:
-        raise common.Failure(str(error)) from error
+        raise common.Failure(_CLASSIC if not paths and _is_classic(options.config) else str(error)) from error
     found = [incident for incident in incidents(entries, labels()) if since is None or incident.end >= since]
     found = found[-options.last :] if options.last else found
     if options.svg:
@@ -41,6 +46,12 @@ def _sandbox_logs(option: str | None) -> list[Path]:
     except ConfigError:
         return []
     return [home / "log"] if home else []
+
+
+def _is_classic(option: str | None) -> bool:
+    with suppress(ConfigError):
+        return traits(common.configuration(option).kernel.driver).disk_heartbeat
+    return False
 
 
 def _draw(path: Path, picture: str) -> None:

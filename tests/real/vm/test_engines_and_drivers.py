@@ -56,10 +56,11 @@ COMMANDS = {
     "fence now n1": ("n1 is this node", {"o2cb": "cannot reset a running node"} | NOT_CLASSIC),
     "fence ack n1": ("does not await fencing", NOT_CLASSIC),
     "setup volume --dry-run /none /srv/none": ("needs systemd", ONLY_DLM),
-    "setup o2cb --dry-run /none": ("O2CB is not online|runs this cluster", {"o2cb": "/none"}),
+    # With links and classic it refuses once it has read the volume (test_setup_o2cb.py of the unit tests).
+    "setup o2cb --dry-run /none": ("/none", {f"dlm {SANDBOXES}": "O2CB is not online"}),
     "grow /none": ("/none", ONLY_DLM),
     "convert /none": ("/none", {}),
-    "history": ("No failures|journal", {}),
+    "history": ("No failures|in the journal", NOT_CLASSIC),
     "metrics": ("^ocfs2_", {}),
     "report --timeout 1 -o {scratch}/report.tar.gz": ("report.tar.gz$", {}),
     "-S -d /none test": ("/none", {"o2cb": "O2CB itself serves"} | NOT_CLASSIC),
