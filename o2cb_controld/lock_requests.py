@@ -1,8 +1,8 @@
 """State machine for requests for node-entry locks.
 
 A lock is granted for exactly one identity of a node. The requested, wanted and existing identities must be equal, or A
-would link B's new boot to B's old address. No decision depends on a record of past grants: the kernel's flock is that
-record, and it outlives both daemons.
+would link B's new boot to B's old address. No removal is allowed by a record of past grants: the kernel's flock is
+that record, and it outlives both daemons.
 """
 
 from collections.abc import Callable

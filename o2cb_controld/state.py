@@ -262,7 +262,8 @@ class State:
         retrying: whether a retry is in progress.
         ready: readiness as last reported (invariant 16).
         unready: the last reported reason for not being ready.
-        granted: grants sent, by connection and number, until UNLOCKED or disconnection; for status.
+        granted: grants sent, by connection and number, until UNLOCKED or disconnection. For status, and to recognize
+            a node's first lockspace.
         retry_at: when to retry the operation on the cluster directory.
         give_up_at: when the shutdown is abandoned.
         waits: the current waits, by subject, such as "removal of n3".
@@ -291,7 +292,7 @@ class State:
     retrying: bool = False
     ready: bool = False
     unready: str = field(default="", compare=False)
-    granted: frozenset[tuple[int, int]] = field(default=frozenset(), compare=False)
+    granted: frozenset[tuple[int, int]] = frozenset()
     retry_at: float = field(default=0.0, compare=False)
     give_up_at: float = field(default=0.0, compare=False)
     waits: FrozenMap[str, WaitRecord] = field(default=EMPTY, compare=False)

@@ -143,7 +143,7 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
                 node.to_ocfs2.append((ordering.Forgotten(life, lockspace), None))
             case ordering.LockIn(request, identity, _):
                 if not node.ocfs2.locks.held and not node.kernel.links:  # the renewal for a first lockspace
-                    self._forget_connections({(node.number, other) for other in self.nodes})
+                    node.kernel = node.kernel.renewed(set(self.nodes))
                 if (node.number, identity.number) in self.truth.outlived:
                     self._renew(node, identity.number)
                 self._grant(node, ordering.Lock(request, self._directory(identity)))

@@ -318,6 +318,15 @@ _ONLY_DLM = (
     ),
     Scenario("all-killed", "two kills of daemons, so that no table may be left", 2, Budget(kill_c=2), (1,)),
     Scenario(
+        "renewed",
+        "n2 unmounts and mounts again, and its o2cb_controld renews the entry of n1",
+        2,
+        Budget(mount=2, deadline=1, umount=1),
+        (1, 2),
+        full=(2,),
+        victims=(2,),
+    ),
+    Scenario(
         "again",
         "n2's join runs out of time, or it unmounts; it mounts again",
         2,

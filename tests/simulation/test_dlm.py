@@ -100,7 +100,7 @@ def test_removing_the_local_entry_during_a_join_fails_the_run() -> None:
 
 def test_rejoining_on_an_old_link_fails_the_run() -> None:
     cluster = after("pause n1 ocfs2", "umount n2 F", "join n2 F")
-    cluster._forget_connections({(2, 1)})  # as o2cb_controld would have, had it been asked for the locks
+    cluster.nodes[2].kernel = cluster.nodes[2].kernel.renewed({1})  # as a request for the locks would have done
     for call in (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), LINK):
         cluster._carry_out(cluster.nodes[2], call)
     with pytest.raises(InvariantViolation, match=r"invariant 19: .* n1 keeps its old locks"):

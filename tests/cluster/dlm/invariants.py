@@ -5,7 +5,7 @@ model cannot know: which nodes died with a filesystem mounted, and which can sti
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
@@ -16,7 +16,7 @@ from o2cb_controld import actions as o2do
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, KernelDone
 from ocfs2_controld.drivers.dlm.state import dlm_state
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.dlm.simulated import DlmSimulatedCluster
@@ -37,16 +37,12 @@ class Truth:
         outlived: (A, B): A's entry for B was created for a previous boot.
         stale: (A, lockspace, B): A's kernel keeps the locks of a lockspace of B that has ended.
         dirty: (A, lockspace, B): B has withdrawn from a volume that A has mounted, and is still a member on A.
-        contacted: (A, B): A has started a lockspace with B since it created its entry for B.
-        cancelled: those after which A's last lockspace has ended. That may have cancelled a connect for good.
     """
 
     barriers: FrozenMap[str, Barrier] = EMPTY
     outlived: frozenset[tuple[int, int]] = frozenset()
     stale: frozenset[tuple[int, str, int]] = frozenset()
     dirty: frozenset[tuple[int, str, int]] = frozenset()
-    contacted: frozenset[tuple[int, int]] = frozenset()
-    cancelled: frozenset[tuple[int, int]] = frozenset()
 
 
 class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
@@ -66,10 +62,6 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
             outlived = {pair for pair in self.truth.outlived if pair[0] != number}
             self.truth = replace(self.truth, outlived=frozenset(outlived | {(x.number, number) for x in others}))
         super().power_off(number, unreceived=unreceived)
-        self._forget_connections({(number, other) for other in self.nodes})
-
-    def _forget_connections(self, pairs: set[tuple[int, int]]) -> None:
-        self.truth = replace(self.truth, contacted=self.truth.contacted - pairs, cancelled=self.truth.cancelled - pairs)
 
     def umount(self, number: int, fs: str, *, silent: bool = False, service: str = "ocfs2") -> None:
         if number in self.withdrawing and service == "ocfs2" and self.nodes[number].mounts.get(fs):
@@ -88,7 +80,6 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
     def _removing(self, node: SimNode, number: int) -> None:
         """A node entry is about to be removed."""
         self.truth = replace(self.truth, outlived=self.truth.outlived - {(node.number, number)})
-        self._forget_connections({(node.number, number)})
         try:
             node.kernel.remove_node(str(number))
         except model.UnsafeCall as rule:
@@ -157,10 +148,9 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
     def _started(self, node: SimNode, fs: str) -> None:
         members = node.kernel.members(fs)
         self._keep(fs, self._barrier(fs).start(node.number, members))
-        pairs = {(node.number, other) for other in members - {node.number}}
-        for a, b in sorted(pairs & self.truth.cancelled):
-            raise InvariantViolation(f"invariant 20: n{a} starts {short(fs)}, and may never send to n{b} again")
-        self.truth = replace(self.truth, contacted=self.truth.contacted | pairs)
+        for n in sorted(members & node.kernel.cancelled):
+            raise InvariantViolation(f"invariant 20: n{node.number} starts {short(fs)}, and may never send to n{n}")
+        node.kernel = replace(node.kernel, contacted=node.kernel.contacted | (members - {node.number}))
         lives = [self.life(n) for n in members]
         if node.writes(fs) and node.life not in self.falsely_fenced:
             for other in predicates.left_out(self.nodes.values(), node, fs, lives, self.falsely_fenced):
@@ -183,8 +173,7 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
         self.truth = replace(self.truth, stale=frozenset(x for x in stale if x[:2] != (me, fs)))
         self.truth = replace(self.truth, dirty=frozenset(x for x in self.truth.dirty if x[:2] != (me, fs)))
         if node.kernel.dlm.spaces.keys() == {fs}:
-            own = {pair for pair in self.truth.contacted if pair[0] == me}
-            self.truth = replace(self.truth, cancelled=self.truth.cancelled | own)
+            node.kernel = replace(node.kernel, cancelled=node.kernel.contacted)
         super()._ended(node, fs)
 
     # Checks that differ with this driver.

@@ -44,6 +44,8 @@ class StockKernel(KernelModel):
         uevent: one was sent, and has been neither read nor answered.
         log: with GFS2, the kernel's recent lines about slots.
         slots: with GFS2, what the daemon's SlotGuard has in its memory.
+        contacted: the peers with which a lockspace has started since their entries were created.
+        cancelled: those after which the last lockspace has ended. That may have cancelled a connect for good.
     """
 
     cluster: str = CLUSTER
@@ -52,6 +54,8 @@ class StockKernel(KernelModel):
     uevent: bool = False
     log: tuple[str, ...] = ()
     slots: FrozenMap[str, Slots] = EMPTY
+    contacted: frozenset[int] = frozenset()
+    cancelled: frozenset[int] = frozenset()
 
     def having(self, dlm: DlmKernel) -> "StockKernel":
         """Return this kernel after a call to fs/dlm."""
@@ -104,7 +108,11 @@ class StockKernel(KernelModel):
         """Remove a node entry, which nothing pins. Fails with ENOENT."""
         if name not in self.dlm.comms:
             raise Refusal(ENOENT)
-        return self.having(self.dlm.remove_comm(name))
+        return self.having(self.dlm.remove_comm(name)).renewed({int(name)})
+
+    def renewed(self, peers: set[int]) -> "StockKernel":
+        """Return this kernel without what it knew of its connections to these nodes."""
+        return replace(self, contacted=self.contacted - peers, cancelled=self.cancelled - peers)
 
 
 def _standing(dlm: DlmKernel, name: str) -> NodeEntry:

@@ -2,11 +2,16 @@
 
 import pytest
 
+from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import everywhere, typed
 
 pytestmark = pytest.mark.usefixtures("uml")
+MKFS = {
+    "ocfs2": "mkfs.ocfs2 -F -q -L vm -b 4096 -N 3 -J size=4M --cluster-stack=cman --cluster-name=demo",
+    "gfs2": "mkfs.gfs2 -O -q -t demo:vm -j 2 -J 8",
+}
 DAMAGED = "ocfs2_ctl status | grep volume_damaged"
 HELD_FSCK = (
     r"""printf '#!/bin/sh\ntouch /run/begun; while [ -e /run/begun ]; do sleep 1; done; exec /sbin/${0##*/} "$@"'"""
@@ -15,8 +20,9 @@ HELD_FSCK = (
 
 def install(cluster, fstype):
     disk = cluster.disks[0].device
-    for node in cluster.on:
-        typed(cluster, node, f"ocfs2_ctl setup volume --yes {f'--format --type {fstype}' * (node == 1)} {disk} /srv/vm")
+    typed(cluster, 1, f"{MKFS[fstype]} {disk}")
+    everywhere(cluster, f"echo {disk} /srv/vm {fstype} {FSTAB_OPTIONS} >/etc/fstab; udevadm trigger --settle {disk}")
+    everywhere(cluster, "systemctl daemon-reload; systemctl start /srv/vm")
     return disk
 
 
@@ -65,7 +71,8 @@ def test_damage_outlasts_a_power_cut_and_a_node_that_was_off_does_not_bring_it_b
         cluster.each(cluster.save, cluster.on)
         cluster.each(cluster.power_off, cluster.on)
         cluster.power_on(2)
-        cluster.wait(2, DAMAGED)
+        cluster.wait(2, "systemctl is-active ocfs2_controld")
+        assert "volume_damaged" in typed(cluster, 2, "ocfs2_ctl status", fails=True)
         assert "no quorum, and n1 and n3 may" in typed(cluster, 2, f"ocfs2_ctl fsck --yes {disk}", fails=True)
         cluster.power_on(3)
         cluster.wait(2, f"ocfs2_ctl fsck --yes {disk} 2>&1 | grep 'n1 may be writing unseen'")
@@ -105,7 +112,8 @@ def test_no_node_mounts_or_checks_during_a_check_even_if_the_command_is_killed(f
         cluster.wait(1, f"ocfs2_ctl fsck {disk} 2>&1 | grep 'still being tried on n2'")
         typed(cluster, 2, "systemctl stop /srv/vm")
         assert "is clean" in typed(cluster, 1, f"ocfs2_ctl fsck {disk}")
-        everywhere(cluster, "systemctl start /srv/vm; touch /srv/vm/$HOSTNAME")
+        for node in cluster.on:  # in turn: GFS2's first mount can take a guest's one processor for seconds
+            typed(cluster, node, "systemctl start /srv/vm; touch /srv/vm/$HOSTNAME")
 
 
 @pytest.mark.apart
