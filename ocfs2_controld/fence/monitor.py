@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final
 
 from libo2cb.events import Event, log
-from libo2cb.fence.method import FenceContext
+from libo2cb.fence.method import FenceContext, FenceMethod
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.tester import SOCKET, outcome
 from libo2cb.status.schema import FenceTest, Ocfs2Report
@@ -48,6 +48,7 @@ class FenceMonitor(Plugin):
         self._targets: set[int] = set()
         self._postponed: dict[str, float] = {}
         self._clients: list[asyncio.StreamWriter] = []
+        self._method: FenceMethod | None = None  # kept while tests follow each other, so that they share their readings
         self._wakeup = asyncio.Event()
         self._server: asyncio.Server | None = None
 
@@ -145,6 +146,8 @@ class FenceMonitor(Plugin):
     async def _watch(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
+            if self._wakeup.is_set():
+                self._method = None
             self._wakeup.clear()
             self._postponed = {name: until for name, until in self._postponed.items() if until > clock()}
             due = {name: max(at, self._postponed.get(name, 0.0)) for name, at in self._due.items()}
@@ -158,6 +161,7 @@ class FenceMonitor(Plugin):
                 if name in self._due:
                     self._due[name] = min(self._due[name], clock() + pause)
                 continue
+            self._method = None
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(None if name is None else due[name]):
                     await self._wakeup.wait()
@@ -165,7 +169,8 @@ class FenceMonitor(Plugin):
     async def _test(self, name: str) -> float:
         """Test a node's devices, and return the seconds until the next test."""
         runs, config, engine = self._peers[name], self.context.config, self._engine
-        method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
+        context = FenceContext.of(config, engine.local, engine.nodes, engine.members)
+        method = self._method = self._method or method_for(config.fencing, context)
         try:
             self._switch_ports[name] = await in_thread(partial(method.switch_ports, name), f"fence test {name}")
             tests = await in_thread(partial(method.test, name), f"fence test {name}")
