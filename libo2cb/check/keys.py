@@ -9,7 +9,7 @@ from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import nvme, record, sg, tables
-from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
+from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, on_disks
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.tools import NVME_CLI, SG_PERSIST
 from libo2cb.fence.secret_file import DeviceError
@@ -26,8 +26,8 @@ def check_keys(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[Ch
     # A member that has not announced its key may have registered another than the one that is derived for it.
     silent = " ".join(each.name for each in nodes if each.member and not each.announced)
     with suppress(DeviceError):  # the tests of the devices report that
-        for disk in disks_of(agents_of(fencing, node), fencing.timeout):
-            reading = disk.read()
+        disks = disks_of(agents_of(fencing, node), fencing.timeout)
+        for disk, reading in zip(disks, on_disks(Disk.read, disks), strict=True):
             yield from _check_registrations(disk, reading, known.own.key, node)
             for key in sorted(reading.keys - {known.own.key, *(each.key for each in nodes)}):
                 what = f"the key {key:#x} on {disk.path} belongs to no node, so a removed machine may still write there"

@@ -42,6 +42,7 @@ class FenceResult:
         problem: why it was given up, or never ran; else empty.
         private: only root may see the output.
         proof: what was proved, where that is more than the exit code says.
+        started: false if no process could be made for it.
     """
 
     code: int | None
@@ -50,6 +51,7 @@ class FenceResult:
     problem: str = ""
     private: bool = False
     proof: Proof | None = None
+    started: bool = True
 
     @property
     def ok(self) -> bool:
@@ -122,7 +124,7 @@ def execute(
                 pass_fds=call_lock.INHERITED.get(),
             )
         except (OSError, ValueError) as error:
-            return FenceResult(None, "", time.monotonic() - begun, f"{title} cannot be run: {error}")
+            return FenceResult(None, "", time.monotonic() - begun, f"{title} cannot be run: {error}", started=False)
         theirs.close()
         output, ended = _collect_output(process, reading, begun + timeout, kept)
         problem = "" if ended else _give_up(process, timeout, title)

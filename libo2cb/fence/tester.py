@@ -21,6 +21,8 @@ SOCKET: Final = "fence.sock"
 class FenceTester:
     """Tests the devices of one node after another.
 
+    The shared disks are asked once for all nodes, and again when a node is tested for the second time.
+
     Args:
         context: the cluster.
     """
@@ -30,6 +32,8 @@ class FenceTester:
         self._context = context or FenceContext()
         # Without a nodelist, a node is compared with those that were tested before it.
         self._nodes = dict.fromkeys(node.name for node in self._context.nodes)
+        self._tested: set[str] = set()
+        self._shared: dict[object, object] = {}
 
     def test(self, node: str, *, runs: bool) -> list[FenceTest]:
         """A result for each device of a node. Blocks.
@@ -39,9 +43,13 @@ class FenceTester:
         """
         found = []
         self._nodes[node] = None
+        if node in self._tested:
+            self._tested, self._shared = set(), {}
+        self._tested.add(node)
         for table in self._fencing.devices_of(node):
             try:
                 device = device_for(table, self._fencing, self._context)
+                device.shared_tests = self._shared
                 device.agent.check_options()
                 check_outlet(device, self._nodes)
                 found.append(outcome(node, table.agent, device.test(runs=runs)))

@@ -119,6 +119,9 @@ class MixedReleases(HealthyNodes):
         """A boot of 0.3.0 leaves no record, although its version of the group protocol is the same."""
         return super()._remembering(node, [x for x in recoverers if x not in self._without_record])
 
+    def _fences_serially(self, number):
+        return _is_old(self.nodes[number].ocfs2)
+
     def _cluster_view(self, state, *keys, now):
         return (released(self.release).view.cluster if _is_old(state) else super()._cluster_view)(state, *keys, now=now)
 

@@ -132,10 +132,7 @@ class UnreliableArray(Reservations):
                 self._decide(index, call, progress)
             case rules.Preempt(name, key):
                 ok = self._send_preempt(call, name, key)
-                later = replace(call, step=None, progress=abort.after(progress, call.step, ok=ok))
-                self._put_call(index, *([later] if call.target else []))
-                self._preempt(call.caller, name, key)
-                self._report_ended_calls(call.caller)
+                self._arrive(index, replace(call, progress=abort.after(progress, call.step, ok=ok)))
             case abort.Wait() if not self._is_still_wanted(call):
                 self.end_call(index, text="it is not wanted any more")
             case abort.Drain() | abort.Wait():
@@ -154,9 +151,8 @@ class UnreliableArray(Reservations):
         if isinstance(step, rules.Done) and (self.can_write(victim) or self.writing_until.get(victim, 0) > self.now):
             raise InvariantViolation(f"invariant 23: n{caller} treats n{victim} as fenced, but it can write")
         due = self.stalled_until if isinstance(step, abort.Drain) else 0.0
-        self._put_call(
-            index, replace(call, step=step, due=self.now + step.seconds if isinstance(step, abort.Wait) else due)
-        )
+        due = self.now + step.seconds if isinstance(step, abort.Wait) else due
+        self._put_call(index, replace(self._with_step(call, step), due=due))
 
     def _send_preempt(self, call, name, key):
         """Whether the disk confirms the command."""

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from libo2cb.config import load
+from libo2cb.fence.scsi.abort import UNSEEN_ABORT_SECONDS
 from tests.failures import fencing, volumes
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
@@ -138,6 +139,8 @@ class Cluster(StockCluster):
         node, seconds = self.running[0].number, 0.0
         if self.sbd_disks:
             seconds += int(self.run(node, f"sbd -d {self.sbd_disks[0]} dump | grep msgwait").check().split()[-1])
+        if self.plan.reservations:  # the target is LIO
+            seconds += UNSEEN_ABORT_SECONDS
         if self.plan.nodes == 2:
             saved = self._kept / "controld.toml"
             saved.write_text(self.run(node, "cat /etc/ocfs2/controld.toml").check())

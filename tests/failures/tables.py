@@ -70,7 +70,8 @@ def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
         return FAILED
     if played.name in ROUNDS and ROUNDS[played.name].prolonged:
         return ROUNDS[played.name].prolonged
-    configured = 0 if record.method.startswith("sbd") else record.fence  # msgwait passes within the call
+    # sbd's msgwait, and the wait after a plain PREEMPT, pass within the call.
+    configured = 0 if record.method.startswith(("sbd", "scsi", "mpath")) else record.fence
     if played.pause - record.detection - configured - played.agent <= MARGIN:
         return SLOW_AGENT
     return UNEXPLAINED

@@ -190,6 +190,7 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ", Evict(life.node, why))", ")"),
     Mutation("one-path-speaks-for-all", "invariant 23", PATHS, "if agree(working):", "if True:"),
     Mutation("a-path-that-disagreed-may-die", "invariant 23", PATHS, "sorted(doubted.difference(answered))", "[]"),
+    Mutation("all-disks-go-together", "invariant 23", RULES, "        return (step,)\n", "        pass\n"),
     Mutation("a-fence-counts-before-its-read", "invariant 23", ABORT, "if not progress.drained:", "if False:"),
     Mutation("an-unseen-abort-counts-at-once", "invariant 23", ABORT, "if unseen and not progress.waited", "if False"),
     Mutation(

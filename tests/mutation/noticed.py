@@ -328,5 +328,8 @@ NOTICED: dict[str, str] = {
     "the-peer-alone-consents": "unit ocfs2_controld/plugins/validation/test_turn",
     "a-silent-disk-has-refused": "unit ocfs2_controld/plugins/validation/test_turn",
     "a-paused-peer-acts": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-disk-in-use-gets-an-abort": "unit ocfs2_controld/plugins/validation/test_turn",
+    "an-older-peer-aborts": "unit ocfs2_controld/plugins/validation/test_turn",
+    "all-disks-go-together": "unit libo2cb/fence/scsi/test_rules",
     "an-offered-key-is-an-ordinary-one": "unit ocfs2_controld/plugins/validation/test_turn",
 }

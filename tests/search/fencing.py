@@ -83,7 +83,7 @@ class ReservationsModel(Reservations, OperatorModel):
     """The same model, with fencing by SCSI reservations."""
 
     def __init__(self, scenario: Scenario) -> None:
-        self.san = blank(scenario.luns)
+        self.san, self.serial_nodes = blank(scenario.luns), scenario.serial
         super().__init__(scenario)
 
     @property

@@ -89,6 +89,7 @@ class Scenario:
         gfs2: the kernels have slots, which a STOP during their recovery erases.
         wanted: the filesystem that new mounts use.
         luns: the number of shared disks, fenced by reservations; 0 for fencing by power.
+        serial: the nodes that take those disks one after another, as release 0.4.0 does.
         ports: a fence closes the switch ports of its target.
         silent: the nodes whose own ports do not answer them, until some later time.
         one_log: the membership is that of the O2CB engine.
@@ -116,6 +117,7 @@ class Scenario:
     second: tuple[int, ...] = ()
     wanted: str = "F"
     luns: int = 0
+    serial: tuple[int, ...] = ()
     withdrawing: bool = False
     ports: bool = False
     silent: tuple[int, ...] = ()

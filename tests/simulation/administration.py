@@ -320,7 +320,7 @@ class AdministrationRun:
                 w.outdated = frozenset()
         self.has_known_faults = w.release == WITHOUT_SELF_CHECK
         w.spares_new_boots = w.fails_half_way = not self.has_known_faults
-        w.san = blank(r.choice((1, 2)))
+        w.san = blank(r.choice((1, 3)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
         self.faults = Administration(w, self.trace.append)
 

@@ -68,7 +68,8 @@ class ReservationsRun(OperatorRun):
     def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
         super().__init__(seed, size=size, steps=steps, recorded=recorded)
         r, w = self.random, self.cluster
-        w.san = blank(r.choice((1, 2)))
+        w.san = blank(r.choice((1, (3, 2, 4)[seed % 3])))
+        w.serial_nodes = (1,) if seed % 5 < 2 else ()
         w.fence_delay = r.choice((0.0, 0.0, 20.0))
         self.episodes += [ReservationsRun.duel] * 8 + [ReservationsRun.lost_reservations] * 2
 

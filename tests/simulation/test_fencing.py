@@ -16,6 +16,7 @@ def test_no_seed_with_reservations_violates_an_invariant():
         trace += run.trace
     assert {"agent times out", "storage restarts", "unfence", "lower votes", "fence now"} <= coverage.faults.keys()
     assert sum("removes the key" in line for line in trace) > 10
+    assert any("overtakes others" in line for line in trace)
     assert any("resets this node: this node is fenced" in line for line in trace)
 
 
@@ -32,6 +33,7 @@ def test_no_seed_on_an_unreliable_array_violates_an_invariant():
         (OperatorRun, "lowered-votes-start-a-fence", "invariant 23"),
         (ReservationsRun, "a-fenced-node-keeps-its-mount", "invariant 23"),
         pytest.param(ArrayRun, "one-path-speaks-for-all", "invariant 23", marks=pytest.mark.apart),
+        pytest.param(ReservationsRun, "all-disks-go-together", "invariant 23", marks=pytest.mark.apart),
         (ArrayRun, "a-path-that-disagreed-may-die", "invariant 23"),
         pytest.param(ArrayRun, "a-fence-counts-before-its-read", "invariant 23", marks=pytest.mark.apart),
         pytest.param(ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23", marks=pytest.mark.apart),

@@ -16,12 +16,16 @@ class Device(ABC):
     Args:
         agent: its agent, set up for the node.
         context: the cluster.
+
+    Attributes:
+        shared_tests: where `test` may keep results that hold for other nodes too. The tester shares it among devices.
     """
 
     def __init__(self, agent: FenceAgent, fencing: Fencing, context: FenceContext) -> None:
         self.agent = agent
         self.fencing = fencing
         self.context = context
+        self.shared_tests: dict[object, object] = {}
 
     @classmethod
     @abstractmethod

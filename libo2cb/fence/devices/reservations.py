@@ -1,18 +1,27 @@
 """Fencing by reservations. No agent runs: the commands are our own, and only a reading of the disks proves anything."""
 
 import time
-from functools import cached_property
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property, partial
 from pathlib import Path
+from typing import NamedTuple, cast
 
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.proof import ASKABLE, FenceEffect, Proof
 from libo2cb.fence.scsi import abort, doubts, record, rules
-from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks
+from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, on_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
 from libo2cb.fence.scsi.tools import Outcome, tool_of
 from libo2cb.fence.secret_file import DeviceError
+
+
+class _DiskTest(NamedTuple):
+    """The readings of all disks, and a sentence for each that may lack the command of a fence."""
+
+    readings: list[rules.Reading]
+    unknown: list[str]
 
 
 class ReservationDevice(Device):
@@ -54,25 +63,24 @@ class ReservationDevice(Device):
     def is_cut_off(self) -> bool:
         """Read the disks afresh."""
         own = self._record().own
-        readings = list(map(self._read_disk, self._disks))
+        readings = self._read_disks(self._disks)
         answer = rules.is_cut_off(rules.observe(own, readings), readings)
         if isinstance(answer, rules.Blocked):
             raise DeviceError(answer.why, answer.do)
         return answer
 
     def fence(self) -> Proof:
-        """Remove keys, one at a time, until a reading of all disks proves the fence."""
+        """Remove keys until a reading of all disks proves the fence."""
         own, delay, progress = self._record().own, self.agent.timing.delay, abort.Progress()
         readings: dict[str, rules.Reading] = {}
         due = list(self._disks)
         tried: dict[rules.Preempt, str] = {}
         while True:
-            readings |= {path: self._read_disk(path) for path in due}
+            readings |= zip(due, self._read_disks(due), strict=True)
             due = list(self._disks)
             own = rules.observe(own, list(readings.values()))
-            cluster = self._record().cluster  # anew each time: a node that has joined since must keep its key
-            target = self._target(cluster)
-            step = abort.next_step(target.number if target else 0, own, list(readings.values()), cluster, progress)
+            decide = partial(self._next_step, own, list(readings.values()), progress)
+            step = decide()
             match step:
                 case rules.Done():
                     return Proof.STORAGE_LOST
@@ -88,21 +96,49 @@ class ReservationDevice(Device):
                 case rules.Preempt() if delay:
                     time.sleep(delay)  # then everything is decided anew
                     delay = 0
-                case rules.Preempt(disk, key):
-                    aborts = not self._disks[disk].why_no_abort()
-                    answer = self._disks[disk].send_preempt(key, own.key, abort=aborts)
-                    tried[step] = "" if answer.ok else answer.text
-                    done = "preempted and aborted" if aborts else "preempted without an abort"
-                    self.agent.note("off", f"key {key:#x} on {disk}: {tried[step] or done}")
-                    progress, due = abort.after(progress, step, ok=answer.ok and aborts), [disk]
+                case rules.Preempt():
+                    batch = [it for it in rules.together(step, list(readings.values()), tried) if it not in tried]
+                    for each, failure, aborted in self._preempt(batch, own.key, readings, decide):
+                        tried[each], progress = failure, abort.after(progress, each, ok=aborted)
+                    due = [each.disk for each in batch]
                 case _:
                     self._let_writes_end(step, readings)
                     progress = abort.after(progress, step)
 
+    def _next_step(
+        self, own: rules.Registration, readings: Sequence[rules.Reading], progress: abort.Progress
+    ) -> abort.Step:
+        cluster = self._record().cluster  # anew each time: a node that has joined since must keep its key
+        target = self._target(cluster)
+        return abort.next_step(target.number if target else 0, own, readings, cluster, progress)
+
+    def _preempt(
+        self,
+        batch: Sequence[rules.Preempt],
+        own: int,
+        readings: Mapping[str, rules.Reading],
+        decide: Callable[[], abort.Step],
+    ) -> list[tuple[rules.Preempt, str, bool]]:
+        """Send these commands together. Returns each that was sent, with its error and whether an abort was confirmed.
+
+        A command may have to wait for its turn, and quorum can be lost meanwhile. So each is decided once more.
+        """
+
+        def send(disk: Disk) -> tuple[rules.Preempt, str, bool] | None:
+            key, aborts = batch[0].key, not disk.why_no_abort()
+            if decide() != batch[0]:
+                return None
+            answer = disk.send_preempt(key, own, abort=aborts, reading=readings[disk.path])
+            failure = "" if answer.ok else answer.text
+            done = "preempted and aborted" if aborts else "preempted without an abort"
+            self.agent.note("off", f"key {key:#x} on {disk.path}: {failure or done}")
+            return rules.Preempt(disk.path, key), failure, answer.ok and aborts
+
+        return list(filter(None, on_disks(send, (self._disks[each.disk] for each in batch))))
+
     def _let_writes_end(self, step: abort.Drain | abort.Wait, readings: dict[str, rules.Reading]) -> None:
         if isinstance(step, abort.Drain):
-            for path, disk in self._disks.items():
-                disk.drain(readings[path])
+            on_disks(lambda disk: disk.drain(readings[disk.path]), self._disks.values())
             time.sleep(self.agent.timing.power_wait)
             return
         self.agent.note("off", f"waiting {step.seconds:g} s, because no abort was seen to succeed on {step.disk}")
@@ -118,7 +154,8 @@ class ReservationDevice(Device):
         known = record.load(self.context.run_dir)
         target = self._target(known.cluster) if known else None
         key = target.key if target and target.key else self._derived_key()
-        name, node, readings = self.agent.name, self.agent.node, self._read()
+        name, node = self.agent.name, self.agent.node
+        readings, unknown = self._test_disks_once(known.own.key if known else 0)
         missing = [each.disk for each in readings if key not in each.keys]
         # A daemon of 0.1 would not notice.
         if missing and runs and target and target.mounted and not target.announced:
@@ -127,8 +164,21 @@ class ReservationDevice(Device):
             )
         state = f"off, and registers key {key:#x} before it mounts" if missing else f"on, with key {key:#x}"
         text = f"{name} answers: {node} is {state}"
-        unknown = [why for each in readings if (why := self._test_abort(each, known.own.key if known else 0))]
         return Caveat(f"{text}; {unknown[0]}") if unknown else text
+
+    def _test_disks_once(self, own: int) -> _DiskTest:
+        """Test the disks, or repeat the result of their test for an earlier node. It is the same for all nodes."""
+        results, disks = self.shared_tests, tuple(self._disks)
+        if disks not in results:
+            try:
+                readings = {each.disk: each for each in self._read()}
+                unknown = on_disks(lambda disk: self._test_abort(readings[disk.path], own), self._disks.values())
+                results[disks] = _DiskTest(list(readings.values()), list(filter(None, unknown)))
+            except DeviceError as trouble:
+                results[disks] = trouble
+        if isinstance(result := results[disks], DeviceError):
+            raise result
+        return cast("_DiskTest", result)
 
     def _test_abort(self, reading: rules.Reading, own: int) -> str:
         """Fail if the disk lacks the command that a fence sends. Returns why that is not known; empty if it has it."""
@@ -143,11 +193,11 @@ class ReservationDevice(Device):
             return ""
         return f"only a real fence can show whether {reading.disk} supports {command}: {answer.text}"
 
-    def _read_disk(self, path: str) -> rules.Reading:
-        return doubts.read(self._disks[path], self.context.run_dir)
+    def _read_disks(self, paths: Iterable[str]) -> list[rules.Reading]:
+        return on_disks(partial(doubts.read, run_dir=self.context.run_dir), (self._disks[path] for path in paths))
 
     def _read(self) -> list[rules.Reading]:
-        readings = list(map(self._read_disk, self._disks))
+        readings = self._read_disks(self._disks)
         if trouble := rules.unreadable(readings):
             raise DeviceError(trouble.why, trouble.do)
         return readings

@@ -9,7 +9,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import FenceAgent
@@ -24,6 +24,8 @@ from libo2cb.fence.scsi.transport import Transport
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 from protocol.frozen import EMPTY, FrozenMap, frozen
+
+T = TypeVar("T")
 
 _BLOCK_BYTES: Final = 4096
 _SECTOR_BYTES: Final = 512
@@ -63,7 +65,7 @@ class Disk:
         path: as it is configured.
         identity: the same on every node; empty if the kernel knows none.
         agent: this node's own table for it.
-        tool: that which registers it.
+        tool: the program that registers keys with it.
         timeout: seconds for each command.
     """
 
@@ -80,7 +82,7 @@ class Disk:
 
     @property
     def name(self) -> str:
-        """By which other nodes know it."""
+        """The name by which other nodes know this disk."""
         return self.identity or self.path
 
     @property
@@ -111,15 +113,13 @@ class Disk:
         return reading
 
     def persistence(self) -> Persistence | None:
-        """Ask the disk; None if it does not answer."""
+        """Whether the disk keeps its keys over a restart of the storage; None if it does not answer."""
         return self.transport.persistence(self.live_paths())
 
     def test_connection(self, key: int) -> Connection:
         """Find out on which paths our key is registered."""
-        renew = self.transport.renew
-        answers = parallel.on_each(
-            self.live_paths(), lambda it: renew(it, key), lambda it: it.outcome in _FROM_THE_DISK
-        )
+        renew = self.transport.renewal(key)
+        answers = parallel.on_each(self.live_paths(), renew, lambda it: it.outcome in _FROM_THE_DISK)
         outcomes = {answer.outcome for answer in answers.values()}
         if Outcome.CONFLICT in outcomes:
             return Connection(refused=True)
@@ -174,25 +174,39 @@ class Disk:
         answer = self.send_preempt(key, own, abort=not self.why_no_abort())
         return None if answer.ok else tools.failure(answer, self.transport.tool)
 
-    def send_preempt(self, key: int, own: int, *, abort: bool) -> Answer:
-        """Remove `key` by PREEMPT AND ABORT or by a plain PREEMPT, and return the disk's answer."""
+    def send_preempt(self, key: int, own: int, *, abort: bool, reading: Reading | None = None) -> Answer:
+        """Remove `key` by PREEMPT AND ABORT or by a plain PREEMPT, and return the disk's answer.
+
+        Args:
+            reading: a recent one, from which the path is chosen. Without it the disk is read first.
+        """
         send = partial(self.transport.preempt, key=own, victim=key, abort=abort)
-        answer = self._on_one_path(send, lambda it: key in it.keys)
+        answer = self._on_one_path(send, lambda it: key in it.keys, reading)
         return answer or Answer(Outcome.FAILED, text="it has gone meanwhile")
 
-    def _on_one_path(self, send: Callable[[str], Answer], is_needed: Callable[[Reading], bool]) -> Answer | None:
-        """The next path is tried only if all still show that the command has had no effect. None if none was tried."""
+    def _on_one_path(
+        self, send: Callable[[str], Answer], is_needed: Callable[[Reading], bool], reading: Reading | None = None
+    ) -> Answer | None:
+        """Send a command on one working path, and return the answer; None if the command was not needed.
+
+        After a failure the next path is tried, but only if all paths still show that the command has had no effect.
+        """
         if len(all_paths := block.paths(self.path)) == 1:
             return send(all_paths[0])
         answer, tried = None, set[str]()
         while answer is None or answer.outcome not in {Outcome.DONE, Outcome.UNANSWERED}:
-            if (reading := self.read()).error:
-                return answer or Answer(Outcome.FAILED, text=reading.error)
-            path = next((each.disk for each in reading.paths if each.disk not in tried), None)
-            if path is None or not is_needed(reading):
-                break
-            tried.add(path)
-            answer = send(path)
+            try:
+                if (reading := reading or self.read()).error:
+                    return answer or Answer(Outcome.FAILED, text=reading.error)
+                path = next((each.disk for each in reading.paths if each.disk not in tried), None)
+                if path is None or not is_needed(reading):
+                    break
+                tried.add(path)
+                answer, reading = send(path), None
+            except parallel.NotStarted:
+                if answer is None:
+                    raise
+                break  # the caller would begin again, although the failed command may have had an effect
         return answer
 
     def try_preempt(self, own: int, reading: Reading, *, abort: bool = True) -> Answer:
@@ -221,8 +235,17 @@ class Disk:
             command = ("dd", f"if={path}", "of=/dev/null", "iflag=direct", f"bs={_BLOCK_BYTES}", where, "count=1")
             if (result := execute("a read", (*command, "status=none"), self.timeout)).ok:
                 return
+            if not result.started:
+                raise parallel.NotStarted(result.problem)
             why = result.text
         raise DeviceError(f"{self.path} cannot be read, so it may still hold writes: {why}", "see the storage's log")
+
+
+def on_disks(work: Callable[[Disk], T], disks: Iterable[Disk]) -> list[T]:
+    """Call `work` for these disks together, within the bounds of `parallel.on_all`. Returns the results in order."""
+    listed = list(disks)
+    widest = max((len(block.paths(disk.path)) for disk in listed), default=1)
+    return parallel.on_all(work, listed, paths=widest)
 
 
 def _has_driver(path: str) -> bool:

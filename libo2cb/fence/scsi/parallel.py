@@ -1,22 +1,111 @@
-"""Asks all paths of a disk at once, so that a dead one delays nothing for long."""
+"""Asks many disks, and all paths of each, at the same time. So neither their number nor a dead path adds much time.
 
+Each command is a process, for which a thread waits. A node that is short of either sends the commands one by one.
+"""
+
+import resource
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from contextvars import copy_context
 from queue import Empty, SimpleQueue
 from typing import Final, TypeVar
 
-T = TypeVar("T")
+from libo2cb.fence.secret_file import DeviceError
 
+T = TypeVar("T")
+Item = TypeVar("Item")
+
+MAX_COMMANDS: Final = 256
+"""The commands that one call of `on_all` waits for at a time. Those on dead paths come on top, one for each path."""
+MAX_DISKS: Final = 64
+"""The disks that it works on at a time."""
+_DESCRIPTORS: Final = 8
+"""The share of this process's limit of open files that is allowed for each command."""
+SHORTAGE_SECONDS = 10.0
+"""For this long after a program could not be started, it is tried again, and no threads are started."""
 LATE_SECONDS = 5.0
 """A path counts as dead if it has not answered this long after another one has."""
 _hanging: Final[set[str]] = set()
 """The paths that were given up and have still not answered. They get no further command meanwhile."""
 
 
+class NotStarted(OSError):
+    """This node could not start the program for a command. That says nothing about the path, which must be asked."""
+
+
+class _Threads:
+    """Starts threads, except during a shortage: they count against the same limits as processes."""
+
+    def __init__(self) -> None:
+        self.none_until = 0.0
+        self.in_a_row = threading.Lock()
+
+    def start(self, work: Callable[..., None], *arguments: object) -> threading.Thread | None:
+        if time.monotonic() >= self.none_until:
+            thread = threading.Thread(target=copy_context().run, args=(work, *arguments), name="disks", daemon=True)
+            with suppress(RuntimeError):
+                thread.start()
+                return thread
+        return None
+
+
+_threads: Final = _Threads()
+
+
+def on_all(work: Callable[[Item], T], items: Sequence[Item], *, paths: int = 1) -> list[T]:
+    """Call `work` for several disks at a time, and return the results in order. Blocks until all calls have ended.
+
+    Args:
+        work: it is called again if it raises NotStarted. Any other exception is passed on.
+        items: one for each disk.
+        paths: the most commands that one call of `work` sends at a time.
+
+    Raises:
+        DeviceError: this node cannot start any program.
+    """
+    waiting, results, errors = deque(range(len(items))), dict[int, T](), dict[int, Exception]()
+
+    def serve() -> None:
+        with suppress(IndexError):  # none is waiting any more
+            while True:
+                index = waiting.popleft()
+                try:
+                    results[index] = work(items[index])
+                except NotStarted:
+                    _threads.none_until = time.monotonic() + SHORTAGE_SECONDS
+                    return
+                except Exception as error:  # noqa: BLE001 (raised again below)
+                    errors[index] = error
+
+    commands = min(MAX_COMMANDS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _DESCRIPTORS)
+    helpers = [_threads.start(serve) for _ in range(min(len(items), MAX_DISKS, commands // paths) - 1)]
+    serve()
+    for thread in filter(None, helpers):
+        thread.join()
+    if errors:
+        raise errors[min(errors)]
+    return [results[index] if index in results else _without_threads(work, item) for index, item in enumerate(items)]
+
+
+def _without_threads(work: Callable[[Item], T], item: Item) -> T:
+    end = time.monotonic() + SHORTAGE_SECONDS
+    while True:
+        _threads.none_until = time.monotonic() + SHORTAGE_SECONDS
+        try:
+            return work(item)
+        except NotStarted as error:
+            if time.monotonic() >= end:
+                raise DeviceError(str(error), "free memory or processes on this node") from error
+            time.sleep(0.1)  # the threads of other callers are still ending
+
+
 def on_each(paths: Sequence[str], ask: Callable[[str], T], works: Callable[[T], bool]) -> dict[str, T]:
-    """The answers by path, in the order given, without those that are late. There is at least one. Blocks.
+    """Ask all paths of one disk at once. Blocks.
+
+    Returns the answers by path, in the order given, without those that are late. There is at least one.
 
     Args:
         ask: ends by a time-out of its own.
@@ -37,11 +126,11 @@ def on_each(paths: Sequence[str], ask: Callable[[str], T], works: Callable[[T], 
             running.discard(path)
             _hanging.discard(path)
 
-    for path in asked:
-        try:
-            threading.Thread(target=copy_context().run, args=(work, path), name=path, daemon=True).start()
-        except RuntimeError:  # a fence has to work on a node that is short of threads
-            work(path)
+    # The paths of a disk start together. On a busy node, one that queued behind all other disks would seem to be late.
+    with _threads.in_a_row:
+        left = [path for path in asked if not _threads.start(work, path)]
+    for path in left:
+        work(path)
     answers = _collect(arrived, len(asked), works)
     with lock:
         _hanging.update(running - answers.keys())

@@ -7,7 +7,8 @@ the disk would let it register again. Hence the rules:
 
 1. A fence counts only if a fresh reading shows every disk reserved, with the keys of other nodes alone. It removes no
    key without quorum, and none that belongs to another node.
-2. A fence never registers, and takes the disks in the same order on all nodes. The loser stops at the first disk.
+2. A fence never registers. It begins with one disk alone, the first in an order that all nodes share. The loser of two
+   nodes stops there, and the winner takes the other disks together.
 3. A node is fenced if the key that it registered in this boot is gone and the disk is reserved. A key that is missing
    for any other reason calls for the operator, and the node fences nobody.
 4. A node registers only with quorum, and never by itself in a boot that has lost its key. An answer with neither
@@ -422,6 +423,23 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
             stop = Blocked("this node has lost quorum during the fence")
             return Preempt(each.disk, min(extra & victims or extra)) if cluster.has_quorum else stop
     return Done()
+
+
+def together(step: Preempt, readings: Sequence[Reading], sent: Iterable[Preempt]) -> tuple[Preempt, ...]:
+    """The commands that may be sent at the same time as a step of `fence_step`, beginning with that step.
+
+    If A and B each removed the other's key from all disks at once, each could win some, and both would be fenced. So a
+    key goes from one disk alone. That `fence_step` has moved on from there shows that this node has won.
+
+    Args:
+        readings: those from which the step was decided.
+        sent: the earlier commands of this fence.
+    """
+    order = [each.disk for each in readings]
+    earlier = set(order[: order.index(step.disk)])
+    if not any(each.key == step.key and each.disk in earlier for each in sent):
+        return (step,)
+    return tuple(Preempt(each.disk, step.key) for each in readings if step.key in each.keys)
 
 
 def _out_of_reach(victim: int, cluster: Cluster) -> Blocked | None:

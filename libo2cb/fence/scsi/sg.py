@@ -5,6 +5,7 @@ A registration belongs to one connection, and the list of keys does not say to w
 
 import os
 import re
+import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
@@ -28,6 +29,7 @@ from libo2cb.kernel import block
 SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
 """Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
 _SECTOR_BYTES: Final = 512
+_SHARING_SECONDS: Final = 1.0
 _SENSE: Final = re.compile(r"Additional sense: (.+)")
 _HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
 
@@ -75,11 +77,11 @@ class Scsi(Transport):
         return tools.tool_of(self._agent) is MPATHPERSIST
 
     def read(self, path: str) -> Reading:
-        """See `read`."""
+        """Read the reservation and the keys that this path shows."""
         return read(path, self._program, SG_PERSIST, self._timeout)
 
     def lack(self, path: str) -> str:
-        """By REPORT CAPABILITIES."""
+        """Look for our type of reservation in the answer to REPORT CAPABILITIES."""
         lacks = "Write Exclusive, registrants only: 0" in self._send(path, f"{SG_PERSIST.read} -c")
         return 'it lacks the type "write exclusive, registrants only"' if lacks else ""
 
@@ -90,43 +92,59 @@ class Scsi(Transport):
         return Persistence(capable, "(PTPL_A): 1" in answer) if capable or "(TMV): 0" not in answer else None
 
     def wants_aptpl(self, paths: Sequence[str]) -> bool:
-        """Whether a registration needs that flag. One without it makes the disk forget the keys of all nodes."""
-        found = self.persistence(paths)
+        """Whether a registration needs the flag APTPL. After one without it, no node's key survives a power loss."""
+        return self._needs_aptpl(self.persistence(paths))
+
+    def _needs_aptpl(self, found: Persistence | None) -> bool:
         # fence_mpath has no option with which an administrator could ask for it.
         asked = bool(self._agent.option("aptpl")) or self._is_multipath
         return asked if found is None else found.active or (found.capable and asked)
 
-    def _with_aptpl(self, send: Callable[[str], Answer], arguments: str, paths: Sequence[str]) -> Answer:
-        """A disk that cannot keep its keys refuses the flag, and need not have said so."""
-        if self.wants_aptpl(paths) and (answer := send(f"{arguments} -Z")).outcome is not Outcome.UNSUPPORTED:
+    def _with_aptpl(self, send: Callable[[str], Answer], arguments: str, found: Persistence | None) -> Answer:
+        """Send a registration with APTPL if it needs that, and again without if the disk refuses the flag."""
+        if self._needs_aptpl(found) and (answer := send(f"{arguments} -Z")).outcome is not Outcome.UNSUPPORTED:
             return answer
         return send(arguments)
 
     def renew(self, path: str, key: int) -> Answer:
-        """A plain REGISTER."""
-        return self._with_aptpl(partial(self._run, path), f"-n -y -o -G -K {key:x} -S {key:x}", [path])
+        """Send a plain REGISTER, with our key as both the old and the new one."""
+        return self.renewal(key)(path)
+
+    def renewal(self, key: int) -> Callable[[str], Answer]:
+        """Only the first path is asked for the disk's capabilities, unless it fails or is slow."""
+        first, answered, shared = threading.Lock(), threading.Event(), list[Persistence | None]()
+
+        def renew(path: str) -> Answer:
+            if first.acquire(blocking=False):
+                shared.append(found := self.persistence([path]))
+                answered.set()
+            else:
+                found = (shared[0] if answered.wait(_SHARING_SECONDS) else None) or self.persistence([path])
+            return self._with_aptpl(partial(self._run, path), f"-n -y -o -G -K {key:x} -S {key:x}", found)
+
+        return renew
 
     def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
         """REGISTER AND IGNORE EXISTING KEY, which also replaces the key that multipathd has stored."""
         tool, paths = (MPATHPERSIST, [disk]) if self._is_multipath else (SG_PERSIST, block.paths(disk))
         alone = not self._is_multipath and len(paths) == 1
         moved = alone and key in reading.keys and self.renew(paths[0], key).outcome is Outcome.CONFLICT
-        program, working = self._agent.option(tool.option), [each.disk for each in reading.paths]
+        program, found = self._agent.option(tool.option), self.persistence([each.disk for each in reading.paths])
         senders = (partial(tools.run, path, program, tool, timeout=self._timeout) for path in paths)
-        answers = [self._with_aptpl(send, tool.register.format(key=key), working) for send in senders]
+        answers = [self._with_aptpl(send, tool.register.format(key=key), found) for send in senders]
         if moved and answers[0].outcome in {Outcome.DONE, Outcome.NOT_READY}:
             self._take_over(paths[0], key)
         return [answer for answer in answers if not answer.ok]
 
     def try_writes(self, disk: str) -> dict[str, Answer]:
-        """COMPARE AND WRITE. A WRITE of no blocks would prove nothing: LIO accepts that from a fenced node."""
+        """Send COMPARE AND WRITE. A WRITE of no blocks would prove nothing: LIO accepts that from a fenced node."""
         live = block.live_paths(disk)
         answers = parallel.on_each(live, self._compare_and_write, lambda it: it.ok) if live else {}
         down = Answer(Outcome.FAILED, text="the path is down, or does not answer")
         return {path: answers.get(path, down) for path in block.paths(disk)}
 
     def _compare_and_write(self, path: str) -> Answer:
-        """Both halves are one random block, so nothing is written.
+        """Compare the first block with random data. That does not match, so nothing is written.
 
         A block that was read from the disk would match, and could then undo a write of another node.
         """

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.runner import FenceResult, execute
+from libo2cb.fence.scsi.parallel import NotStarted
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.programs import find_program
 from protocol.frozen import frozen
@@ -162,14 +163,19 @@ def run(
     """Send a command on one path. It is repeated after an error that may pass.
 
     Args:
-        once: only if it has certainly not been carried out.
+        once: repeat it only if it has certainly not been carried out.
         given: the program's input.
+
+    Raises:
+        NotStarted: this node is short of processes, memory or open files.
     """
     passing = {Outcome.ATTENTION} if once else {Outcome.ATTENTION, Outcome.NOT_READY, Outcome.FAILED}
     command = (*words(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
         result = execute(Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)
+        if not result.started:
+            raise NotStarted(result.problem)
         answer = Answer(_outcome(tool, result), result.output, result.text)
         if answer.outcome is Outcome.NOT_INSTALLED:
             return answer._replace(text=f"{command[0]} is not installed (package {tool.package})")

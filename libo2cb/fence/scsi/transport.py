@@ -1,8 +1,9 @@
 """What differs between SCSI and NVMe: the commands on a single path. disk.py combines the paths."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import ClassVar
 
 from libo2cb.fence.agent import FenceAgent
@@ -13,7 +14,7 @@ from libo2cb.fence.secret_file import DeviceError
 
 
 class Transport(ABC):
-    """Sends the commands. Every call blocks, and raises DeviceError only where it says so.
+    """Sends the commands. Every call blocks, may raise NotStarted, and raises DeviceError only where it says so.
 
     Args:
         agent: the table, with its options.
@@ -47,7 +48,7 @@ class Transport(ABC):
 
     @abstractmethod
     def _persistence(self, path: str) -> Persistence | None:
-        """Ask on one path. It may raise DeviceError."""
+        """Ask one path whether the disk keeps its keys. It may raise DeviceError."""
 
     def persistence(self, paths: Sequence[str]) -> Persistence | None:
         """Whether the disk keeps its keys; None if no path tells."""
@@ -60,6 +61,10 @@ class Transport(ABC):
     @abstractmethod
     def renew(self, path: str, key: int) -> Answer:
         """Replace our key by itself. Only a registered connection may, so this can never add a registration."""
+
+    def renewal(self, key: int) -> Callable[[str], Answer]:
+        """`renew` as a function of the path, for one test of all paths of a disk at once."""
+        return partial(self.renew, key=key)
 
     @abstractmethod
     def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:

@@ -1,24 +1,22 @@
 """Tests whether this node's key is registered for its present connection to each disk, and keeps the answers.
 
 A test is due before each join, on request, and when the kernel shows another connection. The migration of a guest
-changes the connection without a trace, so it is also repeated from time to time.
+changes the connection without a trace, so the plugin also asks for one from time to time.
 """
 
-import time
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.fence.scsi import doubts, nvme
-from libo2cb.fence.scsi.disk import Connection, Disk
+from libo2cb.fence.scsi.disk import Connection, Disk, on_disks
 from libo2cb.fence.scsi.rules import UNFENCE, Reading, Registration
 from libo2cb.fence.scsi.sg import SAVE_KEYS
 from libo2cb.kernel import block
 from libo2cb.threads import in_thread
 from protocol.frozen import replace
 
-TEST_SECONDS: Final = 60.0
 MAX_FAILURES: Final = 3
 """Tests in a row that fail on a path that can be read, until status reports it."""
 
@@ -26,9 +24,13 @@ MAX_FAILURES: Final = 3
 class _Test(NamedTuple):
     answer: Connection
     connection: object
-    expires: float
+    due: bool
     failure: str = ""
     failures: int = 0
+
+
+def _connection(disk: Disk) -> object:
+    return block.connection(disk.path) or Path(disk.path).exists()
 
 
 class Connections:
@@ -46,33 +48,42 @@ class Connections:
         """Whether some disk does not know this node's connection."""
         return any(test.answer.refused for test in self._tests.values())
 
-    def begin_pass(self, join: float, *, requested: bool) -> None:
-        """Have all disks tested again if a new join waits, or on `ocfs2_ctl fence unfence`."""
-        if join > self._join or requested:
-            self._tests = {path: test._replace(expires=0.0) for path, test in self._tests.items()}
+    def begin_pass(self, join: float, *, requested: bool, periodic: bool) -> None:
+        """Have all disks tested again if a new join waits, on `ocfs2_ctl fence unfence`, or periodically."""
+        if join > self._join or requested or periodic:
+            self._tests = {path: test._replace(due=True) for path, test in self._tests.items()}
         self._join = max(join, self._join)
         if requested:
             self._complaints.clear()
 
     async def read(self, disks: Iterable[Disk], own: Registration) -> list[Reading]:
         """Read the disks, after the tests that are due. In this order a fence never passes for a lost connection."""
-        results = await in_thread(lambda: [self._read(disk, own) for disk in disks], "reservations")
+        results = await in_thread(partial(on_disks, partial(self._read, own=own), disks), "reservations")
         self._tests = {reading.disk: test for reading, test in results if test}
         return [reading for reading, _ in results]
+
+    def are_settled(self, disks: Iterable[Disk]) -> bool:
+        """Whether each disk has passed its last test, and the kernel still shows the same connection. Blocks."""
+        return all(
+            (test := self._tests.get(disk.path))
+            and not (test.due or test.answer.refused or test.failure)
+            and test.connection == _connection(disk)
+            for disk in disks
+        )
 
     def _read(self, disk: Disk, own: Registration) -> tuple[Reading, _Test | None]:
         if own.fenced or disk.path not in own.disks - (own.lost - own.blank):
             return self._with_earlier_host_key(doubts.read(disk, self._run_dir)), None
-        old, connection = self._tests.get(disk.path), block.connection(disk.path)
+        old, connection = self._tests.get(disk.path), _connection(disk)
         # A refusal can pass by itself: multipathd registers a new path a moment after the kernel has found it.
         unsettled = old is None or old.answer.refused or old.failure or disk.path in own.blank
-        if old and not unsettled and old.connection == connection and time.monotonic() < old.expires:
+        if old and not unsettled and old.connection == connection and not old.due:
             reading = doubts.read(disk, self._run_dir)
             return reading, None if reading.error else old
-        answer, expires = disk.test_connection(own.key), time.monotonic() + TEST_SECONDS
+        answer = disk.test_connection(own.key)
         reading = doubts.read(disk, self._run_dir)
         failure = answer.failure(reading)
-        test = _Test(answer, connection, expires, failure, (old.failures if old else 0) + 1 if failure else 0)
+        test = _Test(answer, connection, False, failure, (old.failures if old else 0) + 1 if failure else 0)
         reading = replace(reading, refused=answer.refused, confirmed=answer.confirms(reading))
         return reading, None if reading.error else test
 
@@ -84,10 +95,9 @@ class Connections:
             return replace(reading, host_key=earlier[1])
         return reading
 
-    async def register(self, disk: Disk, key: int, reading: Reading) -> None:
-        """See `Disk.register`. The next reading tests the result."""
-        call = partial(disk.register, key, present=key in reading.keys)
-        self._complaints[disk.path] = await in_thread(call, "reservations")
+    def note_registration(self, disk: Disk, complaint: str) -> None:
+        """Note what `Disk.register` has returned. The next reading tests the new registration."""
+        self._complaints[disk.path] = complaint
         self._tests.pop(disk.path, None)
 
     def faults(self) -> Iterator[tuple[str, str]]:

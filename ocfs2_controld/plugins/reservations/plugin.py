@@ -2,6 +2,9 @@
 
 One task reads the disks and carries out the next step, so a reading never overlaps with a registration. It keeps the
 record up to date, from which fences take the keys.
+
+While the cluster is at rest, the task reads only the first disk, with which every fence begins. That partial reading
+can show that this node is fenced, or cause a full one. All else that the controller hears is from a full reading.
 """
 
 import asyncio
@@ -13,7 +16,7 @@ from typing import Final
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi import abort, doubts, dropping, initiators, record, request, rules, sharing
-from libo2cb.fence.scsi.disk import Disk, named_disks
+from libo2cb.fence.scsi.disk import Disk, named_disks, on_disks
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
@@ -22,7 +25,6 @@ from libo2cb.threads import Worker, in_thread
 from ocfs2_controld.core.events import DisksTested, FencingReadiness, KeysRead, SelfFenced
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
-from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.plugins.reservations import view
 from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
@@ -36,8 +38,10 @@ READ_SECONDS: Final = 5.0
 """Between two readings, and between two attempts of a step that has failed."""
 URGENT_READ_SECONDS: Final = 1.0
 """Between two readings while a node is lost: it may be fencing us."""
-SURVEY_SECONDS: Final = 60.0
-"""A disk can be added to a volume group without any event here."""
+FULL_PASS_SECONDS: Final = 60.0
+"""Between two passes that survey, test and read all disks. A volume group can get a disk without any event here."""
+MAX_REGISTRATIONS: Final = 8
+"""At a time. Each mpathpersist talks to multipathd, which serves one request after another."""
 MISSING_KEY_SECONDS: Final = 3 * READ_SECONDS
 """By then another node has noticed that its key is gone from a disk that we share."""
 STARTING: Final = rules.Blocked("the reservations of the shared disks have not been read yet")
@@ -62,7 +66,9 @@ class Reservations(Plugin):
         self._requests: dict[asyncio.StreamWriter, bool] = {}  # whether each is an operator's
         self._state: State | None = None
         self._survey: Survey | None = None
-        self._surveyed: tuple[object, float] = (None, 0.0)  # from which inputs, and when
+        self._surveyed: object = None  # from which inputs
+        self._full_pass_due = 0.0
+        self._first_disk: rules.Reading | None = None  # as the last full reading has shown it
         self._own = rules.Registration(0)
         self._initiators: tuple[str, ...] = ()
         self._missing_keys: dict[str, float] = {}  # since when each has been missing
@@ -204,21 +210,47 @@ class Reservations(Plugin):
         await self._restore()
         while True:
             async with self.reading:
+                may_skip = await self._nothing_has_changed() and not self._wake.is_set()
                 self._wake.clear()
                 state = self._state
-                if state is not None and state.kernel_read and state.engine.known(state.engine.local):
+                if not may_skip and state is not None and state.kernel_read and state.engine.known(state.engine.local):
                     step = await self._one_pass(state)
                     if self._survey is None and isinstance(step, rules.Done):
                         self._writer.end()
                         return
-            urgent = state is not None and state.table is not None and (state.table.begun or needs_fence(state.table))
+            urgent = state is not None and view.is_node_lost(state)
             with suppress(TimeoutError):
                 async with asyncio.timeout(URGENT_READ_SECONDS if urgent else READ_SECONDS):
                     await self._wake.wait()
 
+    def _is_at_rest(self) -> bool:
+        if self._state is None or self._wake.is_set() or asyncio.get_running_loop().time() >= self._full_pass_due:
+            return False
+        settled = isinstance(self._reported, rules.Done) and not self._missing_keys and not self._watched()
+        return settled and view.is_at_rest(self._state)
+
+    async def _nothing_has_changed(self) -> bool:
+        """Whether the cluster is at rest, and a partial reading shows no reason for a full one."""
+        disks, before = self.disks, self._first_disk
+        if len(disks) <= 1 or before is None or not self._is_at_rest():
+            return False
+        try:
+            if not await in_thread(partial(self._connections.are_settled, disks), "reservations"):
+                return False
+            reading = await in_thread(partial(doubts.read, disks[0], self._run), "reservations")
+        except (DeviceError, O2cbError, OSError):  # the full pass reports it
+            return False
+        if (own := rules.observe(self._own, [reading])).fenced:  # at once, because another disk may hang
+            self._own = own
+            self._report(rules.unfence_step(own, [reading], self.cluster()))
+        return not reading.error and reading.paths == before.paths and self._is_at_rest()
+
     async def _one_pass(self, state: State) -> rules.UnfenceStep:
         requests, join = dict(self._requests), view.last_join(state)
-        self._connections.begin_pass(join, requested=bool(requests))
+        now = asyncio.get_running_loop().time()
+        if periodic := now >= self._full_pass_due:
+            self._full_pass_due, self._surveyed = now + FULL_PASS_SECONDS, None
+        self._connections.begin_pass(join, requested=bool(requests), periodic=periodic)
         step = await self._attempt(state, operator=any(requests.values()))
         self._report(step)
         if self._survey is not None:
@@ -237,16 +269,15 @@ class Reservations(Plugin):
         return replace(step, may_fence=bool(self._own.disks) and not self._own.lost)
 
     async def _look_around(self, state: State) -> Survey | None:
-        now, old = asyncio.get_running_loop().time(), self._survey
-        settled = isinstance(self._reported, rules.Done) and now < self._surveyed[1] + SURVEY_SECONDS
-        if old is None or not settled or self._surveyed[0] != inputs(state):
+        old = self._survey
+        if old is None or not isinstance(self._reported, rules.Done) or self._surveyed != inputs(state):
             try:
                 self._survey = await in_thread(partial(survey, self._fencing, state), "reservations")
             except DeviceError:
                 if old is None:
                     raise
                 # corosync or LVM is away for now, and our key must be watched all the same.
-            self._surveyed = inputs(state), now
+            self._surveyed = inputs(state)
         if self._survey is not None and self._server is None:
             self._server = await asyncio.start_unix_server(self._requested, self._run / request.SOCKET)
             (self._run / request.SOCKET).chmod(0o600)
@@ -281,7 +312,7 @@ class Reservations(Plugin):
     async def _read(self, found: Survey) -> list[rules.Reading]:
         watched = self._watched()
         readings = await self._connections.read(found.disks.values(), self._own)
-        self._own = rules.observe(self._own, readings)
+        self._own, self._first_disk = rules.observe(self._own, readings), next(iter(readings), None)
         if self._own.fenced:  # before anything that could fail or wait
             self._report(rules.unfence_step(self._own, readings, self.cluster()))
         if adopted := rules.adoptable(self._own, readings, self.cluster()):
@@ -306,18 +337,32 @@ class Reservations(Plugin):
     async def _carry_out(
         self, step: rules.Register | rules.Reserve, disks: Sequence[tuple[Disk, rules.Reading]]
     ) -> DeviceError | None:
+        """Register with these disks, or reserve them. Returns the first failure."""
         key, verb = self._own.key, "register with" if isinstance(step, rules.Register) else "reserve"
-        for disk, reading in disks:
+        listed = {reading.disk for _, reading in disks if key in reading.keys}
+
+        def act(disk: Disk) -> tuple[str, rules.Reading] | DeviceError | None:
             try:
-                if isinstance(step, rules.Reserve):
-                    await in_thread(partial(disk.reserve, key), "reservations")
-                else:
-                    await self._connections.register(disk, key, reading)
-                    self._own = rules.registered(self._own, [await in_thread(disk.read, "reservations")])
-            except DeviceError as trouble:
-                return DeviceError(f"cannot {verb} {disk.path}: {trouble}", trouble.do)
-            action = type(step).__name__.lower()
-            self.context.logger.write(log(Event.RESERVATION, action=action, device=disk.path, key=f"{key:#x}"))
+                if isinstance(step, rules.Register):
+                    return disk.register(key, present=disk.path in listed), disk.read()
+                disk.reserve(key)
+            except (DeviceError, OSError) as trouble:
+                do = trouble.do if isinstance(trouble, DeviceError) else "free memory or processes on this node"
+                return DeviceError(f"cannot {verb} {disk.path}: {trouble}", do)
+            return None
+
+        for start in range(0, len(disks), MAX_REGISTRATIONS):
+            some = [disk for disk, _ in disks[start : start + MAX_REGISTRATIONS]]
+            results = await in_thread(partial(on_disks, act, some), "reservations")
+            for disk, result in zip(some, results, strict=True):
+                if isinstance(result, tuple):
+                    self._connections.note_registration(disk, result[0])
+                    self._own = rules.registered(self._own, [result[1]])
+                if not isinstance(result, DeviceError):
+                    action = type(step).__name__.lower()
+                    self.context.logger.write(log(Event.RESERVATION, action=action, device=disk.path, key=f"{key:#x}"))
+            if failure := next((each for each in results if isinstance(each, DeviceError)), None):
+                return failure
         return None
 
     def _report(self, step: rules.UnfenceStep) -> None:

@@ -9,7 +9,7 @@ from typing import Final
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.fence.scsi.disk import Disk
+from libo2cb.fence.scsi.disk import Disk, on_disks
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.disk_users import users_of
 from libo2cb.status.check_line import CheckLine, Grade, failed, note, skipped
@@ -145,13 +145,13 @@ class TurnRunner:
                 await reservations.offer_key()
             case turn.TryFencedWrites(removed):
                 self._removed = removed
-                for name in own.keys() & removed.disks:
-                    self._tests[name] = replace(self._tests[name], fenced=await _writes(own[name]))
+                for name, writes in (await _writes([own[name] for name in own.keys() & removed.disks])).items():
+                    self._tests[name] = replace(self._tests[name], fenced=writes)
             case turn.Register(names):
                 # The membership can change between two disks.
                 for name in (name for name in own if name in names and self._trial.turn):
                     await reservations.register_again(own[name])
-                    self._tests[name] = replace(self._tests[name], after=await _writes(own[name]))
+                    self._tests[name] = replace(self._tests[name], after=(await _writes([own[name]]))[name])
         return turn.Finished()
 
     async def _first_writes(self, own: Sequence[Disk]) -> turn.Finished:
@@ -159,8 +159,9 @@ class TurnRunner:
             return turn.Finished(problem="two of its fence disks have the same identifier")
         for path, user in (await in_thread(partial(users_of, [disk.path for disk in own]), "validate")).items():
             return turn.Finished(problem=f"{path} is in use there: {user}")
+        writes = await _writes(own)
         for disk in own:
-            test = DiskTest(disk.name, disk.path, disk.hides_paths, await _writes(disk))
+            test = DiskTest(disk.name, disk.path, disk.hides_paths, writes[disk.name])
             self._tests[disk.name] = replace(test, trusts_abort=not disk.why_no_abort())
         return turn.Finished(tuple(name for name, test in self._tests.items() if test.is_testable))
 
@@ -175,8 +176,10 @@ class TurnRunner:
         return [skipped(TOPIC, f"{me} was not the victim: {end.why}", _LATER)] if end.why else found
 
 
-async def _writes(disk: Disk) -> dict[str, findings.Write]:
-    return await in_thread(partial(disks.try_writes, disk), "validate")
+async def _writes(some: Sequence[Disk]) -> dict[str, dict[str, findings.Write]]:
+    """Try a write on each path of these disks. The results are by the disk's name, and then by path."""
+    results = await in_thread(partial(on_disks, disks.try_writes, some), "validate")
+    return {disk.name: writes for disk, writes in zip(some, results, strict=True)}
 
 
 async def _finished(work: Coroutine[None, None, turn.Finished]) -> turn.Finished:

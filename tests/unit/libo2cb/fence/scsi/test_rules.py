@@ -20,6 +20,7 @@ from libo2cb.fence.scsi.rules import (
     observe,
     presence,
     registered,
+    together,
     unfence_step,
 )
 from tests.support.reservation_states import cluster, disks
@@ -325,3 +326,17 @@ def test_a_fence_reads_after_its_last_abort_and_waits_unless_all_have_succeeded(
         steps.append(step)
         progress = abort.after(progress, step)
     assert steps == [abort.Drain(), *[abort.Wait("b", abort.UNSEEN_ABORT_SECONDS)] * waits]
+
+
+def test_a_key_goes_from_one_disk_alone_and_then_from_all_others_together():
+    def batch(sent, *keys):
+        readings = [Reading(name, frozenset(each), True) for name, each in zip("abcd", keys, strict=True)]
+        step = fence_step(2, Registration(1, frozenset("abcd")), readings, cluster(n2=LOST))
+        return "".join(each.disk for each in together(step, readings, sent))
+
+    both, won = {1, 2}, {1}
+    assert batch([], both, both, both, both) == "a"
+    assert batch([Preempt("a", 2)], won, both, won, both) == "bd"
+    assert batch([], won, both, both, both) == "b"  # the victim may not have the disk a, and begin with b
+    assert batch([Preempt("a", 7)], won, both, both, both) == "b"
+    assert batch([Preempt("b", 2)], both, won, both, both) == "a"  # it has registered meanwhile
