@@ -28,7 +28,7 @@ def observe(watch: Watch, state: State, now: float) -> Watch:
     """Note what has happened for the first time.
 
     Only this node's own call of the fence method counts as a fence. An operator's acknowledgement and a new boot of
-    the victim also let the volume run again, but prove nothing about the method. They may end the wait after a
+    the victim also let the volume run again, but prove nothing about the method. A new boot may end the wait after a
     plain PREEMPT, though: a virtual machine reboots in less time, and could otherwise never pass the drill.
     """
     seen, elapsed = watch.account, now - watch.since
@@ -37,13 +37,14 @@ def observe(watch: Watch, state: State, now: float) -> Watch:
     fence = state.fences.get(watch.victim)
     if watch.fence_waits and fence and fence.phase is FencePhase.RUNNING and not seen.result:
         watch = replace(watch, key_removed=watch.key_removed or watch.victim.node in (state.fencing.keyless or ()))
-    if seen.fenced is None and fence and fence.attempts:
+    is_back = watch.key_removed and watch.victim.node in state.engine.members  # that ends the call, as a failure
+    if seen.fenced is None and fence and fence.attempts and not is_back:
         seen = replace(seen, result=fence.text, fenced=elapsed if fence.phase is FencePhase.DONE else None)
     life, _, stopped = state.last_death or (None, 0.0, None)
     if seen.lost is not None and seen.resumed is None and life == watch.victim and stopped is not None:
         seen = replace(seen, resumed=elapsed, stopped=stopped)
-        if seen.fenced is None and watch.key_removed and not seen.result:
+        if seen.fenced is None and is_back and not seen.result:
             seen = replace(
-                seen, fenced=elapsed, result="cut off from the storage, and known to be down during the wait"
+                seen, fenced=elapsed, result="cut off from the storage, and rebooted during the wait for its writes"
             )
     return replace(watch, account=seen)
