@@ -1,5 +1,6 @@
 """Block devices as sysfs shows them. A device is represented by its directory there."""
 
+import io
 import os
 import re
 import stat
@@ -37,13 +38,13 @@ def device_node(name: str) -> str:
 
 def by_number(device: int) -> Path:
     """The directory of a device number."""
-    return (BY_NUMBER / number_text(device)).resolve()
+    return _resolved(f"{BY_NUMBER}/{number_text(device)}")
 
 
 def attribute(device: Path, name: str) -> str:
     """An attribute of a block device; empty if it has none."""
-    with suppress(OSError):
-        return (device / name).read_text(errors="replace").strip()
+    with suppress(OSError), io.FileIO(f"{device}/{name}") as file:
+        return file.readall().decode(errors="replace").strip()
     return ""
 
 
@@ -66,9 +67,25 @@ def is_multipath(device: Path) -> bool:
 
 def below(device: Path) -> list[Path]:
     """What a device is made of: the disk of a partition, or the members of a device-mapper or RAID device."""
-    if (device / "partition").exists():
+    # With hundreds of paths to the fence disks, glob and resolve would be most of an idle daemon's work.
+    if os.access(f"{device}/partition", os.F_OK):
         return [device.parent]
-    return sorted(each.resolve() for each in device.glob("slaves/*"))
+    try:
+        names = os.listdir(f"{device}/slaves")  # noqa: PTH208
+    except OSError:
+        return []
+    return sorted(_resolved(f"{device}/slaves/{name}") for name in names)
+
+
+def _resolved(path: str) -> Path:
+    """Like Path.resolve, but the kernel follows the links. That takes three system calls, however deep they lead."""
+    with suppress(OSError):
+        descriptor = os.open(path, os.O_PATH)
+        try:
+            return Path(os.readlink(f"/proc/self/fd/{descriptor}"))  # noqa: PTH115
+        finally:
+            os.close(descriptor)
+    return Path(path).resolve()
 
 
 def has_holders(device: Path) -> bool:
@@ -86,7 +103,8 @@ def leaves(device: Path) -> list[Path]:
 def paths(path: str) -> list[str]:
     """The device files of all paths to a disk."""
     device = in_sysfs(path)
-    return [f"/dev/{leaf.name}" for leaf in leaves(device)] if device and below(device) else [path]
+    found = leaves(device) if device else []
+    return [f"/dev/{leaf.name}" for leaf in found if leaf != device] or [path]
 
 
 def live_paths(path: str) -> list[str]:
