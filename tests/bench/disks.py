@@ -1,9 +1,10 @@
 """What many fence disks cost: this checkout beside release 0.4.0 and Debian's fence_mpath. Prints JSON lines.
 
 Real daemons run on a sandbox of two nodes. The array and its tools are a stand-in (real/fence/slow_array.c), and /dev
-and sysfs are made up, in a mount namespace of their own, which needs root. A whole run takes about twenty minutes.
+and sysfs are made up, in a mount namespace of their own, which needs root. A whole run takes about half an hour.
+`programs` is this checkout with the option sg_persist_path, so that it starts a process for each command.
 
-    mount    seconds for which the daemon holds a mount back, nearly all for the test of the disks
+    mount    seconds from the request of a mount to its result, nearly all for the test of the disks
     fence    seconds of a fence call, while the daemon goes on reading the disks
     silent   seconds that are added to that if all paths but one of each disk do not answer
     rest     processor seconds of the daemon and its programs in an idle minute, and `commands` in that minute
@@ -17,8 +18,10 @@ import stat
 import subprocess
 import tempfile
 import time
+from contextlib import suppress
 from itertools import count, product
 from pathlib import Path
+from unittest.mock import patch
 
 from tests.process.lab import O2CB, OCFS2, Lab, NodeSettings, until
 from tests.real.fence.agents import script
@@ -58,12 +61,18 @@ def make_devices(root: Path, disks: int) -> None:
     for lun in range(disks):
         top = device(f"lun{lun}", {"dm/uuid": f"mpath-3{lun:032}"})
         for path in range(PATHS):
-            leaf = device(f"sd{lun}p{path}", {"device/wwid": f"naa.{lun:032}", "device/state": "running"})
+            shown = {"device/wwid": f"naa.{lun:032}", "device/state": "running", "device/scsi_level": "7"}
+            leaf = device(f"sd{lun}p{path}", shown)
             (top / "slaves" / leaf.name).symlink_to(leaf)
 
 
 def _processor_seconds(node) -> float:
-    ticks = Path(f"/proc/{node.process(OCFS2).pid}/stat").read_text().rpartition(")")[2].split()[11:15]
+    """Of the daemon, the programs that have ended, and the one that stays."""
+    ticks, daemon = [], str(node.process(OCFS2).pid)
+    for file in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            fields = file.read_text().rpartition(")")[2].split()
+            ticks += fields[11:15] if daemon in {file.parent.name, fields[1]} else []
     return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
@@ -79,29 +88,32 @@ def _fence(lab: Lab, array: SlowArray, silent: range) -> float:
     earlier = len(lab["n1"].lines(OCFS2, "fence_answered"))
     array.silence(silent)
     lab.power_off("n2")
-    (answer,) = until("the fence", lambda: lab["n1"].lines(OCFS2, "fence_answered")[earlier:], PATIENCE, 0.5)
+    (answer,) = until("the fence", lambda: lab["n1"].lines(OCFS2, "fence_answered")[earlier:] or None, PATIENCE, 0.5)
     array.silence(())
     assert (answer["code"], "waiting" in answer["output"]) == (0, False), answer
     assert all(keys == {1} for keys in array.registered())
     return answer["seconds"]
 
 
-def daemons(array: SlowArray, delay: float, source: Path | None, figures: set[str]) -> dict[str, float]:
+def daemons(array: SlowArray, delay: float, source: Path | None, figures: set[str], *, sg_io: bool) -> dict[str, float]:
     """Measure the daemon of n1. n2 has one path to each disk, so that it takes little from the processors."""
     found = {}
     with Lab.up(2, NodeSettings(driver="dlm", join=280.0), daemons=False) as lab:
         (n1, n2), volume = lab.nodes.values(), lab.volume("vm")
         for node, name in ((n1, "/dev/lun{}"), (n2, "/dev/sd{}p0")):
-            configure(node, array.fencing(node.name, devices=",".join(map(name.format, range(len(array.files))))))
-            for daemon in (O2CB, OCFS2):
-                node.start(daemon, source=source if node is n1 else None)
+            direct, devices = sg_io and node is n1, ",".join(map(name.format, range(len(array.files))))
+            default_program = {"sg_persist_path": "sg_persist"} if direct else {}
+            configure(node, array.fencing(node.name, devices=devices, **default_program))
+            with patch.dict(os.environ, array.sg_io if direct else {}):
+                for daemon in (O2CB, OCFS2):
+                    node.start(daemon, source=source if node is n1 else None)
         n1.ready(), n2.ready()
         n2.mount(volume, "/vm")
         until("n1 has registered", lambda: len(n1.lines(OCFS2, "reservation")) == len(array.files), PATIENCE, 0.5)
         _until_quiet(array)
         array.delay(delay)
         n1.mount(volume, "/vm")
-        asked, answered = (n1.event(OCFS2, it)["mono"] for it in ("mount_asked", "mount_answered"))
+        asked, answered = (n1.event(OCFS2, it)["mono"] for it in ("mount_asked", "mount_result"))
         found["mount"] = (answered - asked) / 1e9
         if "rest" in figures:
             _until_quiet(array)
@@ -131,7 +143,7 @@ def agent(array: SlowArray, delay: float) -> dict[str, float]:
 
 
 def main() -> None:
-    everybody = ["checkout", "0.4.0", "fence_mpath"]
+    everybody = ["checkout", "programs", "0.4.0", "fence_mpath"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--disks", type=int, nargs="+", default=[3, 30])
     parser.add_argument("--milliseconds", type=int, nargs="+", default=[10, 100], help="for each command")
@@ -152,11 +164,15 @@ def main() -> None:
         make_devices(root, max(options.disks))
         os.environ["PATH"] = f"{root}:{os.environ['PATH']}"
         for who, milliseconds, array in runs:
-            script(root / "dd", f'exec {array.tool("n1")} "$@"')
+            for program in ("dd", "sg_persist"):
+                script(root / program, f'exec {array.tool("n1")} "$@"')
             disks, delay, source = len(array.files), milliseconds / 1000, root / "old" if who == "0.4.0" else None
             # With many disks, silent paths would hold the old release up for many minutes.
             figures = {"rest", *["silent"] * (source is None or disks <= 3)}.difference(options.without)
-            found = agent(array, delay) if who == "fence_mpath" else daemons(array, delay, source, figures)
+            if who == "fence_mpath":
+                found = agent(array, delay)
+            else:
+                found = daemons(array, delay, source, figures, sg_io=who == "checkout")
             rounded = {figure: round(value, 2) for figure, value in found.items()}
             print(json.dumps({"of": who, "disks": disks, "milliseconds": milliseconds, **rounded}), flush=True)
 

@@ -9,7 +9,7 @@ from typing import NamedTuple, cast
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.proof import ASKABLE, FenceEffect, Proof
-from libo2cb.fence.scsi import abort, doubts, record, rules
+from libo2cb.fence.scsi import abort, doubts, record, rules, tools
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, on_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
@@ -189,6 +189,8 @@ class ReservationDevice(Device):
         if answer.outcome is Outcome.UNSUPPORTED:
             why = f"{reading.disk} does not support {command}, so no node can be fenced: {answer.text}"
             raise DeviceError(why, "use other storage, or another method such as: ocfs2_ctl fence setup sbd DEVICE")
+        if answer.outcome is Outcome.NOT_INSTALLED:  # the readings can do without the program
+            raise tools.failure(answer, disk.transport.tool)
         if answer.outcome in {Outcome.DONE, Outcome.CONFLICT}:
             return ""
         return f"only a real fence can show whether {reading.disk} supports {command}: {answer.text}"

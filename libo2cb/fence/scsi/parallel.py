@@ -1,6 +1,6 @@
 """Asks many disks, and all paths of each, at the same time. So neither their number nor a dead path adds much time.
 
-Each command is a process, for which a thread waits. A node that is short of either sends the commands one by one.
+A thread waits for each command, which may be a process. A node that is short of either sends the commands one by one.
 """
 
 import resource

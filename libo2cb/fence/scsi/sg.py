@@ -1,4 +1,4 @@
-"""SCSI: the commands of sg_persist, and the registration through mpathpersist.
+"""SCSI: the commands of sg_persist, and the registration through mpathpersist. sg_io.py has a faster way for some.
 
 A registration belongs to one connection, and the list of keys does not say to which. So `renew` has to ask.
 """
@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from libo2cb.fence.scsi import parallel, tools
+from libo2cb.fence.scsi import parallel, sg_io, tools
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.tools import (
     MAX_ATTEMPTS,
@@ -76,8 +76,17 @@ class Scsi(Transport):
     def _is_multipath(self) -> bool:
         return tools.tool_of(self._agent) is MPATHPERSIST
 
+    def _is_direct(self, path: str) -> bool:
+        """Whether to try SG_IO first. A program that the table names gets every command."""
+        return self._program == "sg_persist" and sg_io.is_scsi_device(path)
+
     def read(self, path: str) -> Reading:
         """Read the reservation and the keys that this path shows."""
+        try:
+            if self._is_direct(path) and (reading := sg_io.read(path, self._timeout)):
+                return reading
+        except TimeoutError as error:
+            return Reading(path, error=str(error))
         return read(path, self._program, SG_PERSIST, self._timeout)
 
     def lack(self, path: str) -> str:
@@ -86,6 +95,11 @@ class Scsi(Transport):
         return 'it lacks the type "write exclusive, registrants only"' if lacks else ""
 
     def _persistence(self, path: str) -> Persistence | None:
+        try:
+            if self._is_direct(path) and (found := sg_io.persistence(path, self._timeout)):
+                return found
+        except TimeoutError:
+            return None
         answer = self._send(path, f"{SG_PERSIST.read} -c")
         capable = "(PTPL_C): 1" in answer
         # Nothing but zeros may be a failure that the driver has turned into a success.
@@ -120,6 +134,11 @@ class Scsi(Transport):
                 answered.set()
             else:
                 found = (shared[0] if answered.wait(_SHARING_SECONDS) else None) or self.persistence([path])
+            try:
+                if self._is_direct(path) and sg_io.renew(path, key, self._timeout, aptpl=self._needs_aptpl(found)):
+                    return Answer(Outcome.DONE)
+            except TimeoutError as error:
+                return Answer(Outcome.UNANSWERED, text=str(error))
             return self._with_aptpl(partial(self._run, path), f"-n -y -o -G -K {key:x} -S {key:x}", found)
 
         return renew

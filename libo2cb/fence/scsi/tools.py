@@ -3,6 +3,7 @@
 import re
 import shlex
 from enum import Enum, auto
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -149,12 +150,18 @@ def _outcome(tool: Tool, result: FenceResult) -> Outcome:
 
 
 def words(program: str) -> list[str]:
-    """The command line in an option such as sg_persist_path."""
+    """The command line in an option such as sg_persist_path, with the full path of its program."""
+    first, *rest = _split(program)
+    return [find_program(first) or first, *rest]
+
+
+@cache
+def _split(program: str) -> tuple[str, ...]:
     try:
         first, *rest = shlex.split(program)
     except ValueError as error:
         raise DeviceError(f'"{program}" is not a valid command line: {error}', "correct it in controld.toml") from None
-    return [find_program(first) or first, *rest]
+    return first, *rest
 
 
 def run(
@@ -170,7 +177,7 @@ def run(
         NotStarted: this node is short of processes, memory or open files.
     """
     passing = {Outcome.ATTENTION} if once else {Outcome.ATTENTION, Outcome.NOT_READY, Outcome.FAILED}
-    command = (*words(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
+    command = (*_split(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
         result = execute(Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)

@@ -9,11 +9,11 @@ from tests.real.vm.lab import cache
 _SOURCE = Path(__file__).with_suffix(".c")
 
 
-def _program():
+def _built(*options):
     def build(directory):
-        cache.run("gcc", "-O2", "-Wall", "-o", str(directory / "slow_array"), str(_SOURCE))
+        cache.run("gcc", "-O2", "-Wall", *options, "-o", str(directory / "slow_array"), str(_SOURCE))
 
-    return cache.entry(f"slow-array-{cache.digest((_SOURCE.read_bytes(),))}", build) / "slow_array"
+    return cache.entry(f"slow-array-{cache.digest((_SOURCE.read_bytes(), *options))}", build) / "slow_array"
 
 
 class SlowArray(Storage):
@@ -21,7 +21,9 @@ class SlowArray(Storage):
 
     def __init__(self, directory, disks, release=None):
         super().__init__(directory, MULTIPATH, release, luns=0)
-        self._tool = _program()
+        self._tool = _built()
+        self.sg_io = {"LD_PRELOAD": str(_built("-DPRELOAD", "-shared", "-fPIC")), "SLOW_ARRAY": str(directory)}
+        """The environment in which the array also answers that ioctl."""
         self.files = [directory / f"lun{number:02}" for number in range(disks)]
         for file in self.files:
             file.write_bytes(bytes((2, 1, 1)).ljust(16, b"\0"))

@@ -9,10 +9,11 @@ from contextlib import contextmanager
 import pytest
 
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.scsi import parallel, record, tools
+from libo2cb.fence.scsi import parallel, record, sg_io, tools
 from libo2cb.fence.tester import FenceTester
 from protocol.frozen import replace
 from tests.process.lab import DAEMONS, OCFS2, Lab, NodeSettings, until
+from tests.real.fence.agents import script
 from tests.real.fence.pair import Machine
 from tests.real.fence.slow_array import SlowArray
 from tests.support.fence_agents import configure, until_action
@@ -149,6 +150,46 @@ def test_the_disks_are_tested_once_for_all_nodes_and_again_in_the_next_round(n1,
     for node, rounds in (("n1", 1), ("n2", 1), ("n1", 2)):
         assert tester.test(node, runs=True)[0].text.endswith(f"{node} is on, with key 0x{node[1]}")
         assert (Counter(array.sent("-k")), len(array.sent("-A"))) == (dict.fromkeys(PATHS, rounds), rounds * DISKS)
+
+
+@pytest.fixture
+def helper(n1, array, monkeypatch):
+    """The helper for SG_IO. The paths of n1 look like SCSI devices, and it has the stand-in as its sg_persist."""
+    for name, value in array.sg_io.items():
+        monkeypatch.setenv(name, value)
+    script(n1.context.run_dir / "sg_persist", f'exec {array.tool("n1")} "$@"')
+    monkeypatch.setenv("PATH", str(n1.context.run_dir), prepend=":")
+    monkeypatch.setattr(sg_io, "is_scsi_device", lambda _: True)
+    monkeypatch.setattr(sg_io, "_helper", helper := sg_io._Helper())
+    yield helper
+    array.silence([])
+    helper._socket.close()
+    for child in helper._children:
+        child.wait()
+
+
+@pytest.mark.usefixtures("helper")
+def test_only_a_change_of_keys_needs_a_program_unless_the_table_names_one(n1, array):
+    by_program, direct = n1.disks[0].read(), Machine(array, 1, sg_persist_path="sg_persist")
+    assert not array.sent("SG_IO")
+    before = len(array.sent("-n"))
+    assert direct.disks[0].read() == by_program
+    assert direct.disks[0].test_connection(1).confirms(by_program)
+    assert_fenced(direct, array)
+    assert len(array.sent("-n")) - before == DISKS
+    assert direct.disks[0].test_connection(2).refused
+
+
+def test_a_helper_that_dies_or_does_not_answer_is_replaced(helper, array):
+    disk = Machine(array, 1, sg_persist_path="sg_persist").disks[0]
+    reading = disk.read()
+    helper._children[0].kill(), helper._children[0].wait()
+    assert disk.read() == reading
+    array.silence([0, 1])
+    assert "did not answer within 0.1 s" in replace(disk, timeout=0.1).read().error
+    array.silence([])
+    programs = array.sent("-n")
+    assert (disk.read(), array.sent("-n")) == (reading, programs)
 
 
 @contextmanager
