@@ -32,6 +32,8 @@ from tests.real.corosync.ring_state import Ring, answered, logged
 from tests.support.waiting import NotWithinError, until
 
 Transport = Literal["udpu", "knet"]
+_LAB_KEY = "0123456789abcdef" * 16
+"""knet always gets a key, because corosync can be built to refuse unencrypted traffic."""
 
 NETWORK: Final = "10.99.0"
 DEADLINE: Final = 60.0
@@ -75,7 +77,7 @@ class Settings:
 
     Attributes:
         cluster: its name.
-        transport: udpu forms a ring within 0.3 s, knet needs a second more.
+        transport: udpu forms a ring within 0.3 s, knet needs a second more. A corosync without udpu gets knet.
         token: milliseconds until a lost token is noticed. A failure is detected after about twice that.
         two_node: two nodes, each a quorum alone, without waiting for the other at start.
         quorum, system, totem: further lines of these sections.
@@ -92,15 +94,26 @@ class Settings:
     nodeids: bool = True
 
 
+@cache
+def has_udpu() -> bool:
+    """Whether the installed corosync has that transport. Newer versions are built without it by default."""
+    program = shutil.which("corosync")
+    return (
+        program is None
+        or b"without_udpu" not in subprocess.run((program, "-v"), capture_output=True, check=True).stdout
+    )
+
+
 def configuration(members: Iterable[Member], settings: Settings) -> str:
     """A corosync.conf.
 
     The token coefficient is 0, so that the token does not depend on the number of nodes. corosync runs with real-time
     priority where it may, as by default, so that other load on this machine does not cost it a token.
     """
-    lines = ["totem {", "  version: 2", f"  cluster_name: {settings.cluster}", f"  transport: {settings.transport}"]
-    if settings.transport == "knet":
-        lines += ["  crypto_model: nss", "  crypto_cipher: none", "  crypto_hash: none"]
+    transport = settings.transport if has_udpu() else "knet"
+    lines = ["totem {", "  version: 2", f"  cluster_name: {settings.cluster}", f"  transport: {transport}"]
+    if transport == "knet":
+        lines += ["  crypto_model: nss", "  crypto_cipher: aes256", "  crypto_hash: sha256", f"  key: {_LAB_KEY}"]
     lines += [f"  {line}" for line in settings.totem]
     lines += [f"  token: {settings.token}", "  token_coefficient: 0", "}", "nodelist {"]
     for it in members:
