@@ -86,6 +86,24 @@ def test_every_fencing_scenario_is_searched_completely(name: str) -> None:
     assert result.closed
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "edit", "violation"),
+    [
+        ("fencing-together", "all-disks-go-together", "no node has its key on all disks"),
+        ("fencing-together-older", "all-disks-go-together", "no node has its key on all disks"),
+        ("fencing-together-quorum", "a-scsi-fence-goes-on-without-quorum", "without quorum"),
+    ],
+)
+def test_disks_that_go_together_are_safe_only_with_their_rules(
+    monkeypatch: pytest.MonkeyPatch, name: str, edit: str, violation: str
+) -> None:
+    result = search(SCENARIOS[name])
+    assert (result.findings, result.closed) == ([], True)
+    apply_mutations(monkeypatch, [edit])
+    assert violation in _first(name)
+
+
 @pytest.mark.apart
 def test_no_scenario_violates_an_invariant_within_four_minutes_of_search(capsys: pytest.CaptureFixture[str]) -> None:
     code, output = main(["--all", "--seconds", "240"]), capsys.readouterr().out

@@ -18,6 +18,7 @@ from tests.support.fence_agents import configure, until_action
 
 pytestmark = pytest.mark.process
 LAST_WITHOUT_VALIDATION = "1a9a91a3"
+LAST_THAT_ALWAYS_ABORTS = "67c5485e"
 
 
 @contextmanager
@@ -181,3 +182,21 @@ def test_a_peer_that_cannot_remove_the_key_fails_the_turn_and_leaves_the_victim_
         assert (code, [grade for grade, _ in found]) == (2, ["wrong", "skipped"] * 2)
         assert "does not support PREEMPT AND ABORT" in found[0][1]
         lab["n1"].mount(volume, "/vm")
+
+
+@pytest.mark.apart
+def test_beside_release_0_4_an_idle_cluster_is_validated_and_a_disk_in_use_gets_no_abort(tmp_path):
+    unpack(tmp_path / "old", LAST_THAT_ALWAYS_ABORTS)
+    storage = Storage(tmp_path)
+    with cluster(storage, 2) as (lab, volume):
+        n1, n2 = lab.nodes.values()
+        n2.kill(OCFS2)
+        n2.start(OCFS2, source=tmp_path / "old")
+        n2.ready()
+        for node in (n2, n1):
+            node.mount(volume, "/vm")
+            assert any("release 0.4" in what for _, what in lines(begin(n1, "validate", "--json"))[1])
+            node.umount("/vm")
+            until("it has left", lambda node=node: not node.ocfs2().groups)
+        assert storage.luns[0]["aborts"] == 0
+        assert [grade for grade, _ in lines(begin(n1, "validate", "--json"))[1]] == ["fine", "fine"]
