@@ -3,7 +3,7 @@
 #
 # The mount table is HOME/mounts. The volume is frozen while HOME/frozen is locked. If HOME/slow exists, the next access
 # takes so long that the base class gives up. SETTINGS in the environment is the input of `read_section`, `update`
-# and `start_guest`. HOME/nodes stands for /etc/pve/nodes.
+# and the other calls below. HOME/nodes stands for /etc/pve/nodes.
 
 use strict;
 use warnings;
@@ -75,7 +75,51 @@ sub PVE::Storage::DirPlugin::start_guest {
     return our @WARNINGS;
 }
 
+sub PVE::Storage::DirPlugin::on_add_hook { }
+sub PVE::Storage::DirPlugin::add { $_[0]->on_add_hook($_[1], $_[2]); $_[2]{format} }
+
+sub PVE::Storage::DirPlugin::filesystem_path { touch_volume(); "$HOME/$_[2]" }
+sub PVE::Storage::DirPlugin::deactivate_volume { }
+
+# As Proxmox VE's tasks do, this goes on after an error.
+sub PVE::Storage::DirPlugin::finish_task {
+    my ($class, $id, $scfg) = @_;
+    my $settings = decode_json($ENV{SETTINGS});
+    local $0 = "task UPID:n1:1:2:3:$settings->{task}:100:root\@pam:";
+    local $SIG{TERM} = sub { die "interrupted\n" };
+    eval { $class->deactivate_volume($id, $scfg, $settings->{volume}, undef, {}) };
+    return "$@";
+}
+
+# Returns the cache mode that QEMU is given, and the disk as its caller has it afterwards.
+sub PVE::Storage::DirPlugin::cache_mode {
+    my ($class, $id, $scfg) = @_;
+    my $disk = decode_json($ENV{SETTINGS})->{disk};
+    $class->parse_volname('iso/debian.iso');
+    my $storages = { ids => { $id => $scfg, other => { %$scfg, type => 'dir' } } };
+    return (PVE::QemuServer::print_drive_commandline_full($storages, 100, $disk), $disk);
+}
+
+# qemu-server is that of VE "8" or "9". The others are possible successors, in which the wrapper has no effect.
+sub load_qemu_server {
+    my ($version) = @_;
+    no warnings 'once';
+    my $private = sub { ($_[0]{cache} // 'none') =~ /none|directsync/ };
+    *PVE::QemuServer::Drive::drive_uses_cache_direct = $private if $version ne '8';
+    *PVE::QemuServer::Blockdev::generate_file_blockdev = sub { +{ cache => { direct => 1 } } } if $version eq 'blockdev';
+    *PVE::QemuServer::print_drive_commandline_full = sub {
+        my ($storages, undef, $disk) = @_;
+        die "other arguments\n" if $version eq 'arguments';
+        my $decide = $version =~ /8|drive/ ? $private : \&PVE::QemuServer::Drive::drive_uses_cache_direct;
+        my $direct = $decide->($disk, $storages->{ids}{ $disk->{file} =~ s/:.*//r });
+        return 'cache=' . ($disk->{cache} // ($direct ? 'none' : 'writeback'));
+    };
+}
+
 require OCFS2Plugin;
+
+my $settings = decode_json($ENV{SETTINGS});
+load_qemu_server($settings->{qemu_server}) if $settings->{qemu_server};
 
 $| = 1;
 {
@@ -84,6 +128,6 @@ $| = 1;
     $PVE::Storage::Custom::OCFS2Plugin::NODES_DIRECTORY = "$HOME/nodes";
     ($PVE::Storage::Custom::OCFS2Plugin::ANSWER_SECONDS) = $ENV{ANSWER_SECONDS} =~ /(\d+)/;
 }
-my $scfg = { path => $PATH, 'ocfs2-socket' => $SOCKET };
+my $scfg = { type => 'ocfs2', path => $PATH, 'ocfs2-socket' => $SOCKET, ($settings->{storage} // {})->%* };
 my @result = eval { PVE::Storage::Custom::OCFS2Plugin->$METHOD('vm', $scfg, {}) };
 print encode_json($@ ? "$@" : \@result), "\n";

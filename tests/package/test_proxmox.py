@@ -5,6 +5,7 @@ proxmox.pl stands in for Proxmox VE's modules, so this tests the plugin's logic 
 
 import fcntl
 import json
+import re
 import shlex
 import shutil
 import socket
@@ -24,7 +25,7 @@ from tests.real.vm.lab.machine import SOURCE
 
 pytestmark = pytest.mark.skipif(not shutil.which("perl"), reason="there is no Perl (Debian: perl)")
 ACTIVE = [1000, 600, 400, 1]
-IMAGE = "100/vm-100-disk-0.raw"
+IMAGE, RAW = "100/vm-100-disk-0.qcow2", "100/vm-100-disk-0.raw"
 PATIENT = 60
 """Seconds that the plugin waits for an answer, where the test expects one."""
 
@@ -32,6 +33,7 @@ PATIENT = 60
 class Host:
     def __init__(self, home):
         self.home, self.socket = home, f"{home}/no daemon"
+        self.tracer = ()
         (home / "mounts").write_text("/dev/root / ext4\n/dev/sdb /srv/vm ocfs2\ntmpfs /srv/vm/tmp tmpfs\n")
         for name in ("frozen", "touched"):
             (home / name).touch()
@@ -39,7 +41,7 @@ class Host:
     def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=15, seconds=PATIENT, **settings):
         """Proxmox VE's services run in taint mode."""
         perl = ("perl", "-T", "-I", SOURCE / "libo2cb/system/proxmox", Path(__file__).with_name("proxmox.pl"))
-        command = (*perl, self.home, self.socket, path, str(api), caller, method)
+        command = (*self.tracer, *perl, self.home, self.socket, path, str(api), caller, method)
         environ = {"PATH": "/usr/bin", "ANSWER_SECONDS": str(seconds), "SETTINGS": json.dumps(settings)}
         return subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
@@ -118,7 +120,7 @@ def test_the_storage_cannot_be_made_local_and_an_older_section_is_still_read(hos
         ("ide0: {},model=it's;$x,ro=0", "{},model=it's;$x,ro=0,cache=writeback"),
     ],
 )
-@pytest.mark.parametrize("volume", ["100/vm-100-disk-0.raw", "9/base-9-disk-0.qcow2/100/vm-100-disk-0.qcow2"])
+@pytest.mark.parametrize("volume", [IMAGE, "9/base-9-disk-0.qcow2/100/vm-100-disk-0.qcow2"])
 def test_a_direct_cache_mode_gets_a_warning_with_a_command_that_keeps_the_other_options(host, line, safe, volume):
     host.guest(f"#scsi1: a comment\nscsi5: vm:100/vm-100-disk-1.raw\n{line.format(f'vm:{volume}')}\n")
     [warning] = host.call("start_guest", "task", volume=volume)
@@ -144,12 +146,109 @@ def test_a_disk_without_direct_writes_gets_no_warning(host, config):
     assert host.call("start_guest", "task", volume=IMAGE) == []
 
 
-def test_templates_containers_and_gfs2_get_no_warning(host):
+def test_templates_and_containers_get_no_warning(host):
     host.guest(f"scsi0: vm:{IMAGE}\nscsi1: vm:100/base-100-disk-1.raw")
     for volume in ("100/base-100-disk-1.raw", "101/vm-101-disk-0.raw", "iso/debian.iso"):
         assert host.call("start_guest", "task", volume=volume) == []
+
+
+def test_only_a_new_storage_without_a_format_gets_qcow2(host):
+    assert host.call("add") == ["qcow2"]
+    assert host.call("add", storage={"format": "raw"}) == ["raw"]
+    assert "format" not in host.call("read_section")[0]
+
+
+@pytest.mark.parametrize("version", ["8", "9"])
+@pytest.mark.parametrize(
+    ("options", "storage", "mode"),
+    [
+        ({}, {}, "writeback"),
+        ({"file": f"vm:9/base-9-disk-0.raw/{IMAGE}"}, {}, "writeback"),
+        ({"file": f"vm:{RAW}", "format": "qcow2"}, {"format": "qcow2"}, "none"),
+        ({"file": f"other:{IMAGE}"}, {}, "none"),
+        ({"file": "/srv/vm/own.qcow2"}, {}, "none"),
+        ({"cache": "none"}, {}, "none"),
+        ({"aio": "native"}, {}, "none"),
+        ({}, {"ocfs2-writeback": 0}, "none"),
+    ],
+)
+def test_only_a_qcow2_disk_of_this_storage_without_a_choice_gets_writeback(host, version, options, storage, mode):
+    disk = {"file": f"vm:{IMAGE}", **options}
+    assert host.call("cache_mode", qemu_server=version, disk=disk, storage=storage) == [f"cache={mode}", disk]
+
+
+def test_an_error_in_the_wrapper_leaves_the_disk_as_it_is(host):
+    (host.home / "mounts").unlink()
+    assert host.call("cache_mode", qemu_server="9", disk={"file": f"vm:{IMAGE}"})[0] == "cache=none"
+
+
+@pytest.mark.parametrize(("key", "remedy"), [("scsi0", "cache=writeback"), ("tpmstate0", "tpmstate0 vm --format raw")])
+def test_the_warning_is_dropped_only_where_the_default_takes_effect(host, key, remedy):
+    host.guest(f"{key}: vm:{IMAGE}")
+    for version in ("8", "9"):
+        assert host.call("start_guest", "task", volume=IMAGE, qemu_server=version) == []
+    for version, on in (("9", 0), ("", 1), ("drive", 1), ("blockdev", 1), ("arguments", 1)):
+        [warning] = host.call("start_guest", "task", volume=IMAGE, qemu_server=version, storage={"ocfs2-writeback": on})
+        assert warning.endswith(remedy)
+
+
+@pytest.mark.parametrize(
+    ("key", "options"),
+    [("ide0", ""), ("sata1", ",cache=writeback"), ("scsi2", ",cache=writethrough"), ("virtio3", ",cache=directsync")],
+)
+def test_a_raw_disk_gets_the_command_that_converts_it_in_any_cache_mode(host, key, options):
+    host.guest(f"{key}: vm:{RAW}{options}\nscsi9: vm:{RAW},ro=1\ntpmstate0: vm:{RAW}\nefidisk0: vm:{RAW}")
+    for storage in ({}, {"format": "qcow2"}):
+        [warning] = host.call("start_guest", "task", volume=RAW, qemu_server="9", storage=storage)
+        assert warning.endswith(f": qm disk move 100 {key} vm --format qcow2")
+        assert ("pvesm set vm --format qcow2" in warning) == (not storage)
+
+
+def test_a_writable_image_on_gfs2_gets_a_warning_and_keeps_its_cache_mode(host):
     (host.home / "mounts").write_text("/dev/sdb /srv/vm gfs2\n")
-    assert host.call("start_guest", "task", volume=IMAGE) == []
+    host.guest(f"scsi0: vm:{IMAGE},cache=writeback\nide2: vm:{RAW},media=cdrom")
+    for volume, count in ((IMAGE, 1), ("101/vm-101-disk-0.raw", 1), (RAW, 0), ("iso/debian.iso", 0)):
+        assert ["is on GFS2" in it for it in host.call("start_guest", "task", volume=volume)] == [True] * count
+    assert host.call("cache_mode", qemu_server="9", disk={"file": f"vm:{IMAGE}"})[0] == "cache=none"
+
+
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+@pytest.mark.parametrize("name", ["vm-100-disk-0.qcow2", "base-100-disk-0.qcow2"])
+def test_a_task_flushes_the_image_and_a_move_ends_if_that_fails(host, name):
+    image, trace = host.home / "100" / name, host.home / "trace"
+    image.parent.mkdir()
+    image.touch()
+    host.tracer = ("strace", "-fy", "-o", trace, "-e", "trace=fsync")
+    assert host.call("finish_task", "task", task="qmmove", volume=IMAGE) == [""]
+    assert re.findall(r"fsync\(\d+<(.*?)>", trace.read_text()) == [str(image), str(image.parent)]
+
+    host.tracer += ("-e", "inject=fsync:error=ENOSPC")
+    assert "No space left" in host.call("finish_task", "task", task="qmclone", volume=IMAGE)[0]
+    with host.begin("finish_task", "task", task="qmmove", volume=IMAGE) as move:
+        assert re.fullmatch("TASK ERROR: .*No space left.*\n", move.stdout.read())
+
+
+def test_nothing_is_flushed_outside_a_task_or_a_volume_and_a_deleted_image_is_no_error(host):
+    assert host.call("finish_task", task="", volume=IMAGE) == [""]
+    assert host.call("finish_task", "task", task="qmstop", volume=IMAGE, path="/srv/unmounted") == [""]
+    assert host.call("finish_task", "task", task="qmstop", volume="iso/debian.iso") == [""]
+    assert host.touched_by() == []
+    assert host.call("finish_task", "task", task="qmstop", volume=IMAGE) == [""]
+
+
+def test_a_flush_waits_for_a_frozen_volume_and_an_interrupted_move_does_not_go_on(host):
+    with host.frozen():
+        kinds = ("qmmove", "qmmove", "qmstop")
+        patient, move, stop = (host.begin("finish_task", "task", task=it, volume=IMAGE, seconds=1) for it in kinds)
+        for task in (patient, move, stop):
+            assert f"waiting until vm:{IMAGE} is flushed" in task.stdout.readline()
+        stop.terminate()
+        assert result(stop) == ["interrupted\n"]
+        move.terminate()
+        with move:
+            assert re.fullmatch("TASK ERROR: .*interrupted.*\n", move.stdout.read())
+        assert patient.poll() is None
+    assert result(patient) == [""]
 
 
 def test_only_the_base_class_can_fail_the_activation_of_a_disk(host):

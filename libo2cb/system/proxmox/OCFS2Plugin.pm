@@ -6,12 +6,14 @@ package PVE::Storage::Custom::OCFS2Plugin;
 #
 # It is the type "dir", except while the volume is frozen for a recovery. Any access to the volume then waits for a
 # cluster lock, and cannot be killed. So the status does not touch the volume itself, and a task waits for the recovery.
-# It also warns of a disk whose cache mode can lose writes on OCFS2.
+# It also makes qcow2 with cache=writeback the default, and warns of the disks that can still lose writes.
 
 use strict;
 use warnings;
 
 use Fcntl qw(LOCK_EX);
+use File::Basename qw(dirname);
+use IO::Handle;
 use IO::Select;
 use IO::Socket::UNIX;
 use JSON::PP ();
@@ -55,11 +57,16 @@ sub properties {
             description => 'The socket of ocfs2_controld, if controld.toml sets sockets.clients.',
             type => 'string',
         },
+        'ocfs2-writeback' => {
+            description => 'Give cache=writeback to each qcow2 disk on OCFS2 that has no cache mode.',
+            type => 'boolean',
+            default => 1,
+        },
     };
 }
 
 sub options {
-    my %options = (PVE::Storage::DirPlugin->options()->%*, 'ocfs2-socket' => { optional => 1 });
+    my %options = (PVE::Storage::DirPlugin->options()->%*, map { $_ => { optional => 1 } } keys properties()->%*);
     # The path always has to be on a mounted volume, which is always shared, and mkdir is deprecated.
     delete @options{qw(is_mountpoint mkdir shared)};
     return \%options;
@@ -81,6 +88,13 @@ sub check_config {
     # minute for which Proxmox VE holds its storage lock.
     $settings{preallocation} //= 'off' if $whole;
     return $class->SUPER::check_config($storeid, \%settings, $whole, @rest);
+}
+
+# Not in check_config, which would change the default of the storages that exist.
+sub on_add_hook {
+    my ($class, $storeid, $scfg, @rest) = @_;
+    $scfg->{format} //= 'qcow2';
+    return $class->SUPER::on_add_hook($storeid, $scfg, @rest);
 }
 
 # Finding out whether the volume can be used
@@ -126,6 +140,8 @@ sub mount_of {
     return reduce { length $b->[1] >= length $a->[1] ? $b : $a } @above;
 }
 
+sub filesystem_of { return (mount_of($_[0]{path}) // [])->[2] // '' }
+
 # The mount point of the volume that has the storage's path. Dies if there is none: guests would fill the root disk.
 sub mount_point {
     my ($storeid, $path) = @_;
@@ -144,53 +160,67 @@ sub known_obstacle {
     return;
 }
 
-# Runs code that touches the volume, in a process that nobody waits for. Asking the daemon is not enough: calls hang
-# for some seconds before corosync reports a failure, and also when the disk is lost.
-# Returns a reference to the code's results, or nothing if they do not come in time. Dies if the code does.
-sub run_detached {
-    my ($storeid, $code) = @_;
-    my $deadline = now() + $ANSWER_SECONDS;
+# Starts code that touches the volume, in a process that nobody waits for. Returns the pipe on which it answers.
+sub start_detached {
+    my ($code) = @_;
     pipe my $reader, my $writer or die "cannot create a pipe: $!\n";
     my $child = fork // die "cannot fork: $!\n";
     if (!$child) {
         # Whatever happens, neither process may return into the caller's code.
-        eval { answer($storeid, $code, $writer) } if !(fork // 1);
+        eval { answer($code, $writer) } if !(fork // 1);
         POSIX::_exit(0);
     }
     close $writer;
     waitpid $child, 0;
-
-    my $text = '';
-    1 while $text !~ /\n/ && read_more($reader, \$text, $deadline);
-    my ($line) = $text =~ /(.*)\n/ or return;    # the match also untaints it
-    my $answer = $JSON->decode($line);
-    die $answer->{error} if $answer->{error};
-    return $answer->{results};
+    return $reader;
 }
 
 sub answer {
-    my ($storeid, $code, $writer) = @_;
-    my $began;
-    my @results = eval {
+    my ($code, $writer) = @_;
+    my $result = eval {
         # A process that hangs must hold none of the caller's locks, pipes and sockets.
         open my $null, '+<', '/dev/null' or die "cannot open /dev/null: $!\n";
         POSIX::dup2(fileno $null, $_) for grep { $_ != fileno $writer } map { m{(\d+)$} } glob '/proc/self/fd/*';
-
-        # With this lock at most one process hangs for each storage. The others end by their alarm.
-        mkdir $RUN_DIRECTORY;
-        my ($file) = "$RUN_DIRECTORY/pve-$storeid.lock" =~ /(.*)/s;
-        sysopen my $lock, $file, POSIX::O_WRONLY | POSIX::O_CREAT, 0600 or die "cannot open $file: $!\n";
-        local $SIG{ALRM} = 'DEFAULT';
-        alarm POSIX::ceil($ANSWER_SECONDS);
-        flock $lock, LOCK_EX or die "cannot lock $file: $!\n";
-        alarm 0;
-        $began = now();
         $code->();
     };
-    # So late an error only means that the volume was frozen meanwhile, and must not fail a task.
-    return if $@ && defined $began && now() - $began >= BASE_CLASS_SECONDS;
-    syswrite $writer, $JSON->encode({ results => \@results, error => "$@" }) . "\n";
+    syswrite $writer, $JSON->encode({ result => $result, error => "$@" }) . "\n";
     return;
+}
+
+# The code's result, or nothing if the answer is incomplete. Dies if the code did.
+sub result_in {
+    my ($text) = @_;
+    my ($line) = ($text // '') =~ /(.*)\n/ or return;    # the match also untaints it
+    my $answer = $JSON->decode($line);
+    die $answer->{error} if $answer->{error};
+    return $answer->{result};
+}
+
+# Returns a reference to the code's results, or nothing if they do not come in time. Asking the daemon is not enough:
+# calls hang for some seconds before corosync reports a failure, and also when the disk is lost.
+sub run_detached {
+    my ($storeid, $code) = @_;
+    my ($deadline, $text) = (now() + $ANSWER_SECONDS, '');
+    my $reader = start_detached(sub { run_alone($storeid, $code) });
+    1 while $text !~ /\n/ && read_more($reader, \$text, $deadline);
+    return result_in($text);
+}
+
+# With this lock at most one process hangs for each storage. The others end by their alarm.
+sub run_alone {
+    my ($storeid, $code) = @_;
+    mkdir $RUN_DIRECTORY;
+    my ($file) = "$RUN_DIRECTORY/pve-$storeid.lock" =~ /(.*)/s;
+    sysopen my $lock, $file, POSIX::O_WRONLY | POSIX::O_CREAT, 0600 or die "cannot open $file: $!\n";
+    local $SIG{ALRM} = 'DEFAULT';
+    alarm POSIX::ceil($ANSWER_SECONDS);
+    flock $lock, LOCK_EX or die "cannot lock $file: $!\n";
+    alarm 0;
+    my $began = now();
+    my $results = eval { [$code->()] };
+    # A later error only means that the volume was frozen meanwhile, and must not fail a task.
+    die $@ if !$results && now() - $began < BASE_CLASS_SECONDS;
+    return $results;
 }
 
 # Returns the results of code that touches the volume, or dies saying why it cannot run within this time.
@@ -210,48 +240,146 @@ sub on_volume {
     }
 }
 
-# Cache modes
+# The default cache mode
+#
+# The interface for plugins cannot choose one, so one function of qemu-server is wrapped.
 
-# The disks in force of a virtual machine, as pairs of a key and its options. EFI disks and TPM states take no cache mode.
+sub wants_writeback {
+    my ($disk, $scfg) = @_;
+    return 0 if !$scfg || $scfg->{type} ne type() || !($scfg->{'ocfs2-writeback'} // 1);
+    # QEMU refuses aio=native without direct I/O.
+    return 0 if $disk->{cache} || ($disk->{aio} // '') eq 'native' || ($disk->{media} // '') eq 'cdrom';
+    return $disk->{file} =~ /\.qcow2$/ && filesystem_of($scfg) eq 'ocfs2';
+}
+
+# Lets a function see a copy of its disk with cache=writeback. Arguments that are not as expected pass unchanged.
+sub wrap {
+    my ($glob, $disk_at, $find_storage) = @_;
+    my $original = *$glob{CODE} or return 0;
+    no warnings 'redefine';
+    *$glob = sub {
+        my @arguments = @_;
+        my $wanted = do { local $@; eval { wants_writeback($arguments[$disk_at], $find_storage->(@arguments)) } };
+        $arguments[$disk_at] = { $arguments[$disk_at]->%*, cache => 'writeback' } if $wanted;
+        return $original->(@arguments);
+    };
+    return 1;
+}
+
+# The first function is that of VE 9. In VE 8 it is private, and the second is its caller.
+sub wrap_qemu_server {
+    no warnings 'once';
+    return wrap(\*PVE::QemuServer::Drive::drive_uses_cache_direct, 0, sub { $_[1] })
+        || wrap(\*PVE::QemuServer::print_drive_commandline_full, 2, sub { $_[0]{ids}{ $_[2]{file} =~ s/:.*//sr } });
+}
+
+my $wrapped;
+
+# qemu-server is compiled after the plugin. It has a disk's name parsed before it makes the disk's options.
+sub parse_volname {
+    my ($class, @rest) = @_;
+    $wrapped ||= wrap_qemu_server();
+    return $class->SUPER::parse_volname(@rest);
+}
+
+# Whether the wrapper takes effect for a volume, by the options that qemu-server makes for -drive and for -blockdev.
+sub gets_writeback {
+    my ($storeid, $scfg, $volname, $vmid) = @_;
+    my $storages = { ids => { $storeid => $scfg } };
+    my $disk = { file => "$storeid:$volname", interface => 'scsi', index => 0 };
+    my $decide = PVE::QemuServer::Drive->can('drive_uses_cache_direct');
+    my $drive = PVE::QemuServer->can('print_drive_commandline_full');
+    my $blockdev = PVE::QemuServer::Blockdev->can('generate_file_blockdev');
+    return $wrapped && eval {
+        !($decide && $decide->($disk, $scfg))
+            && !($drive && $drive->($storages, $vmid, $disk) =~ /\bcache=none\b/)
+            && !($blockdev && $blockdev->($storages, $disk, undef, {})->{cache}{direct});
+    };
+}
+
+# Warnings
+
+# Where a virtual machine uses a volume, as pairs of a key and its options. EFI disks always use the page cache.
 # The file is read here, because PVE::QemuConfig itself needs PVE::Storage, and during a migration looks on the wrong node.
 sub guest_disks {
-    my ($vmid) = @_;
+    my ($vmid, $volid) = @_;
     my ($path) = glob "$NODES_DIRECTORY/*/qemu-server/$vmid.conf" or return;
     open my $file, '<', $path or return;
     my @disks;
     while (my $line = <$file>) {
         last if $line =~ /^\[/;    # snapshots and pending changes
-        push @disks, [$1, [split /,/, $2]] if $line =~ /^((?:ide|sata|scsi|virtio)\d+):\s*(.*\S)/;
+        my ($key, $value) = $line =~ /^((?:ide|sata|scsi|virtio|tpmstate)\d+):\s*(.*\S)/ or next;
+        my @options = split /,/, $value;
+        push @disks, [$key, \@options] if any { s/^(?:file|volume)=//r eq $volid } @options;
     }
     return @disks;
 }
 
-# As drive_uses_cache_direct() of qemu-server decides it, but only for a disk that the guest can write to.
-sub writes_directly {
-    my %options = map { /^([^=]+)=(.*)/ } @_;
-    return 0 if ($options{media} // '') eq 'cdrom' || ($options{ro} // '') =~ /^(?:1|on|yes|true)$/i;
-    return ($options{cache} // 'none') =~ /^(?:off|none|directsync)$/;
-}
+sub is_writable { return !any { /^(?:media=cdrom|ro=(?:1|on|yes|true))$/i } $_[0][1]->@* }
 
 sub shell_word { return $_[0] =~ m{^[\w,.:=/@+-]+$}a ? $_[0] : "'" . ($_[0] =~ s/'/'\\''/gr) . "'" }
 
-sub cache_warnings {
+# The warning for a writable disk on OCFS2, if it needs one.
+sub disk_warning {
+    my ($storeid, $scfg, $volname, $vmid, $key, $options) = @_;
+    my %disk = ((map { /^([^=]+)=(.*)/ } @$options), file => "$storeid:$volname");
+    my $is_tpm = $key =~ /^tpmstate/;
+    my $convert = "Shut the VM down, and convert it: qm disk move $vmid $key $storeid --format";
+    if ($volname =~ /\.raw$/) {
+        return if $is_tpm;    # swtpm writes it, and not QEMU
+        my $default = ($scfg->{format} // 'raw') eq 'raw' ? " For new disks, run 'pvesm set $storeid --format qcow2'." : '';
+        return "$key of VM $vmid is a raw image, in which OCFS2 can lose flushed writes with any cache mode."
+            . "$default $convert qcow2";
+    }
+
+    my $cache = $disk{cache} // 'none';
+    return if $cache !~ /^(?:off|none|directsync)$/;
+    return if wants_writeback(\%disk, $scfg) && gets_writeback($storeid, $scfg, $volname, $vmid);
+    my $risk = "$key of VM $vmid uses direct I/O, with which OCFS2 can lose writes that the guest has flushed.";
+    return "$risk $convert raw" if $is_tpm;    # it takes no cache mode
+    # With directsync the guest sees no write cache, and may rely on that.
+    my $mode = $cache eq 'directsync' ? 'writethrough' : 'writeback';
+    my $safe = join ',', (grep { !/^cache=|^aio=native$/ } @$options), "cache=$mode";
+    return "$risk Run this, then shut the VM down and start it: qm set $vmid --$key " . shell_word($safe);
+}
+
+sub volume_warnings {
     my ($class, $storeid, $scfg, $volname) = @_;
     my ($content, undef, $vmid, undef, undef, $is_template) = $class->parse_volname($volname);
-    return if $content ne 'images' || $is_template || mount_of($scfg->{path})->[2] ne 'ocfs2';
-    my @warnings;
-    for my $disk (guest_disks($vmid)) {
-        my ($key, $options) = @$disk;
-        next if !any { s/^(?:file|volume)=//r eq "$storeid:$volname" } @$options;
-        next if !writes_directly(@$options);
-        # With directsync the guest sees no write cache, and may rely on that.
-        my $mode = (any { $_ eq 'cache=directsync' } @$options) ? 'writethrough' : 'writeback';
-        # QEMU refuses aio=native without direct I/O.
-        my $safe = join ',', (grep { !/^cache=|^aio=native$/ } @$options), "cache=$mode";
-        push @warnings, "$key of VM $vmid uses direct I/O, with which OCFS2 can lose writes that the guest has flushed."
-            . " Run this, then shut the VM down and start it: qm set $vmid --$key " . shell_word($safe);
+    return if $content ne 'images' || $is_template || $volname =~ /\.subvol$/;
+    my @disks = guest_disks($vmid, "$storeid:$volname");
+    my @writable = grep { is_writable($_) } @disks;
+    return map { disk_warning($storeid, $scfg, $volname, $vmid, @$_) } @writable if filesystem_of($scfg) ne 'gfs2';
+    return if @disks && !@writable;
+    my $command = @writable ? ": qm disk move $vmid $writable[0][0] STORAGE --format qcow2" : '.';
+    return "$storeid:$volname is on GFS2, where a node's failure can give an image's blocks to another file."
+        . " Move it to a storage on OCFS2$command";
+}
+
+# Flushing
+
+sub sync_image {
+    my ($path) = @_;
+    # The move of a template's disk renames the copy, and then deactivates it under its former name.
+    $path =~ s{/vm-([^/]+)$}{/base-$1} if !-e $path && $!{ENOENT};
+    for my $each ($path, dirname($path)) {
+        my $file;
+        (open($file, '<', $each) && $file->sync) || $!{ENOENT} or die "cannot flush $each: $!\n";
     }
-    return @warnings;
+    return 1;
+}
+
+# Waits without a limit. A signal ends the wait, because it is another process that hangs on a frozen volume.
+sub flush_volume {
+    my ($class, $storeid, $scfg, $volname) = @_;
+    my $reader = start_detached(sub { sync_image(scalar $class->filesystem_path($scfg, $volname)) });
+    if (!IO::Select->new($reader)->can_read($ANSWER_SECONDS)) {
+        my $why = known_obstacle($scfg, mount_of($scfg->{path})->[1]) || 'the disk is busy, or does not answer';
+        print "waiting until $storeid:$volname is flushed, so that a power loss cannot damage it: $why;"
+            . " see: ocfs2_ctl status\n";
+    }
+    result_in(scalar <$reader>) or die "the process that flushes $storeid:$volname has ended without an answer\n";
+    return;
 }
 
 # The storage interface
@@ -269,9 +397,26 @@ sub activate_volume {
     my $result = $class->SUPER::activate_volume($storeid, $scfg, $volname, @rest);
     # A task with warnings still succeeds. Nor may an error on the way to one keep a guest from starting.
     local $@;
-    eval { PVE::RESTEnvironment::log_warn($_) for cache_warnings($class, $storeid, $scfg, $volname); 1 }
+    eval { PVE::RESTEnvironment::log_warn($_) for volume_warnings($class, $storeid, $scfg, $volname); 1 }
         or warn "cannot check the cache mode of $storeid:$volname: $@";
     return $result;
+}
+
+# qemu-img does not flush its copy of a disk, and a move may delete the source right after this call.
+sub deactivate_volume {
+    my ($class, $storeid, $scfg, $volname, @rest) = @_;
+    my $flushes = PVE::RESTEnvironment->is_worker()
+        && filesystem_of($scfg) =~ /^(?:ocfs2|gfs2)$/
+        && ($class->parse_volname($volname))[0] eq 'images';
+    if ($flushes && !eval { flush_volume($class, $storeid, $scfg, $volname); 1 }) {
+        die $@ if $0 !~ /^task UPID:.*:qmmove:/;
+        # A move ignores any error, even that of an interruption. Only the end of its process keeps the source.
+        chomp(my $why = $@);
+        print STDERR "TASK ERROR: $storeid:$volname may be incomplete: $why. The source of the move is kept;"
+            . " 'qm disk rescan' lists it as unused.\n";
+        POSIX::_exit(1);
+    }
+    return $class->SUPER::deactivate_volume($storeid, $scfg, $volname, @rest);
 }
 
 sub status {
