@@ -16,6 +16,7 @@ from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.human import some
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine
+from libo2cb.volumes.profile import BARRIER
 
 TURN_OFF: Final = "barrier"
 """gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps barriers, and `check` says so."""
@@ -23,7 +24,6 @@ WHY: Final = (
     f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order"
     " on multipath. This disk reports no volatile write cache; remove the option before you enable one."
 )
-FOR_OCFS2: Final = "barrier=1"
 _SHOWN_IF_OFF: Final = "nobarrier"
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/gfs2.md"
 
@@ -35,18 +35,13 @@ def are_off(mount: FstabLine) -> bool:
     return _SHOWN_IF_OFF in mount.options
 
 
-def for_ocfs2(*entries: FstabLine) -> list[str]:
-    """The option that a setup adds to these entries of an OCFS2 volume; none if the operator has made a choice."""
-    return [] if any(entry.values("barrier") for entry in entries) else [FOR_OCFS2]
-
-
 def ocfs2_remarks(entry: FstabLine, mount: FstabLine | None) -> list[str]:
     """What a setup leaves to the operator, given an OCFS2 volume's entry afterwards, and its present mount."""
     why = "OCFS2 never flushes the disk's write cache"
     if not entry.values("barrier"):
-        return [f"Warning: {entry.origin} sets the options, so add {FOR_OCFS2} there. Without it {why}."]
+        return [f"Warning: {entry.origin} sets the options, so add {BARRIER} there. Without it {why}."]
     if mount and are_off(mount) and entry.values("barrier")[-1] != "0":
-        return [f"Note: the next mount of {entry.mount_point} applies {FOR_OCFS2}. Until then {why}."]
+        return [f"Note: the next mount of {entry.mount_point} applies {BARRIER}. Until then {why}."]
     return []
 
 
@@ -69,7 +64,7 @@ def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
     volatile = _may_lose_its_cache(device)
     if mount.fstype == "ocfs2":
         what = "OCFS2 has no barriers, so it never flushes the volatile write cache that the disk reports"
-        do = f"put {FOR_OCFS2} into its options in fstab or its mount unit; then unmount it, and mount it again"
+        do = f"put {BARRIER} into its options in fstab or its mount unit; then unmount it, and mount it again"
         return (what, do) if volatile and are_off(mount) else None
     if are_off(mount):
         what = "GFS2 has no barriers, and the disk reports a volatile write cache"

@@ -1,10 +1,11 @@
 """Where OCFS2 can lose direct writes (docs/images.md). These are notes, because not every file is exposed."""
 
+import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from libo2cb.kernel.open_files import direct_writers
+from libo2cb.kernel.open_files import writers
 from libo2cb.kernel.superblock import MIN_CLUSTER_BITS, Superblock
 from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.human import some
@@ -13,18 +14,23 @@ from libo2cb.volumes.index import Seen
 
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
 RISK: Final = "if a node fails, OCFS2 can lose its flushed direct writes into sparse or preallocated files"
-REMEDY: Final = f"choose a mode that uses the page cache, such as cache=writeback: see {_MANUAL}"
+REMEDY: Final = f"use the page cache, and for a guest qcow2 with cache=writeback: see {_MANUAL}"
 
 
 def check_layouts(seen: Seen, cluster: str) -> Iterator[CheckLine]:
-    """A note for each volume on which a growing file loses direct writes, unless another cluster owns it. Pure."""
+    """A note for each feature of a volume that new ones lack, unless another cluster owns it. Pure."""
     named = set()
     for path, it in seen.items():
-        if isinstance(it, Superblock) and _loses_appends(it) and it.cluster in {"", cluster} and it.uuid not in named:
-            named.add(it.uuid)
-            what = f"{it.label or it.uuid[:8]} on {path} has the feature append-dio"
+        if not isinstance(it, Superblock) or it.cluster not in {"", cluster} or it.uuid in named:
+            continue
+        named.add(it.uuid)
+        has = f"{it.label or it.uuid[:8]} on {path} has the feature"
+        if _loses_appends(it):
             why = "a growing file, such as a qcow2 image with cache=none, loses direct writes without any failure"
-            yield note("volumes", f"{what}, with which {why}", f"convert the volume as {_MANUAL} describes")
+            yield note("volumes", f"{has} append-dio, with which {why}", f"convert the volume as {_MANUAL} describes")
+        if it.refcount:
+            why = "a copy by cp or cat can make direct overwrites unsafe, and fsck.ocfs2 abort"
+            yield note("volumes", f"{has} refcount, with which {why}", f"removing it is optional: see {_MANUAL}")
 
 
 def _loses_appends(volume: Superblock) -> bool:
@@ -37,7 +43,7 @@ def check_writers(mounts: Iterable[FstabLine]) -> Iterator[CheckLine]:
     if not any(mount.fstype == "ocfs2" for mount in mounts):
         return
     pids = defaultdict(list)
-    for writer in direct_writers("ocfs2"):
+    for writer in writers("ocfs2", os.O_DIRECT):
         pids[writer.program, writer.files].append(str(writer.pid))
     for (program, files), numbers in pids.items():
         yield note(

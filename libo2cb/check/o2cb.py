@@ -6,6 +6,7 @@ from typing import Final
 
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.profile import advised_options
 
 CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.before=o2cb_controld.service")
 """The daemons keep the volume busy, so a shutdown has to stop them before it unmounts it."""
@@ -29,9 +30,9 @@ def check_control_volume(fstab: Sequence[FstabLine], volume: Path) -> Iterator[C
         yield failed("fstab", what, "ocfs2_ctl setup o2cb DEVICE")
     elif any(unit.startswith(("ocfs2-", "ocfs2_", "o2cb_")) for unit in line.named_units):
         what = f"{line.origin}: the control volume waits for the daemons, which wait for it"
-        yield failed("fstab", what, f"use the options {options}")
+        yield failed("fstab", what, f"use the options {advised_options(options, line)}")
     elif "noauto" in line.options or not set(CONTROL_OPTIONS) <= set(line.options):
         what = f"{line.origin}: the control volume would not be mounted for as long as the daemons run"
-        yield failed("fstab", what, f"use the options {options}")
+        yield failed("fstab", what, f"use the options {advised_options(options, line)}")
     else:
         yield passed("fstab", f"the control volume {volume} is mounted after O2CB, and before the daemons")

@@ -28,7 +28,7 @@ from libo2cb.kernel.superblock import (
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.human import counted
 from libo2cb.threads import in_thread
-from libo2cb.volumes import copies
+from libo2cb.volumes import copies, profile
 from libo2cb.volumes import fstab as fstab_rules
 from libo2cb.volumes.fstab import FSTAB_OPTIONS, FstabLine, Mistake, device_path
 from libo2cb.volumes.index import Seen, Volume, VolumeIndex, tag_of
@@ -162,7 +162,8 @@ def check_volumes(
             yield passed("volumes", f"{title}: {kind}, cluster {it.cluster or '-'}{slots}")
     yield from (failed("volumes", f"{it.head()}: {it.why}", it.do) for it in seen.values() if isinstance(it, Corrupt))
     if not volumes:
-        do = f"mkfs.ocfs2 --cluster-stack={stacks[0]} --cluster-name={shlex.quote(cluster or 'CLUSTER')} DEVICE"
+        by_hand = profile.mkfs_advice(stacks[0], cluster or "CLUSTER", "DEVICE")
+        do = "ocfs2_ctl setup volume --format DEVICE MOUNTPOINT" if traits(ocfs2_driver).lockspaces else by_hand
         yield note("volumes", "no OCFS2 or GFS2 volume is visible here", f"attach the storage, or create one: {do}")
     yield from check_entries(fstab, index, cluster, shared_groups, driver=driver, ocfs2_driver=ocfs2_driver)
 

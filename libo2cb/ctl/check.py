@@ -11,6 +11,7 @@ from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencin
 from libo2cb.check.detour import check_detour
 from libo2cb.check.disk_names import check_disk_names
 from libo2cb.check.fence_disks import check_fence_disks
+from libo2cb.check.images import check_images
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
 from libo2cb.check.mounts import check_mounts
@@ -148,6 +149,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         yield from barriers.check_barriers(mounts)
         yield from check_disk_names(config.fencing, entries)
         yield from direct_writes.check_writers(mounts)
+        yield from check_images(mounts)
         if config.engine.volume:
             yield o2cb.TESTED
             yield from o2cb.check_control_volume(entries, config.engine.volume)

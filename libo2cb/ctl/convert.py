@@ -25,6 +25,7 @@ from libo2cb.fence.stuck import MAX_SECONDS
 from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
+from libo2cb.volumes import profile
 
 DLM_DEFAULTS: Final = Path("/etc/default/dlm")
 
@@ -128,7 +129,7 @@ systemctl disable --now ocfs2 o2cb
 # 3. On one node; then copy /etc/corosync/authkey to the others:
 corosync-keygen
 # 4. On all nodes: write the two files above, and give the volumes in /etc/fstab the options
-#    {FSTAB_OPTIONS}
+#    {FSTAB_OPTIONS},{profile.BARRIER}
 modprobe -a dlm ocfs2 ocfs2_stack_user
 systemctl daemon-reload
 systemctl restart corosync

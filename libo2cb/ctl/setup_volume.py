@@ -231,5 +231,5 @@ def _next_steps(report: Ocfs2Report, request: volume.Request, wanted: boot_entry
     if proxmox.is_installed():
         steps.append(f"Then on one node:      {proxmox.add_storage(request.mount_point)}")
     if type_of(wanted.volume) == "ocfs2":
-        steps.append(f"Warning: {direct_writes.RISK}. Before a guest or a database uses it, {direct_writes.REMEDY}")
+        steps.append(f"Warning: {direct_writes.RISK}. So {direct_writes.REMEDY}")
     return steps

@@ -1,4 +1,4 @@
-"""Finds the processes that have files open for direct writes.
+"""Finds the processes that have files open for writing.
 
 It answers while a volume is frozen, because it reads only what procfs has in memory. A stat() of an open file would
 wait for a cluster lock, and so can /proc/PID/cmdline or /proc/PID/stat of a process that hangs on the volume.
@@ -17,7 +17,7 @@ _PROC: Final = Path("/proc")
 _FDINFO: Final = re.compile(rb"^flags:\s*([0-7]+)\nmnt_id:\s*(\d+)$", re.MULTILINE)
 
 
-class DirectWriter(NamedTuple):
+class Writer(NamedTuple):
     """A process, and the paths of those files as it sees them."""
 
     pid: int
@@ -25,27 +25,27 @@ class DirectWriter(NamedTuple):
     files: tuple[str, ...]
 
 
-def direct_writers(fstype: str) -> Iterator[DirectWriter]:
-    """The processes that have files on this type of filesystem open for writing with O_DIRECT, by pid."""
+def writers(fstype: str, flags: int = 0) -> Iterator[Writer]:
+    """The processes that have files on this type of filesystem open for writing with these flags, by pid."""
     types = _mount_types(_PROC / "self")
     for pid in sorted(int(each.name) for each in _PROC.iterdir() if each.name.isdecimal()):
         process = _PROC / str(pid)
         with suppress(OSError):  # it has exited
-            opened = list(_direct_files(process))
+            opened = list(_written_files(process, flags))
             if any(mount not in types for _, mount in opened):  # libvirt gives QEMU a mount namespace of its own
                 types |= _mount_types(process)
             if files := {path for path, mount in opened if types.get(mount) == fstype}:
-                yield DirectWriter(pid, program_name(pid), tuple(sorted(files)))
+                yield Writer(pid, program_name(pid), tuple(sorted(files)))
 
 
-def _direct_files(process: Path) -> Iterator[tuple[str, bytes]]:
+def _written_files(process: Path, wanted: int) -> Iterator[tuple[str, bytes]]:
     """The path of each, and the id of its mount."""
     for link in (process / "fd").iterdir():
         with suppress(OSError):  # closed meanwhile
             path = os.fspath(link.readlink())
             # For other descriptors than files, such as those of io_uring, fdinfo takes locks.
             found = _FDINFO.search((process / "fdinfo" / link.name).read_bytes()) if path.startswith("/") else None
-            if found and (flags := int(found[1], 8)) & os.O_DIRECT and flags & os.O_ACCMODE != os.O_RDONLY:
+            if found and (flags := int(found[1], 8)) & wanted == wanted and flags & os.O_ACCMODE != os.O_RDONLY:
                 yield path, found[2]
 
 

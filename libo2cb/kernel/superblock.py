@@ -44,6 +44,7 @@ INCOMPAT_HEARTBEAT_DEVICE = 0x0002
 INCOMPAT_LOCAL_MOUNT = 0x0008
 INCOMPAT_USERSPACE_STACK = 0x0080
 INCOMPAT_EXTENDED_SLOT_MAP = 0x0100
+INCOMPAT_REFCOUNT = 0x1000
 INCOMPAT_CLUSTER_INFO = 0x4000
 INCOMPAT_APPEND_DIO = 0x8000
 GLOBAL_HEARTBEAT = 0x01
@@ -72,6 +73,7 @@ class Superblock:
         global_heartbeat: whether the o2cb stack heartbeats on dedicated devices.
         extended_slot_map: whether its slot map has 32 bits for a node id.
         append_dio: whether a direct write may extend a file without going through the page cache.
+        refcount: whether files can share extents.
     """
 
     uuid: str
@@ -84,6 +86,7 @@ class Superblock:
     global_heartbeat: bool
     extended_slot_map: bool = True
     append_dio: bool = False
+    refcount: bool = False
 
     @property
     def local(self) -> bool:
@@ -210,7 +213,7 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
             name,
             says="holds OCFS release 1 or a pre-release of OCFS2",
             why="such volumes have no superblock that OCFS2 can mount",
-            do="copy its files to a volume made by mkfs.ocfs2",
+            do="copy its files to a new OCFS2 volume",
         )
     if len(data) < (SUPERBLOCK_BLOCK + 1) * BLOCK_SIZES[0]:
         raise Truncated(
@@ -220,7 +223,7 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
         name,
         says="is not an OCFS2 volume",
         why="there is no superblock at 1, 2, 4 or 8 KiB",
-        do="check the name of the device, or create the volume with mkfs.ocfs2",
+        do="check the name of the device, or create the volume as install.md describes",
     )
 
 
@@ -267,6 +270,7 @@ def _decode(block: bytes, size: int, name: str) -> Superblock:
         global_heartbeat=bool(flags & GLOBAL_HEARTBEAT),
         extended_slot_map=bool(incompat & INCOMPAT_EXTENDED_SLOT_MAP),
         append_dio=bool(incompat & INCOMPAT_APPEND_DIO),
+        refcount=bool(incompat & INCOMPAT_REFCOUNT),
     )
 
 

@@ -62,7 +62,7 @@ _HINTS: Final = {
     errno.ENODEV: "the kernel has no ocfs2: modprobe ocfs2",
     errno.EPERM: "only root can mount",
     errno.EBUSY: "the device or the directory is in use; see findmnt",
-    errno.EINVAL: "see dmesg: an option or the cluster is wrong, or all slots are taken (tunefs.ocfs2 -N)",
+    errno.EINVAL: "see dmesg: an option or the cluster is wrong, or all slots are taken (see ocfs2_ctl check)",
     errno.EROFS: "the device is read-only: mount it with -r",
     errno.ESRCH: "no daemon has the kernel's control device open",
 }

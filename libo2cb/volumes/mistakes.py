@@ -17,6 +17,7 @@ from libo2cb.volumes.fstab import (
     FstabLine,
     Mistake,
 )
+from libo2cb.volumes.profile import advised_options
 
 _DAEMON_UNITS: Final = frozenset({"o2cb_controld.service", "ocfs2_controld.service"})
 _OTHER_STACKS_UNITS: Final = frozenset({"dlm.service", "o2cb.service", "ocfs2.service"})
@@ -89,7 +90,7 @@ def ordering_mistakes(line: FstabLine, *, driver: str, shared_groups: Collection
         # x-systemd.after= only orders: it waits for nothing unless something else happens to start the unit.
         waits = CLUSTER_UNIT in line.required_units or bool(line.started_groups)
     ours = [unit for unit in line.required_units if CLUSTER_UNIT_PREFIX.match(unit) and not LVM_UNIT.fullmatch(unit)]
-    do = _as_unit_settings(options) if line.unit else f"use the options {options}"
+    do = _as_unit_settings(options) if line.unit else f"use the options {advised_options(options, line)}"
     if group and not line.meant_type and line.fstype != "auto":
         do += f", on this node only: {line.fstype} is not a cluster filesystem, so its volume is activated exclusively"
     if _DAEMON_UNITS.intersection(ours):

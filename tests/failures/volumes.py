@@ -8,6 +8,7 @@ from typing import Final
 
 from libo2cb.check import barriers
 from libo2cb.kernel.superblock import relabel_offline_command
+from libo2cb.volumes import profile
 from tests.failures.plan import Plan
 from tests.real.vm.lab.corosync import NAME
 
@@ -64,7 +65,7 @@ class Volume:
     def options(self) -> str:
         """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
         of_gfs2 = ",errors=panic" * self.panics + f",{barriers.TURN_OFF}" * (not self.barriers)
-        of_ocfs2 = ",localalloc=4" + f",{barriers.FOR_OCFS2}" * self.barriers
+        of_ocfs2 = ",localalloc=4" + f",{profile.BARRIER}" * self.barriers
         own = of_ocfs2 if self.filesystem == "ocfs2" else of_gfs2
         return f"noatime,X-mount.mkdir{own}"
 

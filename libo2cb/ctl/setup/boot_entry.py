@@ -12,7 +12,7 @@ from libo2cb.ctl.setup.changes import Change, Command, FileChange
 from libo2cb.kernel.disk_names import is_unstable
 from libo2cb.status.check_line import Grade
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import fstab, table
+from libo2cb.volumes import fstab, profile, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import Volume, VolumeIndex, type_of
 from libo2cb.volumes.mistakes import ordering_mistakes
@@ -116,5 +116,5 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
 
 def _barrier_options(wanted: Wanted, *present: FstabLine) -> list[str]:
     if type_of(wanted.volume) == "ocfs2":
-        return barriers.for_ocfs2(*present)
+        return profile.missing_options(*present)
     return [barriers.TURN_OFF] * wanted.drops_barriers

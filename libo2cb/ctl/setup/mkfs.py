@@ -10,22 +10,15 @@ from libo2cb.ctl.setup.disk import MIB, Disk
 from libo2cb.ctl.setup.guard import guarded
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import Superblock
+from libo2cb.volumes import profile
 from libo2cb.volumes.fstab import udev_link
 from libo2cb.volumes.index import Volume
 from protocol.frozen import frozen
 
 SPARE_SLOTS: Final = 2
 MIN_SLOTS: Final = 4
-BLOCK_BYTES: Final = 4096
-"""Left to itself, mkfs.ocfs2 gives a small disk blocks that are smaller than the sectors of some arrays."""
 MKFS_SECONDS: Final = 86400.0
 """mkfs discards the whole disk, which takes some arrays hours."""
-_VMSTORE_BYTES_PER_SLOT: Final = 512 * MIB
-"""Four times a journal of `-T vmstore`. mkfs.ocfs2 refuses that type below 2 GiB."""
-_IMAGE_CLUSTER_BYTES: Final = 64 << 10
-"""That of qcow2. The first write into a cluster zeroes all of it, so larger ones cost more (docs/images.md)."""
-_IMAGE_DISK_BYTES: Final = 512 * MIB
-"""A smaller disk holds no images, and keeps small clusters."""
 _GFS2_JOURNALS: Final = (8, 128)
 """The smallest and the default size of a journal, in MiB."""
 
@@ -63,7 +56,7 @@ class NewVolume:
             return Gfs2Superblock(digits.upper(), f"{self.cluster}:{label[:11]}_{digits[:4]}", slots=slots)
         if udev_link("LABEL", label) in self.taken:
             label = f"{label[:58]}_{digits[:4]}"
-        return Superblock(digits.upper(), label, BLOCK_BYTES, 0, slots, self.stack, self.cluster, False)
+        return Superblock(digits.upper(), label, profile.BLOCK_BYTES, 0, slots, self.stack, self.cluster, False)
 
     def command(self, disk: Disk) -> tuple[str, ...]:
         """The command line of mkfs."""
@@ -73,19 +66,9 @@ class NewVolume:
             journal = max(smallest, min(default, disk.size // MIB // (4 * slots)))
             options = ["-O", "-p", "lock_dlm", "-t", label, "-j", str(slots), "-J", str(journal)]
         else:
-            # Without block64 the journals cannot address more than 16 TiB.
-            options = [f"--label={label}", "-N", str(slots), "-b", str(BLOCK_BYTES), "-J", "block64"]
-            options.append("--fs-features=noappend-dio")  # with that feature a growing file loses direct writes
-            if not self.small_files and disk.size >= _IMAGE_DISK_BYTES:
-                options += ["-C", str(_cluster_bytes(disk.size))]
-                options += ["-T", "vmstore"] * (disk.size >= slots * _VMSTORE_BYTES_PER_SLOT)
+            options = [f"--label={label}", *profile.layout(disk.size, slots, small_files=self.small_files)]
             options += [f"--cluster-stack={self.stack}", f"--cluster-name={self.cluster}"]
         return (f"mkfs.{self.fstype}", *options, "-U", str(self.identity), disk.path)
-
-
-def _cluster_bytes(disk_bytes: int) -> int:
-    """OCFS2 counts clusters in 32 bits. A huge disk gets larger ones, so that it can still double its size."""
-    return min(max(_IMAGE_CLUSTER_BYTES, 1 << (disk_bytes >> 31).bit_length()), MIB)
 
 
 def format_disk(disk: Disk, volume: NewVolume) -> Command:

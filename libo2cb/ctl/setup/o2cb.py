@@ -20,7 +20,7 @@ from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.superblock import NotOcfs2, Superblock, read_superblock
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import fstab
+from libo2cb.volumes import fstab, profile
 from libo2cb.volumes.mount_units import MountUnits
 
 _DAEMONS: Final = ("o2cb_controld", "ocfs2_controld")
@@ -108,17 +108,17 @@ def _online_cluster(root: Path) -> tuple[str, int]:
 
 
 def _control_volume(device: str, cluster: str, nodes: int, *, global_heartbeat: bool) -> Superblock:
-    path = shlex.quote(device)
     try:
         volume = read_superblock(device)
     except NotOcfs2 as error:
-        mkfs = f"mkfs.ocfs2 -L control -N {max(nodes, 4)} -J size=16M --cluster-stack=o2cb"
-        mkfs += f" --cluster-name={shlex.quote(cluster)}{' --global-heartbeat' * global_heartbeat} {path}"
+        options = ("-L", "control", "-N", str(max(nodes, 4)), "-J", "size=16M")
+        mkfs = profile.mkfs_advice("o2cb", cluster, device, *options, *["--global-heartbeat"] * global_heartbeat)
         raise Failure(f"{device} holds no OCFS2 volume. If nothing else uses it, run on one node: {mkfs}") from error
     if volume.stack != "o2cb" or volume.cluster not in {"", cluster}:
         raise Failure(f"{device} is not a volume of the O2CB cluster {cluster}: name one that all its nodes can mount")
     if volume.slots < nodes:
-        raise Failure(f"{device} has {volume.slots} slots for {nodes} nodes: tunefs.ocfs2 -N {nodes} {path}")
+        do = f"unmount it everywhere; tunefs.ocfs2 -N {nodes} {shlex.quote(device)}"
+        raise Failure(f"{device} has {volume.slots} slots for {nodes} nodes: {do}")
     return volume
 
 
@@ -133,8 +133,10 @@ def _configuration(old: str, point: Path) -> str:
 
 def _fstab(text: str, own: fstab.FstabLine | None, volume: Superblock, point: Path) -> str:
     if own is None:
-        return fstab_edit.with_line(text, f"UUID={UUID(volume.uuid)}", point, "ocfs2", ("noatime", *CONTROL_OPTIONS))
-    return fstab_edit.with_options(text, own, (each for each in (*own.options, *CONTROL_OPTIONS) if each != "noauto"))
+        new = ("noatime", *CONTROL_OPTIONS, profile.BARRIER)
+        return fstab_edit.with_line(text, f"UUID={UUID(volume.uuid)}", point, "ocfs2", new)
+    options = (*own.options, *CONTROL_OPTIONS, *profile.missing_options(own))
+    return fstab_edit.with_options(text, own, (each for each in options if each != "noauto"))
 
 
 def _with_lvmlockd(text: str) -> str:

@@ -18,7 +18,7 @@ from libo2cb.ctl.setup.sbd import stable_path
 from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import bare, copies, fstab, table
+from libo2cb.volumes import bare, copies, fstab, profile, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of
 from protocol.frozen import EMPTY, frozen
@@ -193,7 +193,8 @@ def _new_volume(request: Request, node: Node, others: Sequence[FstabLine]) -> Ne
         do = "if it is a new disk, add --format on one node; otherwise make sure that it is the disk that you mean"
         raise Failure(f"{disk.title} holds no OCFS2 or GFS2 volume: {do}")
     if fstype == "ocfs2" and node.classic_volumes:
-        raise Failure("O2CB itself serves OCFS2 here: create such a volume with mkfs.ocfs2, or add --type gfs2")
+        mkfs = profile.mkfs_advice("o2cb", node.cluster, "DEVICE")
+        raise Failure(f"O2CB itself serves OCFS2 here: add --type gfs2, or format a blank disk with {mkfs}")
     require_programs({f"mkfs.{fstype}": _PACKAGES[fstype], "wipefs": "util-linux"})
     disk.require_blank()
     elsewhere = (it.stack for it in _own_volumes(node).values())  # another node may mount those
@@ -207,7 +208,8 @@ def _check_volume(disk: Disk, volume: Volume, node: Node, in_use: str) -> None:
     """Refuse a volume that this cluster must not mount: nodes that it knows nothing of may be using it."""
     stack = volume.stack if isinstance(volume, Superblock) else ""
     if stack and node.classic_volumes:
-        raise Failure(f"{disk.path} holds an OCFS2 volume, which O2CB itself serves here: add it to fstab with _netdev")
+        do = f"add it to fstab with _netdev,{profile.BARRIER}"
+        raise Failure(f"{disk.path} holds an OCFS2 volume, which O2CB itself serves here: {do}")
     if volume.local:
         why = "a volume for a single node, without cluster locks"
     elif stack and stack not in ((in_use,) if in_use else traits("dlm").stacks):

@@ -17,7 +17,8 @@ if the disk has no volatile write cache.
 has zeros in its first and last 16 MiB. There is no option to overwrite one. The
 volume gets a label of its own, and the cluster stack of the other volumes, or
 else cman. From 512 MiB on, OCFS2 gets clusters of 64 KiB, which suit disk
-images. It never has the feature append-dio, with which it loses direct writes.
+images. It never has the features append-dio and refcount, with which it loses
+direct writes.
 
 The disk is read again under a cluster lock, so two nodes cannot both format it.
 Only SIGKILL interrupts the format; then run `dlm_tool leave ocfs2_setup`.

@@ -44,6 +44,7 @@ EXPECTED = Superblock(
     cluster="demo",
     global_heartbeat=False,
     append_dio=True,
+    refcount=True,
 )
 
 needs_mkfs = pytest.mark.skipif(

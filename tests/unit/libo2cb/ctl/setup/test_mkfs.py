@@ -33,4 +33,5 @@ def test_a_volume_for_images_has_the_clusters_of_qcow2_unless_it_is_huge(tmp_pat
         done = subprocess.run([*command, "--dry-run", "-F"], capture_output=True, text=True, check=True)
     assert f"Volume size: {size} " in done.stdout
     assert f"Cluster size: {cluster_kib << 10} " in done.stdout
+    assert "refcount" not in done.stdout
     assert "append-dio" not in done.stdout

@@ -1,0 +1,49 @@
+"""Notes on where disk images are kept, and on the format that Proxmox VE gives new ones. No volume is touched."""
+
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterator
+from pathlib import Path, PurePath
+from typing import Final
+
+from libo2cb.kernel.open_files import writers
+from libo2cb.status.check_line import CheckLine, note
+from libo2cb.status.human import some
+from libo2cb.volumes.fstab import FstabLine
+
+STORAGE_CFG: Final = Path("/etc/pve/storage.cfg")
+_MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
+_GFS2_RISK: Final = "on GFS2, where a node's failure can give an image's blocks to another file"
+_GFS2_REMEDY: Final = f"move the images to OCFS2 or to logical volumes: see {_MANUAL}"
+_SUFFIXES: Final = (".qcow2", ".raw", ".img", ".vmdk")
+_SECTION: Final = re.compile(r"^(\w+):[ \t]*(\S+).*((?:\n[ \t#].*)*)", re.MULTILINE)
+_SETTING: Final = re.compile(r"^[ \t]+(\S+)[ \t]+(.*\S)", re.MULTILINE)
+
+
+def check_images(mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
+    """The notes for this node."""
+    if any(mount.fstype == "gfs2" for mount in mounts):
+        opened = ((writer.program, path) for writer in writers("gfs2") for path in writer.files)
+        images = {path for program, path in opened if program.startswith(("qemu", "kvm")) or path.endswith(_SUFFIXES)}
+        if images:
+            yield note("volumes", f"{some(sorted(images))}: disk images are written {_GFS2_RISK}", _GFS2_REMEDY)
+    try:
+        text = os.fsdecode(STORAGE_CFG.read_bytes())
+    except OSError:  # this is no node of Proxmox VE, or its cluster filesystem is down
+        return
+    yield from check_storages(text, mounts)
+
+
+def check_storages(storage_cfg: str, mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
+    """A note for each storage of Proxmox VE whose new guests would be exposed. Pure."""
+    for _, name, body in _SECTION.findall(storage_cfg):
+        settings = dict(_SETTING.findall(body))
+        above = [it for it in mounts if PurePath(settings.get("path", "")).is_relative_to(it.mount_point)]
+        fstype = max(above, key=lambda it: len(it.mount_point)).fstype if above else ""
+        content = set(re.findall(r"\w+", settings.get("content", "images,rootdir")))
+        if fstype == "gfs2" and content & {"images", "rootdir"}:
+            yield note("volumes", f"the storage {name} keeps disk images {_GFS2_RISK}", _GFS2_REMEDY)
+        elif fstype == "ocfs2" and "images" in content and settings.get("format", "raw") == "raw":
+            what = f"the storage {name} makes raw disks, whose flushed writes OCFS2 can lose in any cache mode"
+            yield note("volumes", what, shlex.join(("pvesm", "set", name, "--format", "qcow2")))

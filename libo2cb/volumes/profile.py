@@ -1,0 +1,58 @@
+"""The layout and the mount options with which OCFS2 keeps what programs have flushed (docs/images.md). Pure.
+
+Whatever creates a volume, writes its line in fstab, or advises either, takes them from here.
+"""
+
+import shlex
+from typing import Final
+
+from libo2cb.volumes.fstab import FstabLine
+
+FEATURES: Final = "--fs-features=noappend-dio,norefcount"
+"""With append-dio a growing file loses direct writes. With refcount, cp and cat share extents unasked: fsync then
+misses a direct overwrite, and fsck.ocfs2 aborts on a file that has one extent twice."""
+BLOCK_BYTES: Final = 4096
+"""Left to itself, mkfs.ocfs2 gives a small disk blocks that are smaller than the sectors of some arrays."""
+BARRIER: Final = "barrier=1"
+"""Without it OCFS2 never flushes the disk's cache, not even for fsync."""
+
+_VMSTORE_BYTES_PER_SLOT: Final = 512 << 20
+"""Four times a journal of `-T vmstore`. mkfs.ocfs2 refuses that type below 2 GiB."""
+_IMAGE_CLUSTER_BYTES: Final = 64 << 10
+"""That of qcow2. The first write into a cluster zeroes all of it, so larger ones cost more."""
+_MAX_CLUSTER_BYTES: Final = 1 << 20
+_IMAGE_DISK_BYTES: Final = 512 << 20
+"""A smaller disk holds no images, and keeps small clusters."""
+
+
+def layout(disk_bytes: int, slots: int, *, small_files: bool) -> list[str]:
+    """The options of mkfs.ocfs2 for a disk of this size."""
+    # Without block64 the journals cannot address more than 16 TiB.
+    options = ["-N", str(slots), "-b", str(BLOCK_BYTES), "-J", "block64", FEATURES]
+    if not small_files and disk_bytes >= _IMAGE_DISK_BYTES:
+        options += ["-C", str(_cluster_bytes(disk_bytes))]
+        options += ["-T", "vmstore"] * (disk_bytes >= slots * _VMSTORE_BYTES_PER_SLOT)
+    return options
+
+
+def _cluster_bytes(disk_bytes: int) -> int:
+    """OCFS2 counts clusters in 32 bits. A huge disk gets larger ones, so that it can still double its size."""
+    return min(max(_IMAGE_CLUSTER_BYTES, 1 << (disk_bytes >> 31).bit_length()), _MAX_CLUSTER_BYTES)
+
+
+def mkfs_advice(stack: str, cluster: str, device: str, *options: str) -> str:
+    """The command for an operator to type, where `setup volume --format` cannot make the volume."""
+    membership = (f"--cluster-stack={stack}", f"--cluster-name={cluster}")
+    return shlex.join(("mkfs.ocfs2", *options, FEATURES, *membership, device))
+
+
+def missing_options(*entries: FstabLine) -> list[str]:
+    """What a setup adds to these entries of an OCFS2 volume; nothing if the operator has made a choice."""
+    return [] if any(entry.values("barrier") for entry in entries) else [BARRIER]
+
+
+def advised_options(ordering: str, entry: FstabLine) -> str:
+    """The options to advise for an entry. Typed in place of its present ones, they must not lose its barriers."""
+    if entry.fstype != "ocfs2":
+        return ordering
+    return ",".join((ordering, *missing_options(entry), *(f"barrier={it}" for it in entry.values("barrier")[-1:])))

@@ -1,0 +1,26 @@
+"""The notes on disk images. tests/real/vm/images has an open image on a real GFS2."""
+
+import pytest
+
+from libo2cb.check.images import check_storages
+from libo2cb.volumes import fstab
+
+MOUNTS = fstab.parse("/dev/a / ext4 rw\n/dev/b /srv/vm ocfs2 rw\n/dev/c /srv/vm/g gfs2 rw")
+OTHERS = "dir: local\n\tpath /var/lib/vz\n\nlvmthin: local-lvm\n\tthinpool data\n\n"
+
+
+@pytest.mark.parametrize(
+    ("section", "advice"),
+    [
+        ("ocfs2: vm\n\tpath /srv/vm\n\tcontent rootdir,images", "pvesm set vm --format qcow2"),
+        ("dir: old\n#\tformat qcow2\n  path /srv/vm/pve/", "pvesm set old --format qcow2"),
+        ("ocfs2: vm\n\tpath /srv/vm\n\tformat qcow2", ""),
+        ("ocfs2: vm\n\tpath /srv/vm\n\tcontent rootdir,iso", ""),
+        ("ocfs2: vm\n\tpath /srv/vm2", ""),
+        ("ocfs2: g\n\tpath /srv/vm/g\n\tformat qcow2", "move the images to OCFS2 or to logical volumes"),
+        ("dir: g\n\tpath /srv/vm/g\n\tcontent backup", ""),
+    ],
+)
+def test_a_storage_is_noted_if_its_new_guests_would_be_exposed(section, advice):
+    lines = check_storages(f"{OTHERS}{section}\n\n{OTHERS}", MOUNTS)
+    assert "".join(line.do.partition(":")[0] for line in lines) == advice
