@@ -85,7 +85,6 @@ sub PVE::Storage::DirPlugin::deactivate_volume { }
 sub PVE::Storage::DirPlugin::finish_task {
     my ($class, $id, $scfg) = @_;
     my $settings = decode_json($ENV{SETTINGS});
-    local $0 = "task UPID:n1:1:2:3:$settings->{task}:100:root\@pam:";
     local $SIG{TERM} = sub { die "interrupted\n" };
     eval { $class->deactivate_volume($id, $scfg, $settings->{volume}, undef, {}) };
     return "$@";
@@ -119,6 +118,7 @@ sub load_qemu_server {
 require OCFS2Plugin;
 
 my $settings = decode_json($ENV{SETTINGS});
+$0 = "task UPID:n1:1:2:3:$settings->{task}:100:root\@pam:" if $settings->{task};
 load_qemu_server($settings->{qemu_server}) if $settings->{qemu_server};
 
 $| = 1;

@@ -202,6 +202,7 @@ def test_a_raw_disk_gets_the_command_that_converts_it_in_any_cache_mode(host, ke
         [warning] = host.call("start_guest", "task", volume=RAW, qemu_server="9", storage=storage)
         assert warning.endswith(f": qm disk move 100 {key} vm --format qcow2")
         assert ("pvesm set vm --format qcow2" in warning) == (not storage)
+    assert host.call("start_guest", "task", task="qmmove", volume=RAW) == []
 
 
 def test_a_writable_image_on_gfs2_gets_a_warning_and_keeps_its_cache_mode(host):

@@ -343,11 +343,15 @@ sub disk_warning {
     return "$risk Run this, then shut the VM down and start it: qm set $vmid --$key " . shell_word($safe);
 }
 
+# Whether this process is the task that moves a virtual machine's disk.
+sub is_move { return $0 =~ /^task UPID:.*:qmmove:/ }
+
 sub volume_warnings {
     my ($class, $storeid, $scfg, $volname) = @_;
     my ($content, undef, $vmid, undef, undef, $is_template) = $class->parse_volname($volname);
     return if $content ne 'images' || $is_template || $volname =~ /\.subvol$/;
     my @disks = guest_disks($vmid, "$storeid:$volname");
+    return if @disks && is_move();    # this is the source, and the move may be what a warning has advised
     my @writable = grep { is_writable($_) } @disks;
     return map { disk_warning($storeid, $scfg, $volname, $vmid, @$_) } @writable if filesystem_of($scfg) ne 'gfs2';
     return if @disks && !@writable;
@@ -409,7 +413,7 @@ sub deactivate_volume {
         && filesystem_of($scfg) =~ /^(?:ocfs2|gfs2)$/
         && ($class->parse_volname($volname))[0] eq 'images';
     if ($flushes && !eval { flush_volume($class, $storeid, $scfg, $volname); 1 }) {
-        die $@ if $0 !~ /^task UPID:.*:qmmove:/;
+        die $@ if !is_move();
         # A move ignores any error, even that of an interruption. Only the end of its process keeps the source.
         chomp(my $why = $@);
         print STDERR "TASK ERROR: $storeid:$volname may be incomplete: $why. The source of the move is kept;"
