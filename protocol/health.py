@@ -35,6 +35,7 @@ class Kind(StrEnum):
     SLOT_LOST = "slot_lost"
     JOURNAL_SKIPPED = "journal_skipped"
     MOUNT_STUCK = "mount_stuck"
+    WRITES_REFUSED = "writes_refused"
 
 
 PATH_FAULTS: Final = frozenset({Kind.DISK_FAILED, Kind.DISK_STALLED, Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})

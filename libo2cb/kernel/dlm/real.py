@@ -155,7 +155,12 @@ class KernelLog:
 
     def read(self) -> tuple[list[str], bool]:
         """Return all new kernel messages, and True if none was overwritten."""
-        found: list[str] = []
+        found, whole = self.read_numbered()
+        return [text for _, text in found], whole
+
+    def read_numbered(self) -> tuple[list[tuple[int, str]], bool]:
+        """Like `read`, with each message's number in this boot."""
+        found: list[tuple[int, str]] = []
         whole = True
         while True:
             try:
@@ -166,7 +171,7 @@ class KernelLog:
                 whole = False
                 continue
             if text := _text(record):
-                found.append(text)
+                found.append((int(record.split(b",", 2)[1]), text))
 
     def close(self) -> None:
         """Close the log."""

@@ -39,7 +39,7 @@ def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
     return "on another node, " * (node == engine.local) + f"ocfs2_ctl fence now {shlex.quote(name)}"
 
 
-def _sentences(  # noqa: C901 (one case per kind)
+def _sentences(  # noqa: C901, PLR0912 (one case per kind)
     problem: Problem, node: int, engine: Engine, to_reset: str, *, has_device: bool
 ) -> tuple[str, str, str]:
     here, place = engine.name(node), problem.place
@@ -80,6 +80,13 @@ def _sentences(  # noqa: C901 (one case per kind)
             why = f'the kernel of {here} has logged "recover_slot jid -2", and further writes can damage the volume'
             do = f"unmount it on all nodes now, then on {here}: fsck.gfs2 {place}"
             return "GFS2 may have skipped a failed node's journal", why, do
+        case Kind.WRITES_REFUSED:
+            what = f"the storage has refused writes of {here}, and data that programs wrote may be lost"
+            do = "give the array or its thin pool space, or repair it; then stop and start the paused guests on"
+            do += f" {here}, and do not resume or migrate them; likewise other programs that write to the volume;"
+            do += " while they are stopped, run `sync; echo 1 >/proc/sys/vm/drop_caches`;"
+            do += f" then on {here}: ocfs2_ctl waive writes_refused {shlex.quote(place)}"
+            return what, f"its kernel has logged: {problem.detail}", do
         case Kind.MOUNT_STUCK:
             what = f"a mount or an unmount does not finish on {here}, and may hold up those of the other nodes"
             do = f"repair any other fault that status shows for this volume; otherwise see dmesg on {here}, and check"

@@ -136,7 +136,8 @@ class Monitor:
         self._disks.probe(paths, now, PROBE_INTERVAL)
         self._probe_ports()
         problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_states(now))
-        self._judged(problems, self.replays.update(now, self._lockspaces, self._sample))
+        # Refused writes lie in the past, so the listener, which decides on fences, does not hear of them.
+        self._judged(problems + self._sample.refused, self.replays.update(now, self._lockspaces, self._sample))
         if self.listener:
             reached = frozenset(filter(self._ports.has_reached, self._probing))
             self.listener(Observation(self._context.now(), self._sample, disks, reached, problems))

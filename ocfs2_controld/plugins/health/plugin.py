@@ -42,7 +42,7 @@ class KernelHealth(Plugin):
 
     def __init__(self, context: PluginContext, reader: KernelReader | None = None) -> None:
         super().__init__(context)
-        self._reader = reader or KernelReader()
+        self._reader = reader or KernelReader(run=context.config.sockets.run)
         self._channel = context.channel(health.CHANNEL)
         self._ports = PortTester(self._send)
         self._joins = JoinTester(self._ports, self._send, lambda: self._state, self._reaches_us)
@@ -86,6 +86,10 @@ class KernelHealth(Plugin):
         problems, held = tuple(self._problems(now)), self._held(self._own[1])
         groups = tuple(holds.as_stopped(group, problems) if group.fs in held else group for group in report.groups)
         return report.model_copy(update={"kernel_problems": problems, "journal_replays": shown, "groups": groups})
+
+    def waive(self, lockspace: str) -> None:
+        """End this node's finding writes_refused for a volume, with the next sample."""
+        self._reader.refused_writes.waive(lockspace)
 
     def listen(self, listener: Callable[[Observation], None]) -> None:
         """Pass each sample on to another plugin."""

@@ -6,6 +6,7 @@ from ipaddress import IPv6Address, ip_address
 from typing import Final
 
 from protocol.frozen import EMPTY, frozen
+from protocol.health import Problem
 
 _DLM_RS_DONE: Final = 0x40
 """In recover_status: this node has been through all steps of lock recovery."""
@@ -115,6 +116,7 @@ class Sample:
         replayed: lockspace and journal of each replay that this node has finished since the previous sample.
         waiting: the thread ids of the test reads that wait for I/O, and not just for a processor.
         changing: the lockspaces of the filesystems whose mount or unmount is under way.
+        refused: the findings writes_refused.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -126,6 +128,7 @@ class Sample:
     replayed: tuple[tuple[str, int], ...] = ()
     waiting: frozenset[int] = frozenset()
     changing: frozenset[str] = frozenset()
+    refused: tuple[Problem, ...] = ()
 
 
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:

@@ -1,0 +1,74 @@
+"""The finding writes_refused: matches refusal_log.py's devices to volumes, and keeps its state for the next daemon.
+
+If that note is lost, a waived finding comes back for as long as the kernel's log has the message.
+"""
+
+import json
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from libo2cb.files import replace_file
+from libo2cb.kernel import block
+from ocfs2_controld.plugins.health.refusal_log import Refusal, RefusalLog
+from ocfs2_controld.plugins.health.sample import Filesystem
+from protocol.health import Kind, Problem
+
+
+class RefusedWrites:
+    """Only `waive` may be called on the event loop.
+
+    Args:
+        root: the directory that has /sys.
+        run: the run directory.
+    """
+
+    def __init__(self, root: Path, run: Path) -> None:
+        self._devices, self._note = root / "sys/dev/block", run / "refused-writes"
+        self._log: RefusalLog | None = None
+        self._saved = ""
+        self._waivers: deque[str] = deque()
+
+    def waive(self, lockspace: str) -> None:
+        """End a volume's finding with the next sample, unless that shows a new refusal."""
+        self._waivers.append(lockspace)
+
+    def read(self, messages: Iterable[tuple[int, str]]) -> None:
+        """Take in the kernel's new messages, with their numbers."""
+        log = self._log = self._log or self._load()
+        while self._waivers:
+            log.waive(self._waivers.popleft())
+        now = time.monotonic()
+        for number, line in messages:
+            log.read(number, line, now)
+        if log.refusals and (text := json.dumps({"refusals": log.refusals, "settled": log.settled})) != self._saved:
+            with suppress(OSError):
+                replace_file(self._note, text)
+                self._saved = text
+
+    def problems(self, filesystems: Mapping[str, Filesystem]) -> Iterator[Problem]:
+        """One for each of these volumes, given by lockspace, that has the finding."""
+        if not (self._log and self._log.refusals):
+            return
+        for name, filesystem in filesystems.items():
+            device = (self._devices / filesystem.device).resolve()
+            if refusal := self._log.refusal(name, _names(device)):
+                seconds = max(0.0, time.monotonic() - refusal.at)
+                yield Problem(
+                    Kind.WRITES_REFUSED, (name,), place=block.title(device), detail=refusal.text, seconds=seconds
+                )
+
+    def _load(self) -> RefusalLog:
+        with suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
+            note = json.loads(self._note.read_bytes())
+            return RefusalLog({name: Refusal(*it) for name, it in note["refusals"].items()}, dict(note["settled"]))
+        return RefusalLog()
+
+
+def _names(device: Path) -> Iterator[str]:
+    """What the log may call a device, and those that it is made of. Multipath retries none of these errors."""
+    yield from (device.name, block.attribute(device, "dev"))
+    for lower in block.below(device):
+        yield from _names(lower)
