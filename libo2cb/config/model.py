@@ -106,10 +106,12 @@ class Kernel(ConfigTable):
             "classic" (disk heartbeat), "sandbox" (links on a directory tree).
         root: where the tree is: the mount point of configfs, or the sandbox's directory (needed there). With "dlm" it
             always names a sandbox's directory.
+        dirty_limit_mib: how much unwritten data of each OCFS2 volume the page cache may hold; 0 for no limit.
     """
 
     driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Choice]
     root: AbsolutePath | None = None
+    dirty_limit_mib: Annotated[int, Field(ge=0, le=1_048_576)] = 256
 
     @model_validator(mode="after")
     def _complete(self) -> Self:

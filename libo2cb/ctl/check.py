@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.detour import check_detour
+from libo2cb.check.dirty_limit import check_dirty_limit
 from libo2cb.check.disk_names import check_disk_names
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.images import check_images
@@ -153,6 +154,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         yield from barriers.check_barriers(mounts)
         yield from check_disk_names(config.fencing, entries)
         yield from direct_writes.check_writers(mounts)
+        yield from check_dirty_limit(config.kernel, mounts)
         yield from check_images(mounts)
         if config.engine.volume:
             yield o2cb.TESTED

@@ -25,7 +25,7 @@ from functools import partial
 from itertools import groupby
 from typing import Final
 
-from libo2cb.choose import choose_setup
+from libo2cb.choose import choose_setup, in_sandbox
 from libo2cb.config import Config
 from libo2cb.daemon.event_loop import EventLoop
 from libo2cb.daemon.logs import Logger
@@ -42,6 +42,7 @@ from o2cb_controld import events as ev
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.runtime.detour import DetourRunner
+from o2cb_controld.runtime.dirty_limit import keep_dirty_limits
 from o2cb_controld.runtime.heartbeat import HeartbeatWatch
 from o2cb_controld.runtime.kernel import KernelExecutor, describe_call
 from o2cb_controld.runtime.ordering_server import OrderingServer
@@ -118,6 +119,8 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self._detour = DetourRunner(config, lambda number: self._state.name_of(number), self._on_change)  # noqa: PLW0108 (the state is replaced)
         self._queries.detours = self._detour.report
         self._is_replaced = False
+        self._config = config
+        self._limiting: asyncio.Task[None] | None = None
 
     # Startup and shutdown.
 
@@ -130,6 +133,8 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         """Start serving queries and receiving membership events."""
         self._fencing_notes = await check_runnable("fencing.command", self._fencing)
         self._serving = asyncio.create_task(self._queries.serve(), name="documents")
+        if not in_sandbox(self._config):
+            self._limiting = asyncio.create_task(keep_dirty_limits(self._config, self.logger.write), name="dirty limit")
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
             self._ports.membership.watch_cuts(self._on_link_failures)
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, LinksPort):
@@ -140,8 +145,8 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
 
     async def close(self) -> None:
         """Shut down and close the locks. If a kernel call is still running, they stay held until the process exits."""
-        if self._serving is not None:
-            self._serving.cancel()
+        for task in filter(None, (self._serving, self._limiting)):
+            task.cancel()
         self._manager.close()
         if self._ports.heartbeat is not None:
             await self._ports.heartbeat.close()
