@@ -30,7 +30,9 @@ def check_layouts(seen: Seen, cluster: str) -> Iterator[CheckLine]:
             yield note("volumes", f"{has} append-dio, with which {why}", f"convert the volume as {_MANUAL} describes")
         if it.refcount:
             why = "a copy by cp or cat can make direct overwrites unsafe, and fsck.ocfs2 abort"
-            yield note("volumes", f"{has} refcount, with which {why}", f"removing it is optional: see {_MANUAL}")
+            yield note(
+                "volumes", f"{has} refcount, with which {why}", f"optionally, move to a new volume: see {_MANUAL}"
+            )
 
 
 def _loses_appends(volume: Superblock) -> bool:

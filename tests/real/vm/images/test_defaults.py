@@ -10,7 +10,6 @@ from tests.real.vm.images.image import Image, Qemu
 from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache, uml
 from tests.real.vm.lab.stock import NEWEST, Rig, stock
-from tests.support.manual import DOCS
 from tests.support.stock_guests import typed
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("uml")]
@@ -45,13 +44,27 @@ def test_a_new_volume_keeps_a_growing_image_even_with_direct_writes_and_flushes_
         typed(cluster, 1, append_dio("/srv/vm/grown"))
         assert int(typed(cluster, 1, FLUSHES)) >= 10
 
+        limit = "cat /sys/block/ubda/bdi/strict_limit"
+        cluster.until("dirty data is limited", lambda: int(cluster.run(1, limit).out))
+        typed(cluster, 1, "(cd /srv/vm; head -c 1M /dev/urandom >a; cat a a >b); umount /srv/vm")
+        cluster.until("the limit is removed", lambda: not int(cluster.run(1, limit).out))
+        cluster.fsck()
+
+
+@pytest.mark.apart
+def test_check_notes_an_image_on_gfs2_and_a_kernel_without_the_dirty_limit():
+    with stock(Rig(1, 0, 2, 600, kind="uml", suite="bookworm", packages=("gfs2-utils",))) as cluster:
+        assert "no strict_limit" in set_up_volume(cluster, 1, "/dev/vda", "/srv/vm", "--format")
+        assert "disk images are" not in set_up_volume(cluster, 1, "/dev/vdb", "/srv/g", "--format", "--type", "gfs2")
+        typed(cluster, 1, "truncate -s 1M /srv/g/disk; qemu-nbd --fork -f raw -k /run/nbd /srv/g/disk &>/dev/null")
+        assert "/srv/g/disk: disk images are written on GFS2" in cluster.run(1, "ours ocfs2_ctl check").out
+
 
 @pytest.mark.apart
 def test_flushed_writes_into_holes_outlive_their_node_with_the_cache_mode_of_the_manual():
-    [cache_mode] = re.findall(r"qm create .*cache=(\w+)", (DOCS / "proxmox.md").read_text())
     with volume(2) as (cluster, _):
         typed(cluster, 2, "umount /srv/vm; mount -o barrier=1,commit=600 /dev/vda /srv/vm")  # for a slow host
-        safe, direct = (Image.new(f"/srv/vm/{it.cache}", "raw", 32, it) for it in (Qemu(cache_mode), DIRECT))
+        safe, direct = (Image.new(f"/srv/vm/{it.cache}", "raw", 32, it) for it in (Qemu(), DIRECT))
         safe.write(cluster.guests[2], 100)
         direct.create(cluster.guests[2])
         typed(cluster, 2, f"dd if=/bin/dash of={direct.path} bs=64k count=1 seek=9 oflag=direct conv=notrunc,fsync")

@@ -1,9 +1,8 @@
-"""The commands of docs/install.md and the cache mode of docs/proxmox.md, through ten power losses.
+"""The commands of docs/install.md and the cache mode of docs/images.md, through ten power losses.
 
 The nodes have systemd, and fence by the reservations of an iSCSI target. Each takes over when the other fails.
 """
 
-import re
 import time
 from functools import partial
 
@@ -32,12 +31,11 @@ def have_written(images, count):
 
 
 def test_images_are_whole_after_100_000_writes_and_ten_power_losses():
-    [cache] = re.findall(r"qm create .*cache=(\w+)", (manual.DOCS / "proxmox.md").read_text())
     with site(megabytes=2100) as cluster:
         for node, step in ((1, "fencing"), (2, "fencing"), (1, "format"), (2, "volume")):
             typed(cluster, node, f"{manual.typed(step)[0].replace(DISK, cluster.disks[0].device)} --yes")
         cluster.each(cluster.save, cluster.on)
-        images = one_of_each(cluster.guests[1], "/srv/vm", 64, Qemu(cache))
+        images = one_of_each(cluster.guests[1], "/srv/vm", 64, Qemu())
         for loss in range(LOSSES):
             writer, other = 1 + loss % 2, 2 - loss % 2
             for image in images:
