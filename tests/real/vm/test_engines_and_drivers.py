@@ -76,6 +76,7 @@ KEYS = {
     "engine.node": ("n2", "dlm links classic o2cb"),
     "engine.volume": ("/other", f"dlm links classic {SANDBOXES}"),
     "kernel.root": ("/other", ""),
+    "kernel.dirty_limit_mib": (7, SANDBOXES),
     "sockets.clients": ("@other", "classic"),
     "sockets.ordering": ("@other", ""),
     "sockets.run": ("/other", ""),
