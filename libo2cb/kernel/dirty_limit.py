@@ -10,6 +10,7 @@ import json
 import mmap
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -34,7 +35,7 @@ def is_supported(settings: Path) -> bool:
 
 
 class DirtyLimits:
-    """Sets and removes the limits. Its calls may block.
+    """Sets and removes the limits. `apply` may block.
 
     Args:
         limit: in bytes; 0 for none.
@@ -43,9 +44,13 @@ class DirtyLimits:
 
     def __init__(self, limit: int, run: Path, vmstat: Path = Path("/proc/vmstat")) -> None:
         self._limit, self._note, self._vmstat = limit, run / "dirty-limits", vmstat
-        self._ours: dict[str, int] = {}
+
+    @cached_property
+    def _ours(self) -> dict[str, int]:
+        """The share that we have set, for each directory of settings."""
         with suppress(OSError, ValueError, TypeError):
-            self._ours = dict(json.loads(self._note.read_bytes()))
+            return dict(json.loads(self._note.read_bytes()))
+        return {}
 
     def apply(self, devices: Iterable[Path]) -> set[str]:
         """Limit these devices, and free those that no longer hold a volume. Returns what has failed."""

@@ -25,15 +25,13 @@ PAUSE_SECONDS: Final = 0.5
 async def keep_dirty_limits(config: Config, write: Callable[[Log], None]) -> None:
     """Run until cancelled. The limits then stay, for the next daemon."""
     changed, logged = asyncio.Event(), set[str]()
-    limits: DirtyLimits | None = None
+    limits = DirtyLimits(config.kernel.dirty_limit_mib << 20, config.sockets.run)
     with closing(KernelMounts()) as table:
         with suppress(O2cbError):  # the refresh finds new mounts too
             table.watch(asyncio.get_running_loop(), changed.set)
         while True:
             changed.clear()
             try:
-                make = partial(DirtyLimits, config.kernel.dirty_limit_mib << 20, config.sockets.run)
-                limits = limits or await in_thread(make, "dirty limit")
                 failures = await in_thread(partial(_apply, limits, table), "dirty limit")
             except (O2cbError, OSError) as error:
                 failures = {str(error)}
