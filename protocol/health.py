@@ -36,6 +36,7 @@ class Kind(StrEnum):
     JOURNAL_SKIPPED = "journal_skipped"
     LEFT_FROZEN = "left_frozen"
     MOUNT_STUCK = "mount_stuck"
+    WRITES_REFUSED = "writes_refused"
 
 
 PATH_FAULTS: Final = frozenset({Kind.DISK_FAILED, Kind.DISK_STALLED, Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})

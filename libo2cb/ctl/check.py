@@ -10,8 +10,10 @@ from dataclasses import replace
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.corosync import check_corosync
 from libo2cb.check.detour import check_detour
+from libo2cb.check.dirty_limit import check_dirty_limit
 from libo2cb.check.disk_names import check_disk_names
 from libo2cb.check.fence_disks import check_fence_disks
+from libo2cb.check.images import check_images
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
 from libo2cb.check.mounts import check_mounts
@@ -156,6 +158,8 @@ def _check_volumes(config: Config, engine: EngineUp | None, *, damage: bool) -> 
         yield from barriers.check_barriers(mounts)
         yield from check_disk_names(config.fencing, entries)
         yield from direct_writes.check_writers(mounts)
+        yield from check_dirty_limit(config.kernel, mounts)
+        yield from check_images(mounts)
         if config.engine.volume:
             yield o2cb.TESTED
             yield from o2cb.check_control_volume(entries, config.engine.volume)

@@ -3,11 +3,13 @@
 import re
 import shlex
 from enum import Enum, auto
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.runner import FenceResult, execute
+from libo2cb.fence.scsi.parallel import NotStarted
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.programs import find_program
 from protocol.frozen import frozen
@@ -148,12 +150,18 @@ def _outcome(tool: Tool, result: FenceResult) -> Outcome:
 
 
 def words(program: str) -> list[str]:
-    """The command line in an option such as sg_persist_path."""
+    """The command line in an option such as sg_persist_path, with the full path of its program."""
+    first, *rest = _split(program)
+    return [find_program(first) or first, *rest]
+
+
+@cache
+def _split(program: str) -> tuple[str, ...]:
     try:
         first, *rest = shlex.split(program)
     except ValueError as error:
         raise DeviceError(f'"{program}" is not a valid command line: {error}', "correct it in controld.toml") from None
-    return [find_program(first) or first, *rest]
+    return first, *rest
 
 
 def run(
@@ -162,14 +170,19 @@ def run(
     """Send a command on one path. It is repeated after an error that may pass.
 
     Args:
-        once: only if it has certainly not been carried out.
+        once: repeat it only if it has certainly not been carried out.
         given: the program's input.
+
+    Raises:
+        NotStarted: this node is short of processes, memory or open files.
     """
     passing = {Outcome.ATTENTION} if once else {Outcome.ATTENTION, Outcome.NOT_READY, Outcome.FAILED}
-    command = (*words(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
+    command = (*_split(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
         result = execute(Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)
+        if not result.started:
+            raise NotStarted(result.problem)
         answer = Answer(_outcome(tool, result), result.output, result.text)
         if answer.outcome is Outcome.NOT_INSTALLED:
             return answer._replace(text=f"{command[0]} is not installed (package {tool.package})")

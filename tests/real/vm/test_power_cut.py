@@ -44,7 +44,8 @@ def test_three_nodes_mount_and_serve_when_the_array_returns_five_minutes_after_t
         everywhere(cluster, f"echo {shlex.quote(typed(cluster, 1, 'cat /etc/fstab'))} >/etc/fstab")
         everywhere(cluster, f"echo {shlex.quote(SERVICE)} >/etc/systemd/system/shop@.service")
         everywhere(cluster, "systemctl add-wants multi-user.target shop@{vm,web,db}; systemctl daemon-reload")
-        everywhere(cluster, f"udevadm trigger --settle {plain}; systemctl start /srv/{{vm,web,db}}")
+        everywhere(cluster, f"udevadm trigger --settle {plain}; systemctl start --no-block /srv/{{vm,web,db}}")
+        cluster.each(lambda node: cluster.wait(node, "findmnt -n -t ocfs2,gfs2 | wc -l | grep 3"), cluster.on)
         everywhere(cluster, "echo kept | tee /srv/{vm,web,db}/$HOSTNAME.old; sync /srv/*/$HOSTNAME.old")
 
         cluster.each(cluster.save, cluster.on)
