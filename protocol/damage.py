@@ -61,7 +61,7 @@ class Request:
     Attributes:
         id: repeated in the answers.
         ends: the ids of the reports of damage to end first.
-        waives_writes: also end the finding that writes were refused.
+        waives_writes: also end the finding that writes were refused, on the command's node only.
     """
 
     id: str

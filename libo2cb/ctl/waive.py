@@ -19,7 +19,7 @@ from protocol.damage import ANSWER_SECONDS
 
 
 def run(options: argparse.Namespace) -> int:
-    """End the finding on all nodes."""
+    """End the finding."""
     config = common.configuration(options.config)
     if not daemons.keep_records(config):
         raise Failure("this does not apply here: only the driver dlm on a real kernel has these findings")
@@ -42,15 +42,17 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _refused_writes(report: Ocfs2Report, lockspace: str) -> list[KernelProblem]:
-    return [it for it in report.kernel_problems if it.kind == "writes_refused" and lockspace in it.lockspaces]
+    """Only this node's: the operator may have yet to restart the guests of the others."""
+    own = (it for it in report.kernel_problems if it.node == report.local_name)
+    return [it for it in own if it.kind == "writes_refused" and lockspace in it.lockspaces]
 
 
 def _await_end(config: Config, lockspace: str) -> None:
-    """That finding ends with each node's next look at its kernel."""
+    """That finding ends with the daemon's next look at the kernel."""
     until = time.monotonic() + ANSWER_SECONDS
-    while nodes := [problem.node for problem in _refused_writes(daemons.report(config), lockspace)]:
+    while _refused_writes(daemons.report(config), lockspace):
         if time.monotonic() >= until:
-            raise Failure(f"the finding stays on {listed(nodes)}: writes may still be refused; see dmesg there")
+            raise Failure("the finding stays: writes may still be refused; see dmesg")
         time.sleep(0.5)
 
 

@@ -223,7 +223,7 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
         name,
         says="is not an OCFS2 volume",
         why="there is no superblock at 1, 2, 4 or 8 KiB",
-        do="check the name of the device; only on a new disk that no node uses, create a volume as install.md describes",
+        do="check the device's name; only on a new disk that no node uses, create a volume as install.md describes",
     )
 
 

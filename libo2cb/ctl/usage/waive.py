@@ -1,9 +1,9 @@
-"""End a finding about a volume on all nodes, without a check or an unmount.
+"""End a finding about a volume, without a check or an unmount.
 
-  volume_damaged   for a volume that was restored, removed, or checked by other
-                   means than `ocfs2_ctl fsck`
-  writes_refused   once the array accepts writes again, and you have dealt with
-                   those that were lost
+  volume_damaged   on all nodes: for a volume that was restored, removed, or
+                   checked by other means than `ocfs2_ctl fsck`
+  writes_refused   on this node: once the array accepts writes again, and this
+                   node's guests and programs have been restarted
 
 This repairs nothing, and prints what it has waived. The finding returns if the
 kernel reports the fault again.

@@ -174,8 +174,6 @@ class DamageRecord(Plugin):
                     self._send(reply)
             case Request():
                 self._change(self._record.without(message.ends))
-                if message.waives_writes and isinstance(health := self.context.plugin("health"), KernelHealth):
-                    health.waive(message.lockspace)
                 self._answering = {task for task in self._answering if not task.done()}
                 if len(self._answering) < MAX_REQUESTS:
                     self._answering.add(self.context.spawn(self._answer(message)))
@@ -200,6 +198,8 @@ class DamageRecord(Plugin):
             async with asyncio.timeout(damage.ANSWER_SECONDS):
                 request = damage.decode(await reader.readline())
             if isinstance(request, Request) and request.id not in self._answers:
+                if request.waives_writes and isinstance(health := self.context.plugin("health"), KernelHealth):
+                    health.waive(request.lockspace)
                 lines: list[Message] = [*await self._ask_all(request)]
                 lines += (each for each in self._record.open if each.lockspace == request.lockspace)
                 writer.write(b"".join(damage.encode(each) + b"\n" for each in lines) + b"\n")

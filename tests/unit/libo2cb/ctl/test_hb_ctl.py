@@ -54,7 +54,14 @@ def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixt
     assert run(node, "-I", "--json") == 2
     document = json.loads(capsys.readouterr().out)
     released = {"schema", "verdict", "exit", "findings", "silent", "o2cb", "ocfs2", "kernel"}
-    assert set(document) == released | {"degraded", "degraded_reasons", "node_states", "changed_keys", "unmounted"}
+    assert set(document) == released | {
+        "degraded",
+        "degraded_reasons",
+        "node_states",
+        "changed_keys",
+        "unmounted",
+        "pending_mounts",
+    }
     assert (document["verdict"], document["exit"], document["kernel"]) == ("STOPPED", 2, None)
     assert document["findings"][0]["group"] == samples.VM
     assert document["ocfs2"]["groups"][0]["lost"][0]["attempts"] == 3
