@@ -17,7 +17,7 @@ from libo2cb.ctl.operands import mount_point
 from libo2cb.ctl.usage.grow import add_arguments
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
-from libo2cb.kernel import block, identifiers
+from libo2cb.kernel import block, gfs2_sysfs, identifiers
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
@@ -171,8 +171,7 @@ def _logical_volume(mount: Mount) -> str:
 def _lockspace(mount: Mount, device: str) -> str:
     if mount.fstype == "ocfs2":
         return read_superblock(device).uuid
-    tables = (each.name for each in Path("/sys/fs/gfs2").iterdir() if block.attribute(each, "id") == _numbers(mount))
-    return next(tables, "").partition(":")[2]
+    return next((each.lockspace for each in gfs2_sysfs.clustered() if each.device_number == _numbers(mount)), "")
 
 
 def _program(name: str, package: str) -> str:

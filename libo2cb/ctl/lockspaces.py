@@ -14,6 +14,7 @@ from typing import Final
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
+from libo2cb.kernel import gfs2_sysfs
 from libo2cb.kernel.labels import labels
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.facts import Facts
@@ -68,14 +69,14 @@ def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNT
 
 
 def _gfs2(root: Path) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Lockspace and mount points of each GFS2: its directory is called CLUSTER:LOCKSPACE, and `id` is its device."""
-    for table in (root / "sys/fs/gfs2").glob("*:*"):
+    """The lockspace and the mount points of each GFS2."""
+    for each in gfs2_sysfs.clustered(root):
         points: tuple[str, ...] = ()
         with suppress(OSError, ValueError):
-            device = os.makedev(*map(int, (table / "id").read_text().split(":")))
+            device = os.makedev(*map(int, each.device_number.split(":")))
             mounts = parse_mountinfo((root / "proc/self/mountinfo").read_bytes(), ("gfs2",))
             points = tuple(mount.mount_point for mount in mounts if mount.device.device == device)
-        yield table.name.partition(":")[2], points
+        yield each.lockspace, points
 
 
 def _count(debugfs: Path, names: Sequence[str], seconds: float, counts: dict[str, LockCount]) -> None:

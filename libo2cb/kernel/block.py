@@ -2,7 +2,6 @@
 
 import io
 import os
-import re
 import stat
 from collections.abc import Iterable
 from contextlib import suppress
@@ -56,8 +55,18 @@ def title(device: Path) -> str:
 
 def volume_group(device: Path) -> str:
     """The volume group of a logical volume; empty for any other device."""
-    group = re.match(r"(?:[^-]|--)+", attribute(device, "dm/name"))  # LVM doubles the hyphens within names
-    return group[0].replace("--", "-") if group and attribute(device, "dm/uuid").startswith("LVM-") else ""
+    return logical_volume(device)[0]
+
+
+def logical_volume(device: Path) -> tuple[str, str]:
+    """The volume group of a logical volume, and its name there; both empty for any other device."""
+    return lvm_names(attribute(device, "dm/name")) if attribute(device, "dm/uuid").startswith("LVM-") else ("", "")
+
+
+def lvm_names(mapped: str) -> tuple[str, str]:
+    """The same for a name in /dev/mapper, where LVM joins the two with a hyphen and doubles those within them."""
+    group, _, name = mapped.replace("--", "/").partition("-")
+    return group.replace("/", "-"), name.replace("/", "-")
 
 
 def is_multipath(device: Path) -> bool:

@@ -19,7 +19,7 @@ import select
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from libo2cb.errors import ServiceUnavailable
 from libo2cb.kernel.mount_port import Busy, DeviceId, DeviceKind, Mount, MountTable, NoDevice, device_of, identify
@@ -39,6 +39,7 @@ __all__ = [
     "NoDevice",
     "device_of",
     "identify",
+    "mountinfo_lines",
     "parse_mountinfo",
 ]
 
@@ -85,11 +86,29 @@ def _changed(fd: int) -> bool:
 
 def parse_mountinfo(data: bytes, fstypes: Iterable[str] = (OCFS2,)) -> list[Mount]:
     """Parse mountinfo and return the mounts of these filesystem types. Malformed lines are skipped."""
+    return [line.mount for line in mountinfo_lines(data, fstypes)]
+
+
+class MountinfoLine(NamedTuple):
+    """A mount, with the further fields of its line.
+
+    Attributes:
+        root: the directory of the filesystem that the mount shows.
+        options: those of the filesystem, which are the same for all its mounts.
+    """
+
+    mount: Mount
+    root: bytes
+    options: list[bytes]
+
+
+def mountinfo_lines(data: bytes, fstypes: Iterable[str]) -> list[MountinfoLine]:
+    """Like `parse_mountinfo`, with those fields."""
     wanted = {os.fsencode(f) for f in fstypes}
-    return [mount for line in data.split(b"\n") if (mount := _parse_line(line, wanted)) is not None]
+    return [parsed for line in data.split(b"\n") if (parsed := _parse_line(line, wanted)) is not None]
 
 
-def _parse_line(line: bytes, wanted: set[bytes]) -> Mount | None:
+def _parse_line(line: bytes, wanted: set[bytes]) -> MountinfoLine | None:
     fields = line.split(b" ")
     if wanted.isdisjoint(fields):  # true of most lines, and each mount and unmount waits for them
         return None
@@ -102,7 +121,8 @@ def _parse_line(line: bytes, wanted: set[bytes]) -> Mount | None:
         return None
     if fstype not in wanted:
         return None
-    return Mount(DeviceId(DeviceKind.BLOCK, device), _unescape(fields[4]), os.fsdecode(fstype), _unescape(source))
+    mount = Mount(DeviceId(DeviceKind.BLOCK, device), _unescape(fields[4]), os.fsdecode(fstype), _unescape(source))
+    return MountinfoLine(mount, fields[3], fields[-1].split(b","))
 
 
 def _unescape(field: bytes) -> str:

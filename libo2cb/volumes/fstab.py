@@ -5,6 +5,7 @@ import posixpath
 import re
 from typing import Final
 
+from libo2cb.kernel import block
 from libo2cb.wording import describe_invisible
 from protocol.frozen import frozen
 
@@ -172,9 +173,9 @@ def hex_unescaped(name: str) -> str:
 
 def group_of(path: str) -> str:
     """The volume group that a path names; empty if it is not the name of a logical volume."""
-    mapped = r"/dev/(?:mapper/|disk/by-id/dm-name-)((?:[^-/]|--)+)-(?:[^-/]|--)+"
+    mapped = r"/dev/(?:mapper/|disk/by-id/dm-name-)((?:[^-/]|--)+-(?:[^-/]|--)+)"
     if found := re.fullmatch(mapped, path):
-        return found[1].replace("--", "-")
+        return block.lvm_names(found[1])[0]
     found = re.fullmatch(r"/dev/(?!mapper/|disk/|md/|block/|drbd/)([^/]+)/[^/]+", path)
     return found[1] if found else ""
 

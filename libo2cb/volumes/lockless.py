@@ -3,14 +3,12 @@
 import threading
 import time
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.volumes import table
 
-GFS2: Final = Path("/sys/fs/gfs2")
 READ_SECONDS: Final = 2.0
 
 
@@ -28,9 +26,9 @@ def lockless_mounts() -> list[LocklessMount]:
     given = {mount.source: mount.mount_point for mount in mounts if mount.lockless}
     points = {table.device_of(mount.source): mount for mount in mounts}
     found = dict(given)
-    for each in GFS2.glob("*"):
-        if block.attribute(each, "lock_module/proto_name") == "lock_nolock":
-            device = (block.BY_NUMBER / block.attribute(each, "id")).resolve()
+    for each in gfs2_sysfs.filesystems():
+        if each.lockless:
+            device = (block.BY_NUMBER / each.device_number).resolve()
             mount = points.get(device)
             found[mount.source if mount else block.title(device)] = mount.mount_point if mount else ""
     local = _are_local(found)

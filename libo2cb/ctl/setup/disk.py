@@ -70,11 +70,7 @@ class Disk:
     @property
     def logical_volume(self) -> tuple[str, str]:
         """Its volume group and its name there; both empty if it is not a logical volume."""
-        if not block.attribute(self.sysfs, "dm/uuid").startswith("LVM-"):
-            return "", ""
-        # The device mapper joins the two with a hyphen, and doubles the hyphens within them.
-        group, _, name = block.attribute(self.sysfs, "dm/name").replace("--", "/").partition("-")
-        return group.replace("/", "-"), name.replace("/", "-")
+        return block.logical_volume(self.sysfs)
 
     def volume(self) -> Volume | None:
         """The OCFS2 or GFS2 volume on it; None if there is none.

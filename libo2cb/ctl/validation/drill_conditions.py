@@ -17,7 +17,7 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.scsi import validated
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel.mounts import MOUNTINFO, parse_mountinfo
+from libo2cb.kernel.mounts import MOUNTINFO, mountinfo_lines, parse_mountinfo
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import listed, some
 from libo2cb.status.lockspaces import owner
@@ -70,8 +70,7 @@ def _only_mount(point: str) -> FstabLine:
     # Another mount of the same volume counts too: this one could be an empty directory of it.
     if others := [each.mount_point for each in parse_mountinfo(info, CLUSTER_TYPES) if each.mount_point != point]:
         raise Failure(f"a fence that fails would also damage {some(others)}: unmount that on this node first")
-    roots = (line.split(b" ")[3] for line in info.splitlines() if parse_mountinfo(line, CLUSTER_TYPES))
-    if any(root != b"/" for root in roots):
+    if any(line.root != b"/" for line in mountinfo_lines(info, CLUSTER_TYPES)):
         raise Failure(f"{point} shows only one directory of its volume: mount the whole volume")
     return mount
 

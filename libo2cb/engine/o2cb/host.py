@@ -18,6 +18,7 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.files import sync
 from libo2cb.kernel import block
 from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.mounts import mountinfo_lines
 from libo2cb.kernel.processes import Process
 from libo2cb.programs import run_program
 from libo2cb.wording import one_line
@@ -126,10 +127,9 @@ class Host:
         return directory
 
     def _require_cluster_volume(self, device: int) -> None:
-        number = block.number_text(device)
-        mounts = (line.split(" ") for line in _text(self._root / "proc/self/mountinfo").split("\n"))
-        options = {option for fields in mounts if fields[2:3] == [number] for option in fields[-1].split(",")}
-        if options.isdisjoint({"heartbeat=local", "heartbeat=global"}):
+        lines = mountinfo_lines((self._root / "proc/self/mountinfo").read_bytes(), ("ocfs2",))
+        options = {option for line in lines if line.mount.device.device == device for option in line.options}
+        if options.isdisjoint({b"heartbeat=local", b"heartbeat=global"}):
             raise self._not_mounted()
 
     def _not_mounted(self) -> Unusable:

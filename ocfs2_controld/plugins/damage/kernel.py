@@ -5,13 +5,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.disk_names import stable_path
 from libo2cb.kernel.labels import DISKS
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.volumes import fstab, pending, table
 from libo2cb.volumes.damage import backing_of
-from libo2cb.volumes.lockless import GFS2
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.plugins.damage.signs import Sign
 from protocol.backing import Backing
@@ -30,9 +29,10 @@ def places(sign: Sign, cluster: str, in_use: Mapping[str, Local]) -> list[Place]
     """The cluster volumes that a sign may mean. They need not be mounted: damage can make a mount fail."""
     if sign.table:
         its_cluster, _, name = sign.table.partition(":")
-        if its_cluster != cluster or block.attribute(GFS2 / sign.table, "lock_module/proto_name") == "lock_nolock":
+        directory = gfs2_sysfs.directory_of(sign.table)
+        if its_cluster != cluster or gfs2_sysfs.is_lockless(directory):
             return []
-        return [_place(name, name, _gfs2_device(GFS2 / sign.table) or table.device_of(f"LABEL={sign.table}"))]
+        return [_place(name, name, _gfs2_device(directory) or table.device_of(f"LABEL={sign.table}"))]
     mounted = {device: fs for fs, it in in_use.items() if it.mount_points and (device := block.in_sysfs(it.path))}
     found = []
     for device in [(block.BY_NAME / sign.device).resolve()] if sign.device else _ocfs2_devices():
@@ -53,7 +53,7 @@ def use_of(lockspace: str, cluster: str) -> tuple[bool, bool, tuple[str, ...]]:
     devices = {*devices, block.in_sysfs(fstab.udev_link("LABEL", lock_table))} - {None}
     sources = {mount.source: table.device_of(mount.source) for mount in pending.load()}
     return (
-        (GFS2 / lock_table).exists() or not devices.isdisjoint(_ocfs2_devices()),
+        gfs2_sysfs.directory_of(lock_table).exists() or not devices.isdisjoint(_ocfs2_devices()),
         not devices.isdisjoint(sources.values()),
         tuple(source for source, device in sources.items() if device is None or device not in uuids),
     )

@@ -11,14 +11,13 @@ from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
 from libo2cb.fence.scsi.tools import SG_PERSIST
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.wording import shown
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.reservations.view import lockspaces
 from protocol.frozen import FrozenMap, frozen
 
-GFS2: Final = Path("/sys/fs/gfs2")
 _VOLUME_GROUP: Final = "lvm_"
 """The prefix of lvmlockd's lockspaces."""
 
@@ -93,9 +92,9 @@ def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:
         if mount.mount_point in points:
             yield shown(mount.mount_point), block.by_number(mount.device.device)
     spaces = lockspaces(state)
-    for volume in GFS2.glob("*:*"):
-        if volume.name.partition(":")[2] in spaces:
-            yield f"GFS2 {shown(volume.name)}", (volume / "device").resolve()
+    for volume in gfs2_sysfs.clustered():
+        if volume.lockspace in spaces:
+            yield f"GFS2 {shown(volume.directory.name)}", (volume.directory / "device").resolve()
     if groups := {name.removeprefix(_VOLUME_GROUP) for name in spaces if name.startswith(_VOLUME_GROUP)} - {"global"}:
         with suppress(DeviceError):
             for path in topology.shared_volumes(("/sbin/vgs",), timeout, groups):

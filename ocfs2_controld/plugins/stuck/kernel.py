@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.kernel import block
+from libo2cb.kernel.mounts import mountinfo_lines
 from ocfs2_controld.plugins.health.problems import MIN_RETRANSMITS
 from ocfs2_controld.plugins.health.sample import Sample, parse_address
 from ocfs2_controld.plugins.stuck.paths import Details
 
 _DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkdev_fallocate")
 """Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
-_SPECTATOR: Final = re.compile(rb"^\d+ \d+ (\d+:\d+) .* - gfs2 \S+ \S*,spectator\b", re.MULTILINE)
 _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
 _ESTABLISHED: Final = "01"
 
@@ -26,10 +26,11 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
     devices = {number: (root / "sys/dev/block" / number).resolve() for number in sample.disks}
     busy = frozenset(x for x, disk in sample.disks.items() if disk.writes_pending and _supports_discard(devices[x]))
     table = "tcp6" if any(":" in address for address in sample.endpoints.addresses.values()) else "tcp"
+    gfs2 = mountinfo_lines((root / "proc/self/mountinfo").read_bytes(), ("gfs2",))
     return Details(
         discarding=busy if busy and _may_wait_for_discard(root / "proc") else frozenset(),
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
-        spectator=frozenset(map(bytes.decode, _SPECTATOR.findall((root / "proc/self/mountinfo").read_bytes()))),
+        spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if b"spectator" in x.options),
         flowing=_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
     )
 

@@ -4,7 +4,7 @@ import os
 from dataclasses import replace
 
 from libo2cb.config import parse
-from libo2cb.kernel import block, mounts
+from libo2cb.kernel import block, gfs2_sysfs, mounts
 from ocfs2_controld.plugins.reservations import survey
 from protocol.frozen import FrozenMap
 from tests.real.fence.storage import Storage
@@ -20,9 +20,9 @@ def test_a_volume_in_use_on_another_disk_is_found(tmp_path, monkeypatch):
     table = b"1 0 8:0 / /a rw - ocfs2 /dev/sda rw\n2 0 8:16 / /b rw - ocfs2 /dev/sdb rw\n"
     monkeypatch.setattr(mounts, "_read_table", lambda: table)
     monkeypatch.setattr(block, "by_number", lambda device: sysfs.sys / ("sdb" if os.minor(device) else "sda"))
-    monkeypatch.setattr(survey, "GFS2", tmp_path / "gfs2")
-    (survey.GFS2 / "demo:data").mkdir(parents=True)
-    (survey.GFS2 / "demo:data" / "device").symlink_to(sysfs.sys / "sdb")
+    monkeypatch.setattr(gfs2_sysfs, "ROOT", tmp_path / "root")
+    (gfs2_sysfs.ROOT / "sys/fs/gfs2/demo:data").mkdir(parents=True)
+    (gfs2_sysfs.ROOT / "sys/fs/gfs2/demo:data" / "device").symlink_to(sysfs.sys / "sdb")
 
     def uncovered(*points, **lockspaces):
         state = replace(state_of(A, **lockspaces), mounts=FrozenMap({"UUID": points}))

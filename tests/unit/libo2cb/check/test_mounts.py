@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from libo2cb.check.mounts import check_mounts
+from libo2cb.kernel import gfs2_sysfs
 from libo2cb.status.verdict import findings
 from libo2cb.volumes import bare, fstab, lockless, table
 from protocol.frozen import replace
@@ -17,7 +18,7 @@ from tests.unit import samples
 @pytest.fixture
 def check(tmp_path, monkeypatch):
     monkeypatch.setattr(table, "MOUNTS", tmp_path / "mounts")
-    monkeypatch.setattr(lockless, "GFS2", tmp_path / "sys")
+    monkeypatch.setattr(gfs2_sysfs, "ROOT", tmp_path)
 
     def run(entries="", mounts=""):
         table.MOUNTS.write_text(mounts)

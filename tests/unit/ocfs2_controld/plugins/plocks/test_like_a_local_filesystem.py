@@ -175,6 +175,7 @@ def test_the_kernels_list_is_read_for_the_right_volume(tmp_path):
     root = tree(tmp_path, {"proc/locks": LOCKS, "proc/self/mountinfo": mounts, "sys/fs/gfs2/c:web/id": "8:0\n"})
     local = f"sys/fs/gfs2/other:{'A' * 32}"  # it has the name of a lockspace, but does not use it
     tree(root, {f"{local}/id": "8:0\n", f"{local}/lock_module/proto_name": "lock_nolock\n"})
+    tree(root, {f"{local}/lock_module/first": "1\n"})
     volumes = {1: ("A" * 32, ("/vm",)), 2: ("web", ()), 3: ("B" * 32, ())}
     assert procfs.list_locks(ListLocks({(1, 77), (2, 77), (2, 78)}), volumes, root) == {
         (1, 77): [KernelLock(5, 9, True, 812), KernelLock(100, LAST_BYTE, False, -1, is_ofd=True)],
