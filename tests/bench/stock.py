@@ -28,7 +28,8 @@ from typing import Any
 from tests.bench.counted import CountedCluster, library
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import StockCluster, stock
 
 OURS, THEIRS = "ours", "dlm_controld"
 FREEZES = {"freeze-1": 1, "freeze-5": 5, "freeze-20": 20}
@@ -198,7 +199,15 @@ def measure(plan: Plan) -> dict[str, Any]:
     rows: dict[str, Samples] = defaultdict(lambda: {OURS: [], THEIRS: []})
     # A counted guest never misses the token for lack of CPU time.
     token = 1000 if plan.counted else 3000
-    rig = Rig(nodes=plan.nodes, volumes=plan.volumes, megabytes=128, slots=plan.nodes, suite=plan.suite, token=token)
+    rig = emulated(
+        "the timings of User-Mode Linux mean nothing",
+        nodes=plan.nodes,
+        volumes=plan.volumes,
+        megabytes=128,
+        slots=plan.nodes,
+        suite=plan.suite,
+        token=token,
+    )
     try:
         with stock(rig, CountedCluster if plan.counted else StockCluster) as cluster:
             for number in range(1, plan.nodes):

@@ -106,6 +106,7 @@ class Cluster(StockCluster):
             token=plan.token,
             fencing=f"{plan.fencing}\n{fencing.table(plan)}",
             timeouts=plan.timeouts,
+            why_patient=plan.why_patient,
         )
         super().__init__(lab, rig)
         for disk in self.disks[data:]:

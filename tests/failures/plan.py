@@ -41,6 +41,7 @@ class Plan:
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
         timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
+        why_patient: the reason of a test that does.
     """
 
     seed: int
@@ -58,6 +59,7 @@ class Plan:
     token: int = TOKEN
     fencing: str = ""
     timeouts: str = ""
+    why_patient: str = ""
 
     @property
     def reservations(self) -> bool:

@@ -17,6 +17,7 @@ pytestmark = pytest.mark.slow
 
 # CI shares its processors, and this test is not about the time-outs.
 PATIENT = {"token": 6000, "timeouts": "grace = 600\njoin_delay = 600\njoin = 280"}
+PATIENT["why_patient"] = "CI shares its processors, and these tests are not about the time-outs"
 
 
 def play(plan, name, logs):

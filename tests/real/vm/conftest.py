@@ -1,12 +1,15 @@
 """One lab for all tests on a real kernel. The cost of each scenario is printed at the end."""
 
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack
 
 import pytest
 
+from tests.conftest import FAILED
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.guest import Cost
 from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.lab.uml import STABLE, refuse
 
 _COSTS: list[Cost] = []
@@ -30,6 +33,21 @@ def uml() -> None:
         refuse(STABLE)
     except Unavailable as why:
         pytest.skip(str(why))
+
+
+@pytest.fixture
+def boot(request: pytest.FixtureRequest) -> Iterator[Callable[[Rig], StockCluster]]:
+    """`boot(Rig(...))` returns a cluster that has formed. It ends with the test, and keeps its logs after a failure."""
+    with ExitStack() as stack:
+        clusters: list[StockCluster] = []
+
+        def start(rig: Rig) -> StockCluster:
+            clusters.append(stack.enter_context(stock(rig)))
+            return clusters[-1]
+
+        yield start
+        for cluster in clusters if request.node.stash.get(FAILED, False) else ():
+            print(f"The logs of all guests are in {cluster.keep()}")
 
 
 @pytest.hookimpl(wrapper=True)

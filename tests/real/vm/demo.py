@@ -9,7 +9,8 @@ from tests.demo.layout import WIDTH, Printer
 from tests.demo.narration import Step
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.dlm_audit import CLUSTER, TREE, calls_of, meaning
-from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import StockCluster, stock
 from tests.real.vm.scenarios import Stage
 
 FILES: Final = 16
@@ -29,7 +30,7 @@ def show(printer: Printer) -> None:
         AssertionError: the run differs from its description.
     """
     printer.text("Two guests boot in QEMU, with Debian's own kernel, corosync and ocfs2-tools, and one shared disk.")
-    with stock(Rig(traced=True)) as cluster:
+    with stock(emulated("it shows Debian's usual kernel", traced=True)) as cluster:
         printer.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').check().strip()}, and mount the volume vol0.")
         _without_order(printer, cluster)
         # That kernel is damaged on purpose, and is not checked.

@@ -13,7 +13,8 @@ from functools import partial
 from statistics import median
 
 from tests.real.vm import plock_scenarios as scenarios
-from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import StockCluster, stock
 from tests.real.vm.plock_scenarios import DAEMON, new_file
 
 RUNS, SECONDS = 5, 1.5
@@ -88,7 +89,13 @@ def main() -> None:
     parser.add_argument("--suite", default="", help="the release of Debian whose kernel the guests boot")
     parser.add_argument("steps", nargs="+", choices=STEPS)
     options = parser.parse_args()
-    with stock(Rig(suite=options.suite, control="dlm_controld" if options.steps[0] == "theirs" else "ours")) as c:
+    with stock(
+        emulated(
+            "it compares speeds",
+            suite=options.suite,
+            control="dlm_controld" if options.steps[0] == "theirs" else "ours",
+        )
+    ) as c:
         scenarios.equip(c)
         for name in options.steps:
             began = time.monotonic()

@@ -21,7 +21,8 @@ from pathlib import Path
 
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.guest import complaints
-from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import StockCluster, stock
 
 OURS, THEIRS = "ours", "dlm_controld"
 TOKEN_MS = 2000
@@ -108,7 +109,7 @@ def one_round(cluster):
 
 
 def series(control, rounds, suite):
-    with stock(Rig(slots=2, token=TOKEN_MS, suite=suite, control=control), RaceCluster) as cluster:
+    with stock(emulated("kprobes", slots=2, token=TOKEN_MS, suite=suite, control=control), RaceCluster) as cluster:
         versions = "uname -r" + ("; dlm_controld -V 2>&1 | head -n 1" if control == THEIRS else "")
         print(*cluster.run(1, versions).out.splitlines(), sep=", ", flush=True)
         return [one_round(cluster) for _ in range(rounds)]

@@ -48,7 +48,7 @@ def _impatient(stage: Stage, number: int) -> Iterator[None]:
     cluster, rig = stage.cluster, stage.cluster.rig
 
     def configure(timeouts: str) -> None:
-        cluster.rig = replace(rig, timeouts=timeouts)
+        cluster.rig = replace(rig, timeouts=timeouts, why_patient="only the mount is to time out")
         cluster.configure(number)
         cluster.stop(number, OCFS2, "USR1")
         cluster.start(number, OCFS2)

@@ -22,7 +22,7 @@ _NAMES = count()
 @pytest.fixture(scope="module")
 def cluster():
     try:
-        with stock(Rig(megabytes=128, slots=2, token=10_000)) as cluster:
+        with stock(Rig(megabytes=128, slots=2)) as cluster:
             cluster.mount_all()
             yield cluster
     except Unavailable as why:

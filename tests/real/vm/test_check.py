@@ -8,7 +8,8 @@ import pytest
 
 from libo2cb.check.volumes import FSTAB_OPTIONS
 from tests.real.vm.lab.corosync import NAME, O2CB
-from tests.real.vm.lab.stock import THEIRS, Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import THEIRS, stock
 from tests.support.old_configuration import CONF
 from tests.support.stock_guests import CONNECTIONS, NFT
 
@@ -73,7 +74,7 @@ def wrong(cluster, number=1):
 
 @pytest.mark.usefixtures("vms")
 def test_faults_are_named_and_live_mounts_are_not_disturbed():
-    with stock(Rig(volumes=2, label="cman", megabytes=128, slots=2, token=20_000)) as cluster:
+    with stock(emulated("nftables", volumes=2, label="cman", megabytes=128, slots=2, token=20_000)) as cluster:
         cluster.install(1, *NFT, *THEIRS)
         cluster.run(1, "rm -f /etc/fstab").check()
         assert wrong(cluster) == {}
@@ -117,7 +118,7 @@ def test_faults_are_named_and_live_mounts_are_not_disturbed():
 
 @pytest.mark.usefixtures("vms")
 def test_volume_migrates_from_the_classic_stack_with_its_files():
-    with stock(Rig(nodes=1, label="o2cb", megabytes=128, slots=2)) as cluster:
+    with stock(emulated("the classic driver reads debugfs", nodes=1, label="o2cb", megabytes=128, slots=2)) as cluster:
 
         def run(command):
             return cluster.run(1, command).check()

@@ -6,6 +6,7 @@ User-Mode Linux cannot destroy a socket and Debian's usual kernel can, so each o
 import pytest
 
 from tests.real.vm.lab.corosync import O2CB, OCFS2
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import STABLE
 
@@ -20,7 +21,8 @@ DROP = "ip rule add blackhole ipproto"
 
 
 def three_nodes(kind):
-    return stock(Rig(nodes=3, volumes=2, kind=kind, suite=STABLE))
+    fields = {"nodes": 3, "volumes": 2, "suite": STABLE}
+    return stock(emulated("only its kernel can destroy a socket", **fields) if kind == "qemu" else Rig(**fields))
 
 
 def begin_mount(cluster, number, volume):

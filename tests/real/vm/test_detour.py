@@ -9,7 +9,7 @@ from tests.real.vm.lab.writers import Writers
 
 pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
 
-TIMEOUTS = "grace = 600\njoin_delay = 600\njoin = 120\nstuck = 30"
+TIMEOUTS = "stuck = 30"
 
 
 def await_status(cluster, words, *, shown=True):

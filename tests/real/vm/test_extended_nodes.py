@@ -9,7 +9,8 @@ from libo2cb.kernel.limits import MAX_DLM_NODE
 from tests.real.vm import plock_scenarios
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
-from tests.real.vm.lab.stock import NEWEST, Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import NEWEST, stock
 from tests.support.stock_guests import CONNECTIONS, program
 
 pytestmark = pytest.mark.apart
@@ -19,7 +20,8 @@ IDS = (MAX_DLM_NODE - 1, MAX_DLM_NODE)
 
 @pytest.fixture(scope="module", params=[NEWEST, "trixie", ""], ids=["newest", "6.12", "6.1"])
 def cluster(request):
-    rig = Rig(
+    rig = emulated(
+        "one scene on each supported kernel",
         suite=request.param,
         networks=("fd00::",),
         dlm_network="fd01::",

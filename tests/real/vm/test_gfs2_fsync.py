@@ -14,6 +14,7 @@ from tests.failures.volumes import PACKAGES
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.gfs2_journal import BLOCK, log_headers
 from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage, cluster_on
@@ -73,7 +74,14 @@ def test_fsync_acknowledges_a_refused_commit_unless_errors_is_panic(suite):
 @pytest.mark.parametrize(("option", "overtakes"), [("rw", True), (barriers.TURN_OFF, False)])
 def test_with_barriers_a_commit_record_reaches_the_disk_before_its_transaction(option, overtakes):
     """A further fault: log_write_header does not wait for the blocks that it commits. Here they never arrive."""
-    rig = Rig(1, volumes=0, blank=1, control="nobody", packages=("gfs2-utils", "dmsetup", "libdevmapper1.02.1"))
+    rig = emulated(
+        "it reads a task's stack and virtio's counters",
+        nodes=1,
+        volumes=0,
+        blank=1,
+        control="nobody",
+        packages=("gfs2-utils", "dmsetup", "libdevmapper1.02.1"),
+    )
     slow_writes = "delay /dev/vda {0} 0 /dev/vda {0} 3600000 /dev/vda {0} 0"
     # Only the held write is left in flight once the writer sleeps, and the disk below is idle.
     settled = "grep -qs log_flush_wait /proc/$(pidof dd)/stack && grep -qx ' *0 *0' /sys/block/vda/inflight"

@@ -8,7 +8,8 @@ import pytest
 from libo2cb.kernel import resize
 from tests.real.vm.lab import heap
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import stock
 from tests.support.stock_guests import mount_small
 
 pytestmark = pytest.mark.apart
@@ -27,7 +28,9 @@ with exclusive_lock(*sys.argv[1:]):
 @pytest.fixture(scope="module")
 def booted():
     try:
-        with stock(Rig(blank=1, megabytes=MEGABYTES, kernel_options=heap.SLUB_DEBUG)) as cluster:
+        with stock(
+            emulated("the heap checks", blank=1, megabytes=MEGABYTES, kernel_options=heap.SLUB_DEBUG)
+        ) as cluster:
             yield cluster
     except Unavailable as why:
         pytest.skip(str(why))

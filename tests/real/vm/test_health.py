@@ -16,7 +16,8 @@ import pytest
 from tests.real.vm import health_scenarios
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import NAME, OCFS2
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import stock
 from tests.support.stock_guests import NFT, program
 
 pytestmark = pytest.mark.apart
@@ -29,7 +30,9 @@ DMSETUP = ("dmsetup", "libdevmapper1.02.1")
 @pytest.fixture(scope="module")
 def cluster():
     try:
-        with stock(Rig(volumes=2, blank=1, megabytes=MEGABYTES, slots=2, token=10_000)) as cluster:
+        with stock(
+            emulated("nftables and debugfs", volumes=2, blank=1, megabytes=MEGABYTES, slots=2, token=10_000)
+        ) as cluster:
             # Volume 0 is used through the device mapper, which can stall it or make it fail.
             table = f"0 {SECTORS} linear /dev/vda 0"
             make = f"modprobe -a dm_mod nf_tables nft_reject_ipv4; {dmsetup()} create vol --table '{table}'"

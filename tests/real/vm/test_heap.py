@@ -8,7 +8,8 @@ import pytest
 
 from tests.real.vm.lab import heap
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import stock
 from tests.support.stock_guests import mount_small
 
 pytestmark = pytest.mark.apart
@@ -20,7 +21,9 @@ RED_ZONE = "cc " * 8
 @pytest.fixture(scope="module", params=["dlm_controld", "ours"])
 def booted(request):
     try:
-        with stock(Rig(megabytes=128, slots=2, control=request.param, kernel_options=heap.SLUB_DEBUG)) as cluster:
+        with stock(
+            emulated("the heap checks", megabytes=128, slots=2, control=request.param, kernel_options=heap.SLUB_DEBUG)
+        ) as cluster:
             yield cluster
     except Unavailable as why:
         pytest.skip(str(why))

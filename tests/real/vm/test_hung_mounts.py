@@ -7,7 +7,6 @@ import pytest
 from ocfs2_controld.plugins.health.problems import MOUNT_SECONDS
 from tests.real.vm.lab.corosync import NAME, OCFS2
 from tests.real.vm.lab.stock import Rig, stock
-from tests.real.vm.lab.uml import STABLE
 
 pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
 
@@ -20,7 +19,7 @@ HANGING = {
 }
 """Disks on which a mount joins and then hangs. GFS2's writes nothing, so it is held at a read beyond the superblock."""
 PACKAGES = ("dmsetup", "libdevmapper1.02.1", "gfs2-utils")
-RIG = Rig(3, kind="uml", suite=STABLE, token=10_000, timeouts="stuck = 30", packages=PACKAGES)
+RIG = Rig(3, timeouts="stuck = 30", packages=PACKAGES)
 each_filesystem = pytest.mark.parametrize("filesystem", ["ocfs2", "gfs2"])
 
 

@@ -5,7 +5,7 @@ import pytest
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import STABLE
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = [pytest.mark.apart]
 
 
 def test_eight_nodes_mount_five_volumes_each():

@@ -38,7 +38,7 @@ signal.pause()
 @pytest.fixture(scope="module")
 def cluster():
     try:
-        with stock(Rig(megabytes=128, slots=2, token=10_000, packages=PACKAGES)) as cluster:
+        with stock(Rig(megabytes=128, slots=2, packages=PACKAGES)) as cluster:
             plock_scenarios.equip(cluster)
             cluster.each(lambda node: cluster.run(node, RPC).check(), cluster.on)
             cluster.run(1, SERVER).check()

@@ -1,9 +1,12 @@
 """The race on a real kernel: the scenarios for node locks and the queue, with the kernel's own EBUSY as the pin."""
 
+from itertools import cycle, islice
+
 import pytest
 
 from tests.real.vm import node_lock_scenarios
 from tests.real.vm.lab.pool import Regions, VmLab
+from tests.releases import RELEASES
 
 IN_LONG = {
     ("0", "none"),
@@ -14,13 +17,16 @@ IN_LONG = {
 }
 """A sample. tests/process runs every scenario on the sandbox."""
 SECONDS = 900.0
+_TURNS = islice(cycle(node_lock_scenarios.KILLS), len(RELEASES), None)
+"""Outside CI each scenario gets one of the kills, and with the next release the next one."""
 
 CASES = [
     pytest.param(
         name, kill, marks=pytest.mark.long if (name, kill) in IN_LONG else pytest.mark.apart, id=f"{name}-{kill}"
     )
-    for name in node_lock_scenarios.SCENARIOS
+    for name, its_turn in zip(node_lock_scenarios.SCENARIOS, _TURNS, strict=False)
     for kill in node_lock_scenarios.KILLS
+    if kill == its_turn or (name, kill) in IN_LONG
 ]
 
 

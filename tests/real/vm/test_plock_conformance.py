@@ -9,7 +9,7 @@ from tests.real.vm.lab import lock_programs
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 
-pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
+pytestmark = [pytest.mark.apart]
 
 RUN = f"{sys.executable} -IS {lock_programs.__file__}"
 STATUS = "ours ocfs2_ctl status"
@@ -23,7 +23,15 @@ OLD = ""
 
 @pytest.fixture(scope="module", params=[OLD, STABLE, FASTEST], ids=["6.1", "6.12", "newest"])
 def cluster(request):
-    with stock(Rig(kind="uml", suite=request.param, token=15_000, packages=STRESS_NG)) as it:
+    with stock(
+        Rig(
+            kind="uml",
+            suite=request.param,
+            token=15_000,
+            why_patient="stress-ng starves the one processor",
+            packages=STRESS_NG,
+        )
+    ) as it:
         it.mount_all()
         yield it
 

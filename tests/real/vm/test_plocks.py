@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 def test_locks_hold_across_nodes_restarts_and_a_death():
-    with stock(Rig(kind="uml")) as cluster:
+    with stock(Rig(suite="")) as cluster:
         scenarios.equip(cluster)
         scenarios.rules(cluster)
         scenarios.restarts(cluster)

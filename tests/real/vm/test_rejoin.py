@@ -6,7 +6,7 @@ from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 RULE = "blackhole ipproto tcp dport $(cat /sys/kernel/config/dlm/cluster/tcp_port) to 10.9.0.3"
 REPLIES = RULE.replace("dport", "sport")

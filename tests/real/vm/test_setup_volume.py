@@ -24,7 +24,7 @@ PROGRAMS = {
 
 @pytest.fixture(scope="module")
 def cluster():
-    rig = Rig(kind="uml", blank=2, megabytes=128, packages=PACKAGES, timeouts="grace = 600\njoin = 120")
+    rig = Rig(suite="", blank=2, megabytes=128, packages=PACKAGES)
     with stock(rig) as made:
         for name, body in PROGRAMS.items():
             file, text = f"/usr/local/sbin/{name}", shlex.quote(f"#!/bin/sh\n{body}")

@@ -11,21 +11,22 @@ import pytest
 from tests.demo.layout import WIDTH, Printer
 from tests.real.vm import demo, refusals, scenarios
 from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.rig import PATIENT, emulated
 from tests.real.vm.lab.stock import Rig
 from tests.real.vm.scenarios import staged
 
-pytestmark = pytest.mark.usefixtures("vms")
-
 MANUAL = 'kind = "manual"'
-OWN, TRIXIE = Rig(label="pcmk"), Rig(suite="trixie", label="cman")
+OWN, TRIXIE = Rig(suite="", label="pcmk"), Rig(suite="trixie", label="cman")
 both = pytest.mark.parametrize("rig", [OWN, TRIXIE], ids=["own-pcmk", "trixie-cman"])
 
 
 @pytest.mark.parametrize(
     "rig",
     [
-        pytest.param(replace(OWN, label="cman", kind="uml"), id="own-cman"),
-        pytest.param(replace(TRIXIE, label="pcmk"), id="trixie-pcmk", marks=pytest.mark.apart),
+        pytest.param(
+            replace(OWN, label="cman", timeouts=PATIENT, why_patient="strace slows the daemons"), id="own-cman"
+        ),
+        pytest.param(emulated("one scene on this kernel", suite="trixie"), id="trixie-pcmk", marks=pytest.mark.apart),
     ],
 )
 def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
@@ -42,7 +43,9 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
 @pytest.mark.apart
 @both
 def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device(rig: Rig) -> None:
-    with staged(replace(rig, nodes=3, volumes=3, fencing=MANUAL)) as stage:
+    with staged(
+        replace(rig, nodes=3, volumes=3, fencing=MANUAL, timeouts=PATIENT, why_patient="it suspends a daemon")
+    ) as stage:
         scenarios.cut_that_heals(stage, 1)
         refusals.refused_mounts(stage)
         scenarios.long_cut_that_heals(stage, 2)

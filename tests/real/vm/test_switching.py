@@ -4,7 +4,8 @@ import pytest
 
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import CLASSIC, NAME, O2CB, OCFS2, TREE, controld
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import stock
 
 pytestmark = pytest.mark.apart
 DLM_VOLUME, CLASSIC_VOLUME = 0, 1
@@ -14,7 +15,7 @@ FILES = "heartbeat/dead_threshold idle_timeout_ms keepalive_delay_ms reconnect_d
 @pytest.fixture
 def cluster():
     try:
-        with stock(Rig(volumes=2)) as cluster:
+        with stock(emulated("the classic driver reads debugfs", volumes=2)) as cluster:
             yield cluster
     except Unavailable as why:
         pytest.skip(str(why))

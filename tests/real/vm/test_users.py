@@ -13,7 +13,8 @@ import pytest
 from tests.real.vm.lab import heap
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
-from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import StockCluster, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES, SlowWriter, everywhere, typed
 
 pytestmark = [pytest.mark.slow, pytest.mark.apart]
@@ -23,7 +24,9 @@ GROW = "ours ocfs2_grow"
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[StockCluster]:
-    rig = Rig(blank=2, megabytes=600, packages=PACKAGES, timeouts="grace = 600\njoin_delay = 0\njoin = 120")
+    rig = emulated(
+        "the heap checks", blank=2, megabytes=600, packages=PACKAGES, timeouts="grace = 600\njoin_delay = 0\njoin = 120"
+    )
     try:
         with stock(replace(rig, kernel_options=heap.SLUB_DEBUG)) as cluster:
             yield cluster

@@ -2,6 +2,7 @@
 
 import re
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from tests.real.vm.images.image import Image, Qemu
 from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache, uml
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import NEWEST, Rig, stock
 from tests.support.stock_guests import typed
 
@@ -24,9 +26,9 @@ def append_dio(path):
 
 
 @contextmanager
-def volume(nodes, megabytes=600, kind="uml", suite=uml.STABLE):
+def volume(nodes, megabytes=600, rig=Rig, suite=uml.STABLE):
     """A cluster with /srv/vm, and what the setup has said on its first node."""
-    with stock(Rig(nodes, 0, 1, megabytes, kind=kind, suite=suite)) as cluster:
+    with stock(rig(nodes=nodes, volumes=0, blank=1, megabytes=megabytes, suite=suite)) as cluster:
         said = set_up_volume(cluster, 1, "/dev/vda", "/srv/vm", "--format")
         for node in cluster.on[1:]:
             set_up_volume(cluster, node, "/dev/vda", "/srv/vm")
@@ -76,7 +78,7 @@ def test_flushed_writes_into_holes_outlive_their_node_with_the_cache_mode_of_the
 
 @pytest.mark.apart
 def test_gfs2_has_neither_fault_of_direct_writes():
-    with stock(Rig(2, 0, 1, 600, packages=("gfs2-utils",), token=10_000)) as cluster:
+    with stock(Rig(2, 0, 1, 600, suite="", packages=("gfs2-utils",))) as cluster:
         set_up_volume(cluster, 1, "/dev/vda", "/srv/vm", "--format", "--type", "gfs2")
         set_up_volume(cluster, 2, "/dev/vda", "/srv/vm")
         typed(cluster, 2, f"{append_dio('/srv/vm/grown')}; truncate -s 32M /srv/vm/image; sync")
@@ -131,7 +133,7 @@ def test_the_reproducers_show_both_faults_and_their_controls_do_not(suite):
 @pytest.mark.apart
 def test_a_direct_write_of_32_mib_over_alternating_extents_has_enough_journal_credits():
     """This kernel lacks the repair for "wants too many credits". Each cluster is an extent of its own."""
-    with volume(1, 2100, "qemu", f"{NEWEST}/6.17.13") as (cluster, _):
+    with volume(1, 2100, partial(emulated, "no User-Mode Linux has this version"), f"{NEWEST}/6.17.13") as (cluster, _):
         writes = " ".join(f"-c 'write -q {at}k 64k'" for at in range(0, 32 << 10, 128))
         typed(cluster, 1, f"fallocate -l 32M /srv/vm/image; qemu-io -t none -f raw {writes} /srv/vm/image; sync")
         typed(cluster, 1, "dd if=/dev/zero of=/srv/vm/image bs=32M count=1 oflag=direct conv=notrunc,fsync")

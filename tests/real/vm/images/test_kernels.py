@@ -10,7 +10,8 @@ from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.images.vm import Vm
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.stock import NEWEST, Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import NEWEST, stock
 
 pytestmark = pytest.mark.apart
 
@@ -22,7 +23,15 @@ FIO = "--rw=randwrite --bsrange=4k-128k --size=24M --fallocate=none --ioengine=i
 
 @pytest.fixture(scope="module", params=KERNELS)
 def cluster(request):
-    rig = Rig(2, 0, 2, 600, suite=KERNELS[request.param], packages=("gfs2-utils",), token=30_000)
+    rig = emulated(
+        "one scene on each supported kernel",
+        volumes=0,
+        blank=2,
+        megabytes=600,
+        suite=KERNELS[request.param],
+        packages=("gfs2-utils",),
+        token=30_000,
+    )
     with ExitStack() as stack:
         try:
             made = stack.enter_context(stock(rig))

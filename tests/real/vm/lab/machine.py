@@ -44,6 +44,7 @@ class Hardware:
         cards: User-Mode Linux: how many network cards. eth1 is on another network than eth0, and so on.
         tree: User-Mode Linux: files that it has in addition to this machine's.
         systemd: User-Mode Linux: its first process becomes systemd when it gets SIGUSR1.
+        processors: QEMU: how many.
     """
 
     name: str
@@ -60,6 +61,7 @@ class Hardware:
     cards: int = 1
     tree: Path | None = None
     systemd: bool = False
+    processors: int = 1
 
 
 @dataclass(frozen=True, slots=True)

@@ -77,7 +77,8 @@ class QemuMachine(Machine):
         self._agent = home / "agent.sock"
         boot = boot or host(hardware, home)
         command = [
-            *(QEMU, "-accel", ACCELERATION[accelerator()], "-machine", "q35", "-m", str(hardware.memory), "-smp", "1"),
+            *(QEMU, "-accel", ACCELERATION[accelerator()], "-machine", "q35", "-m", str(hardware.memory)),
+            *("-smp", str(hardware.processors)),
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
             *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),

@@ -24,18 +24,19 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
-from tests.real.corosync.cluster import Member, Settings, Transport, configuration
-from tests.real.vm.lab import cache, warm
+from tests.real.corosync.cluster import Settings, configuration
+from tests.real.vm.lab import cache, uml, warm
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver, SharedDisk
+from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, Cluster, Driver, SharedDisk
 from tests.real.vm.lab.guest import Done, Guest, GuestDied, KernelComplained, complaints
-from tests.real.vm.lab.machine import Hardware, Kind
+from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.pool import Regions, VmLab
+from tests.real.vm.lab.rig import EMULATION, PATIENT, Rig
 
 DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
 THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
@@ -52,63 +53,6 @@ _THEIR_FENCE: Final = """#!/bin/sh
 while read -r line; do case $line in node=*) export OCFS2_FENCE_NODE=n${line#node=}; esac; done
 . /out/fence.sh
 """
-
-
-@dataclass(frozen=True, slots=True)
-class Rig:
-    """The configuration of a cluster.
-
-    Attributes:
-        nodes: how many.
-        volumes: how many, each on a disk of its own; with `blank` at most 22.
-        blank: empty disks after those.
-        megabytes: of each disk.
-        label: the volumes' cluster stack: "pcmk" or "cman".
-        slots: journals of each volume.
-        kind: of the guests.
-        suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
-        kernel_options: further arguments for that kernel's command line.
-        control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
-        parks: whether the service manager keeps descriptors.
-        traced: whether our daemons run under strace, which slows them.
-        packages: of Debian, whose files the guests have beside this machine's.
-        networks: one for each link of corosync; a node's number is appended.
-        dlm_network: likewise for dlm_addr; empty for none.
-        first_id: the nodeid of n1; the others follow. Methods still take the N of nN.
-        transport: of corosync; two links need knet.
-        token: of corosync, in milliseconds.
-        fencing: the lines of that table in controld.toml.
-        timeouts: the lines of that table in controld.toml.
-        more: further tables of it.
-    """
-
-    nodes: int = 2
-    volumes: int = 1
-    blank: int = 0
-    megabytes: int = 256
-    label: str = "pcmk"
-    slots: int = 4
-    kind: Kind = "qemu"
-    suite: str = ""
-    kernel_options: str = ""
-    control: str = "ours"
-    parks: bool = True
-    traced: bool = False
-    packages: tuple[str, ...] = ()
-    networks: tuple[str, ...] = ("10.9.0.",)
-    dlm_network: str = ""
-    first_id: int = 1
-    transport: Transport = "udpu"
-    token: int = TOKEN
-    fencing: str = 'kind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 600.0\nretry = 1.0'
-    timeouts: str = "grace = 600\njoin_delay = 600\njoin = 120"
-    more: str = ""
-
-    def member(self, number: int) -> Member:
-        """The nodelist entry of nN."""
-        addresses = tuple(f"{network}{number}" for network in self.networks)
-        dlm_address = f"{self.dlm_network}{number}" if self.dlm_network else ""
-        return Member(self.first_id + number - 1, f"n{number}", addresses, dlm_address)
 
 
 class StockCluster(Cluster):
@@ -175,7 +119,7 @@ class StockCluster(Cluster):
 
     def _hardware(self, number: int) -> Hardware:
         images = [disk.image for disk in self.disks]
-        hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images)
+        hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images, processors=self.rig.processors)
         tree = cache.layer(*self.rig.packages) if self.rig.packages and self.rig.kind == "uml" else None
         return replace(hardware, suite=self.rig.suite, kernel_options=self.rig.kernel_options, tree=tree)
 
@@ -427,6 +371,17 @@ class StockCluster(Cluster):
             life.close()
 
 
+def _or_emulated(rig: Rig) -> Rig:
+    """The same in QEMU, if User-Mode Linux does not boot on this machine."""
+    try:
+        uml.refuse(rig.suite)
+    except Unavailable as why:
+        print(f"Using QEMU: {why}", file=sys.stderr)
+        slower = {"timeouts": rig.timeouts or PATIENT, "why_patient": rig.why_patient or EMULATION}
+        return replace(rig, kind="qemu", why_qemu=str(why), **slower)
+    return rig
+
+
 @contextmanager
 def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -> Iterator[StockCluster]:
     """A cluster that has formed, with nothing mounted. `make` may be a subclass with other hardware.
@@ -437,6 +392,8 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -
     for program in ("corosync", "mkfs.ocfs2", "strace"):
         if shutil.which(program) is None:
             raise Unavailable(f"there is no {program}")
+    if rig.kind == "uml" and make is StockCluster:  # further network cards and systemd need User-Mode Linux
+        rig = _or_emulated(rig)
     with VmLab.up(rig.kind, rig.suite) as lab:
         cluster, keeps = make(lab, rig), True
         try:

@@ -10,6 +10,7 @@ from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.guest import Guest
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.nvme import target
 from tests.support.manual import typed
@@ -102,7 +103,15 @@ def cluster_on_nvme(volumes: int = 1, blank: int = 0, megabytes: int = 256) -> I
     """A cluster that has formed."""
     fencing = 'kind = "manual"\ntimeout = 300\nretry = 1'
     timeouts = "grace = 600\njoin_delay = 600\njoin = 280"
-    rig = Rig(2, volumes, blank, megabytes, packages=target.PACKAGES, fencing=fencing, timeouts=timeouts)
+    rig = emulated(
+        "NVMe",
+        volumes=volumes,
+        blank=blank,
+        megabytes=megabytes,
+        packages=target.PACKAGES,
+        fencing=fencing,
+        timeouts=timeouts,
+    )
     with stock(rig, NvmeCluster) as cluster:
         assert isinstance(cluster, NvmeCluster)
         yield cluster

@@ -21,6 +21,7 @@ from tests.real.fence.agents import agent, device
 from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES
 
@@ -253,7 +254,8 @@ def o2cb_cluster(
     nodes: int, heartbeat: str, kind: type[O2cbCluster] = O2cbCluster, first: int = 0
 ) -> Iterator[O2cbCluster]:
     """A cluster whose daemons are ready. Only the control volume is mounted. n1 is O2CB's node `first`."""
-    rig = Rig(
+    rig = emulated(
+        "the engine reads debugfs",
         nodes=nodes,
         volumes=0,
         blank=3,

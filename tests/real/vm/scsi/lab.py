@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from tests.real.fence.storage import PYTHON_PACKAGES, storage_agents
-from tests.real.vm.lab import cache, uml
+from tests.real.vm.lab import cache
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
@@ -83,10 +83,9 @@ class Storage:
     def rig(self, nodes: int, volumes: int, delay: float) -> Rig:
         """A rig without a fence device: `ocfs2_ctl fence setup scsi` adds it."""
         fencing = f'kind = "manual"\ndelay = {delay}\ntimeout = 300\nretry = 1'
-        timeouts = "grace = 600\njoin_delay = 600\njoin = 280"  # the first mount waits for the registration
-        return Rig(
-            nodes, volumes, kind="uml", suite=uml.STABLE, packages=self.packages, fencing=fencing, timeouts=timeouts
-        )
+        timeouts = "grace = 600\njoin_delay = 600\njoin = 280"
+        why = "these tests stop daemons and cut paths, and a pcmk volume waits for the registration inside the kernel"
+        return Rig(nodes, volumes, packages=self.packages, fencing=fencing, timeouts=timeouts, why_patient=why)
 
 
 class ScsiCluster(StockCluster):

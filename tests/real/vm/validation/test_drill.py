@@ -60,9 +60,21 @@ def passes(cluster, number, method):
 
 @pytest.mark.long
 def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
-    # CI shares its processors, and this test is not about the time-outs.
+    why = "CI shares its processors, and this test is not about the time-outs"
     patient = "grace = 600\njoin_delay = 600\njoin = 280"
-    with empty_cluster(Plan(0, STABLE, 2, "scsi", ("ocfs2",), paths=1, token=6000, timeouts=patient)) as cluster:
+    with empty_cluster(
+        Plan(
+            0,
+            STABLE,
+            2,
+            "scsi",
+            ("ocfs2",),
+            paths=1,
+            token=6000,
+            timeouts=patient,
+            why_patient=why,
+        )
+    ) as cluster:
         assert "has not been shown to refuse this node" in refusal(cluster, 1)
         unmount(cluster)
         result = validate(cluster, 2)

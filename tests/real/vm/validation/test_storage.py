@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import StockCluster, stock
 from tests.real.vm.scsi import lab as scsi
 from tests.real.vm.scsi import lio
 from tests.real.vm.scsi.lab import Storage, cluster_on
@@ -149,7 +150,7 @@ class OnTgt(StockCluster):
 def test_tgt_fails_and_no_node_is_left_fenced():
     table = 'agent = "fence_scsi"\noptions = { devices = "/dev/sda", key_value = "hash" }'
     fencing = f'kind = "agents"\ntimeout = 300\n[[fencing.device]]\n{table}'
-    with stock(Rig(packages=scsi.PACKAGES, fencing=fencing), OnTgt) as cluster:
+    with stock(emulated("QEMU is the initiator for tgt", packages=scsi.PACKAGES, fencing=fencing), OnTgt) as cluster:
         cluster.mount_all()
         cluster.umount_all()
         result = validate(cluster, 1)

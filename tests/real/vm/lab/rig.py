@@ -1,0 +1,95 @@
+"""What a cluster of guests is made of.
+
+By default it runs in User-Mode Linux, with the product's own time-outs. QEMU is slow, and a longer time-out can hide a
+fault, so a test that wants either has to say why.
+"""
+
+import tomllib
+from dataclasses import dataclass
+from typing import Final
+
+from libo2cb.config.model import Timeouts
+from tests.real.corosync.cluster import Member, Transport
+from tests.real.vm.lab.corosync import TOKEN
+from tests.real.vm.lab.machine import Kind
+from tests.real.vm.lab.uml import STABLE
+
+PATIENT: Final = "grace = 600\njoin_delay = 600\njoin = 120"
+"""Time-outs that a slow guest does not reach."""
+EMULATION: Final = "without KVM, a daemon can take longer than the grace time to start"
+
+
+@dataclass(frozen=True, slots=True)
+class Rig:
+    """The configuration of a cluster.
+
+    Attributes:
+        nodes: how many.
+        volumes: how many, each on a disk of its own; with `blank` at most 22.
+        blank: empty disks after those.
+        megabytes: of each disk.
+        label: the volumes' cluster stack: "pcmk" or "cman".
+        slots: journals of each volume.
+        kind: of the guests.
+        suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
+        kernel_options: further arguments for that kernel's command line.
+        control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
+        parks: whether the service manager keeps descriptors.
+        traced: whether our daemons run under strace, which slows them.
+        packages: of Debian, whose files the guests have beside this machine's.
+        networks: one for each link of corosync; a node's number is appended.
+        dlm_network: likewise for dlm_addr; empty for none.
+        first_id: the nodeid of n1; the others follow. Methods still take the N of nN.
+        transport: of corosync; two links need knet.
+        token: of corosync, in milliseconds.
+        fencing: the lines of that table in controld.toml. The lab's own device may take long, because tests hold it.
+        timeouts: the lines of that table in controld.toml.
+        more: further tables of it.
+        processors: of each guest; more than one need QEMU.
+        why_qemu: required with that kind.
+        why_patient: required if `timeouts` or `token` raises a time-out.
+    """
+
+    nodes: int = 2
+    volumes: int = 1
+    blank: int = 0
+    megabytes: int = 256
+    label: str = "pcmk"
+    slots: int = 4
+    kind: Kind = "uml"
+    suite: str = STABLE
+    kernel_options: str = ""
+    control: str = "ours"
+    parks: bool = True
+    traced: bool = False
+    packages: tuple[str, ...] = ()
+    networks: tuple[str, ...] = ("10.9.0.",)
+    dlm_network: str = ""
+    first_id: int = 1
+    transport: Transport = "udpu"
+    token: int = TOKEN
+    fencing: str = 'kind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 600.0\nretry = 1.0'
+    timeouts: str = ""
+    more: str = ""
+    processors: int = 1
+    why_qemu: str = ""
+    why_patient: str = ""
+
+    def __post_init__(self) -> None:
+        usual, given = Timeouts().model_dump(exclude_none=True), tomllib.loads(self.timeouts)
+        raised = [key for key in usual if given.get(key, 0) > usual[key]] + ["token"] * (self.token > TOKEN)
+        assert self.why_patient or not raised, f"say in why_patient why this test raises {', '.join(raised)}"
+        assert self.why_qemu or self.kind != "qemu", "say why this test needs QEMU: emulated(why, ...)"
+
+    def member(self, number: int) -> Member:
+        """The nodelist entry of nN."""
+        addresses = tuple(f"{network}{number}" for network in self.networks)
+        dlm_address = f"{self.dlm_network}{number}" if self.dlm_network else ""
+        return Member(self.first_id + number - 1, f"n{number}", addresses, dlm_address)
+
+
+def emulated(why: str, **fields: object) -> Rig:
+    """A rig for QEMU, by default with the kernel of this machine's Debian."""
+    return Rig(
+        **{"suite": "", "timeouts": PATIENT, "why_patient": EMULATION, **fields, "kind": "qemu", "why_qemu": why}
+    )

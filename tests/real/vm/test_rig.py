@@ -1,0 +1,25 @@
+"""The lab's defaults, and the example in tests/README.md."""
+
+import pytest
+
+from tests.real.vm.lab import uml
+from tests.real.vm.lab.rig import Rig
+from tests.support.manual import ROOT, blocks
+
+
+@pytest.mark.parametrize("fields", [{"kind": "qemu"}, {"timeouts": "grace = 31"}, {"token": 10_000}])
+def test_qemu_and_a_longer_time_out_need_a_reason(fields):
+    with pytest.raises(AssertionError, match="say"):
+        Rig(**fields)
+    assert Rig(**fields, why_qemu="this", why_patient="that") != Rig(timeouts="grace = 10\nstuck = 600")
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("trouble", ["", "ptrace is denied"], ids=["uml", "qemu"])
+def test_the_example_passes_even_where_user_mode_linux_does_not_boot(boot, monkeypatch, capsys, trouble):
+    if trouble:
+        monkeypatch.setattr(uml, "_try_to_boot", lambda _: trouble)
+    names = {}
+    exec(dict(blocks(ROOT / "tests/README.md"))["python"], names)  # noqa: S102 (our own page)
+    names["test_a_synced_file_survives_its_node"](boot)
+    assert trouble in capsys.readouterr().err
