@@ -1,0 +1,123 @@
+"""Runs in a guest: makes each write of test_durability.py, and finds out whether a power loss would have kept it.
+
+The stable blocks are copied at each acknowledgement. Each copy is then mounted, which replays its journal.
+The input is a job in JSON, and the output lists the rows that were lost.
+"""
+
+import ctypes
+import fcntl
+import json
+import os
+import select
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Final
+
+from tests.real.vm.images.volatile_disk import BLOCK, SLOW, VolatileDisk
+
+DISK_BYTES: Final = 512 << 20
+_POINT: Final = Path("/mnt/durability")
+_FILE: Final = _POINT / "file"
+_CLUSTER: Final = 64 << 10
+_FIRST, _SECOND = _CLUSTER, _CLUSTER + 8 * BLOCK
+_PUNCH_HOLE, _BLKFLSBUF = 3, 0x1261
+_IDLE_POLLS: Final = 10
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
+
+
+def _require(result: int) -> None:
+    if result:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def _prepare(place: str) -> None:
+    """Make a durable file whose second cluster is such a place."""
+    with _FILE.open("w+b", buffering=0) as file:
+        file.write(b"o" * _CLUSTER * (3 if place in {"written", "discarded", "shared"} else 1))
+        os.fsync(file)
+        if place == "hole":
+            file.truncate(3 * _CLUSTER)
+        elif place == "preallocated":
+            os.posix_fallocate(file.fileno(), _CLUSTER, 2 * _CLUSTER)
+        elif place == "discarded":
+            _require(_LIBC.fallocate(file.fileno(), _PUNCH_HOLE, ctypes.c_long(_CLUSTER), ctypes.c_long(_CLUSTER)))
+        elif place == "shared":  # as far as the volume can share extents
+            subprocess.run(("cp", "--reflink=auto", _FILE, _POINT / "copy"), check=True)
+        os.utime(_FILE, (0, 0))  # or the result would depend on whether the clock ticks before the write
+        _require(_LIBC.syncfs(file.fileno()))
+
+
+class Trials:
+    """Each begins on the same, empty filesystem."""
+
+    def __init__(self, writer: str, mkfs: list[str], options: str, *, flush_overtakes: bool = True) -> None:
+        self._writer, self._options = writer, options
+        self._fstype = mkfs[0].removeprefix("mkfs.")
+        self._disk = VolatileDisk(DISK_BYTES, flush_overtakes=flush_overtakes)
+        _POINT.mkdir(parents=True, exist_ok=True)
+        subprocess.run((*mkfs, self._disk.path), check=True, stdout=subprocess.DEVNULL)
+        with self._mounted(self._disk.stable | self._disk.cache):
+            _FILE.touch()  # OCFS2 writes megabytes for its first inode
+        self._empty = self._disk.stable | self._disk.cache
+
+    def keeps(self, how: str, promise: str, place: str) -> bool:
+        """Whether the stable blocks have the data after each acknowledgement."""
+        disk, texts = self._disk, {_FIRST: SLOW, _SECOND: b"new data"}
+        with self._mounted(self._empty), ExitStack() as running:
+
+            def start(at: int) -> subprocess.Popen:
+                command = (self._writer, _FILE, str(at), texts[at], how, promise)
+                return running.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+
+            _prepare(place)
+            disk.stable.update(disk.cache)
+            disk.reorders, first = True, None
+            if how.startswith("two"):
+                disk.held.clear()
+                disk.holds, first = True, start(_FIRST)
+                while not (disk.held.is_set() or select.select([first.stdout], [], [], 0.01)[0]):
+                    pass
+            moments = [(self._at_acknowledgement(start(_SECOND)), [_SECOND])]
+            disk.holds = False
+            if first:
+                moments.append((self._at_acknowledgement(first), [_FIRST, _SECOND]))
+            disk.reorders = False
+        return all(self._has(blocks, {at: texts[at] for at in places}) for blocks, places in moments)
+
+    def _at_acknowledgement(self, writer: subprocess.Popen) -> dict[int, bytes]:
+        """The stable blocks. A filesystem may make this writer wait for the slow write, which is then let go."""
+        idle, requests = 0, 0
+        while not select.select([writer.stdout], [], [], 0.01)[0]:
+            alone = Path("/proc/loadavg").read_text().split()[3].startswith("1/")
+            idle, requests = idle + alone if requests == self._disk.requests else 0, self._disk.requests
+            if idle >= _IDLE_POLLS:
+                self._disk.holds = False
+        blocks = dict(self._disk.stable)
+        assert writer.stdout.readline(), f"{writer.args} has failed"
+        return blocks
+
+    def _has(self, blocks: dict[int, bytes], texts: dict[int, bytes]) -> bool:
+        with self._mounted(blocks):
+            data = _FILE.read_bytes()
+        return all(data[at : at + BLOCK] == text.ljust(BLOCK, b"\0") for at, text in texts.items())
+
+    @contextmanager
+    def _mounted(self, blocks: dict[int, bytes]) -> Iterator[None]:
+        with Path(self._disk.path).open("rb") as device:
+            fcntl.ioctl(device, _BLKFLSBUF)
+        self._disk.stable, self._disk.cache = dict(blocks), {}
+        _require(_LIBC.mount(self._disk.path.encode(), bytes(_POINT), self._fstype.encode(), 0, self._options.encode()))
+        try:
+            yield
+        finally:
+            _require(_LIBC.umount(bytes(_POINT)))
+
+
+if __name__ == "__main__":
+    job = json.load(sys.stdin)
+    rows = job.pop("rows")
+    trials = Trials(**job)
+    print(json.dumps([row for row in rows if not trials.keeps(*row)]))

@@ -1,0 +1,16 @@
+"""What the default limit of dirty data achieves beside a busy neighbour."""
+
+import pytest
+
+from libo2cb.config import Kernel
+from tests.real.vm.images.dirty import node
+
+pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+
+
+def test_a_flush_waits_for_far_less_and_the_throughput_stays():
+    with node() as cluster:
+        without, limited = (cluster.measure(it, 40, "stream") for it in (0, Kernel(driver="dlm").dirty_limit_mib))
+    print(without, limited)
+    assert limited.waited_mib < without.waited_mib / 3
+    assert limited.speed > 0.9 * without.speed
