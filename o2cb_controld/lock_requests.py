@@ -1,8 +1,8 @@
 """State machine for requests for node-entry locks.
 
 A lock is granted for exactly one identity of a node. The requested, wanted and existing identities must be equal, or A
-would link B's new boot to B's old address. No decision depends on a record of past grants: the kernel's flock is that
-record, and it outlives both daemons.
+would link B's new boot to B's old address. No removal is allowed by a record of past grants: the kernel's flock is
+that record, and it outlives both daemons.
 """
 
 from collections.abc import Callable
@@ -200,6 +200,7 @@ def handle_lock(s: Step, asked: LockRequested) -> None:
     elif len(requests) >= MAX_REQUESTS <= sum(r.connection == peer for r in requests.values()):
         _drop_violator(s, peer, f"more than {MAX_REQUESTS} unanswered LOCKs")
     else:
+        DRIVERS[s.state.driver].lock_asked(s, asked.identity.number)
         r = Request(peer, asked.request, asked.identity, ring=asked.ring)
         s.state.requests = requests.put((peer, asked.request), r)
         s.state.peers |= {peer}

@@ -130,7 +130,7 @@ def _check_namespace(disk: Disk) -> Iterator[CheckLine]:
         by_hand = f"echo -1 | tee {files}, and connect with --ctrl-loss-tmo=-1 in later boots"
         yield note("fencing", what, f"ocfs2_ctl fence setup nvme {shlex.quote(disk.path)}; or {by_hand}")
     if (kept := disk.persistence()) and not kept.active and disk.read().keys:
-        yield _forgetful(disk, "reboot a node, whose registration turns that on" if kept.capable else "")
+        yield _forgetful(disk, "reboot a node that ok-to-stop allows, which turns that on" if kept.capable else "")
 
 
 def _forgetful(disk: Disk, do: str) -> CheckLine:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
+from libo2cb.check.corosync import check_corosync
 from libo2cb.check.detour import check_detour
 from libo2cb.check.dirty_limit import check_dirty_limit
 from libo2cb.check.disk_names import check_disk_names
@@ -82,6 +83,7 @@ def lines(option: str | None) -> Iterator[CheckLine]:
         yield from check_kernel(config.kernel, classic_volumes=classic_volumes)
         others = check_other_stacks(config.kernel.driver, classic_volumes=classic_volumes)
         yield from others or ([] if conflict else [passed("stacks", "no other cluster stack conflicts with this one")])
+    yield from check_corosync() if config.engine.kind == "corosync" and os.geteuid() == 0 else ()
     yield from _check_cluster(config)
 
 
@@ -119,7 +121,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
-    yield from _check_volumes(config, engine)
+    yield from _check_volumes(config, engine, damage=bool(facts.ocfs2 and facts.ocfs2.damaged_volumes))
 
 
 def _engine_name(config: Config) -> str:
@@ -135,7 +137,7 @@ def _facts(config: Config) -> Facts:
     return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"fencing": untested}))
 
 
-def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
+def _check_volumes(config: Config, engine: EngineUp | None, *, damage: bool) -> Iterator[CheckLine]:
     try:
         mounted = [device for device, _ in common.mounted(config)]
     except (O2cbError, OSError, common.Failure) as error:
@@ -179,4 +181,4 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
     yield from direct_writes.check_layouts(seen, name)
-    yield from () if in_sandbox(config) else check_mounts(entries)
+    yield from () if in_sandbox(config) else check_mounts(entries, damage=damage)

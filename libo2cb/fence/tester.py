@@ -12,6 +12,7 @@ from libo2cb.fence.devices import device_for
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.reason import remedy_code
 from libo2cb.status.schema import FenceTest, utc_text
 
 SOCKET: Final = "fence.sock"
@@ -20,6 +21,8 @@ SOCKET: Final = "fence.sock"
 
 class FenceTester:
     """Tests the devices of one node after another.
+
+    The shared disks are asked once for all nodes, and again when a node is tested for the second time.
 
     Args:
         context: the cluster.
@@ -30,6 +33,8 @@ class FenceTester:
         self._context = context or FenceContext()
         # Without a nodelist, a node is compared with those that were tested before it.
         self._nodes = dict.fromkeys(node.name for node in self._context.nodes)
+        self._tested: set[str] = set()
+        self._shared: dict[object, object] = {}
 
     def test(self, node: str, *, runs: bool) -> list[FenceTest]:
         """A result for each device of a node. Blocks.
@@ -39,9 +44,13 @@ class FenceTester:
         """
         found = []
         self._nodes[node] = None
+        if node in self._tested:
+            self._tested, self._shared = set(), {}
+        self._tested.add(node)
         for table in self._fencing.devices_of(node):
             try:
                 device = device_for(table, self._fencing, self._context)
+                device.shared_tests = self._shared
                 device.agent.check_options()
                 check_outlet(device, self._nodes)
                 found.append(outcome(node, table.agent, device.test(runs=runs)))
@@ -74,8 +83,9 @@ def check_outlet(device: Device, nodes: Iterable[str]) -> None:
 
 def outcome(node: str, agent: str, text: str, do: str = "") -> FenceTest:
     """The result of one test, which has failed if there is something to do."""
+    remedy, at = remedy_code(do) if do else None, utc_text(time.time())
     if "controld.toml" in do:
         do += " (the daemons read it at start: ocfs2_ctl replace)"
     then = f"{do}; then: ocfs2_ctl fence test" if do else None
     caveat = isinstance(text, Caveat)
-    return FenceTest(node=node, agent=agent, ok=not do, text=text, caveat=caveat, do=then, at=utc_text(time.time()))
+    return FenceTest(node=node, agent=agent, ok=not do, text=text, caveat=caveat, do=then, remedy=remedy, at=at)

@@ -35,6 +35,11 @@ def users_of(paths: Iterable[str]) -> dict[str, str]:
     return users
 
 
+def user_of_device(device: Path) -> str:
+    """What uses this very device, or "". The other partitions or logical volumes of its disk do not count."""
+    return _exclusive_user([device]) or next((user for _, user in _writers(_device_files(device))), "")
+
+
 def _exclusive_user(parts: Collection[Path]) -> str:
     for part in parts:
         for holder in (each for each in _holders(part) if each not in parts):

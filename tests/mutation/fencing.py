@@ -187,9 +187,14 @@ OF_FENCING: tuple[Mutation, ...] = (
     ),
     Mutation("fence-now-without-quorum", "invariant 6", REQUESTS, "    if not state.has_quorum:", "    if False:"),
     Mutation("a-fenced-member-is-not-told", "invariant 9", COORDINATOR, "_expel_fenced(s, life, fence)", "pass"),
-    Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ", Evict(life.node, why))", ")"),
+    Mutation("fence-now-leaves-a-member-in", "invariant 3", COORDINATOR, ".put(life.node, eviction)", ""),
+    Mutation("only-the-leader-evicts-a-fenced-member", "invariant 3", COORDINATOR, ", fenced_here=True", ""),
+    Mutation(
+        "evict-the-next-boot", "invariant 24", "ocfs2_controld/core/votes.py", "else state.engine.detection", "else 0.0"
+    ),
     Mutation("one-path-speaks-for-all", "invariant 23", PATHS, "if agree(working):", "if True:"),
     Mutation("a-path-that-disagreed-may-die", "invariant 23", PATHS, "sorted(doubted.difference(answered))", "[]"),
+    Mutation("all-disks-go-together", "invariant 23", RULES, "        return (step,)\n", "        pass\n"),
     Mutation("a-fence-counts-before-its-read", "invariant 23", ABORT, "if not progress.drained:", "if False:"),
     Mutation("an-unseen-abort-counts-at-once", "invariant 23", ABORT, "if unseen and not progress.waited", "if False"),
     Mutation(

@@ -4,6 +4,10 @@ A wrong entry costs time and nothing else.
 """
 
 NOTICED: dict[str, str] = {
+    "keep-a-cancelled-connect": "transcript dlm/rule_relock",
+    "count-a-cancelled-grant": "dlm-seed 64",
+    "evict-the-next-boot": "unit ocfs2_controld/group/test_eviction",
+    "only-the-leader-evicts-a-fenced-member": "unit ocfs2_controld/group/test_eviction",
     "join-with-a-copy": "unit ocfs2_controld/drivers/dlm/test_copies",
     "members-send-no-disks": "unit ocfs2_controld/drivers/dlm/test_copies",
     "disks-are-read-once": "unit ocfs2_controld/drivers/dlm/test_copies",
@@ -328,5 +332,8 @@ NOTICED: dict[str, str] = {
     "the-peer-alone-consents": "unit ocfs2_controld/plugins/validation/test_turn",
     "a-silent-disk-has-refused": "unit ocfs2_controld/plugins/validation/test_turn",
     "a-paused-peer-acts": "unit ocfs2_controld/plugins/validation/test_turn",
+    "a-disk-in-use-gets-an-abort": "unit ocfs2_controld/plugins/validation/test_turn",
+    "an-older-peer-aborts": "unit ocfs2_controld/plugins/validation/test_turn",
+    "all-disks-go-together": "unit libo2cb/fence/scsi/test_rules",
     "an-offered-key-is-an-ordinary-one": "unit ocfs2_controld/plugins/validation/test_turn",
 }

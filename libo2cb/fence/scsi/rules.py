@@ -7,7 +7,8 @@ the disk would let it register again. Hence the rules:
 
 1. A fence counts only if a fresh reading shows every disk reserved, with the keys of other nodes alone. It removes no
    key without quorum, and none that belongs to another node.
-2. A fence never registers, and takes the disks in the same order on all nodes. The loser stops at the first disk.
+2. A fence never registers. It begins with one disk alone, the first in an order that all nodes share. The loser of two
+   nodes stops there, and the winner takes the other disks together.
 3. A node is fenced if the key that it registered in this boot is gone and the disk is reserved. A key that is missing
    for any other reason calls for the operator, and the node fences nobody.
 4. A node registers only with quorum, and never by itself in a boot that has lost its key. An answer with neither
@@ -26,11 +27,14 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
+from libo2cb.status.reason import RebootHere
 from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
 STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/upgrading.md describes under "Migrating keys"'
-NEW_HOST_ID: Final = "write a new UUID to /etc/nvme/hostid and a new name to /etc/nvme/hostnqn, and reboot this node"
+NEW_HOST_ID: Final = RebootHere(
+    "write a new UUID to /etc/nvme/hostid and a new name to /etc/nvme/hostnqn, and reboot this node"
+)
 
 
 @frozen
@@ -292,7 +296,7 @@ def _register_anew(
         # Another node should fence if there is one. Otherwise a further level may still work.
         alone = not any(node.member for node in cluster.nodes if node.number != cluster.local)
         why = f"{refused[0].disk} lists this node's key, but for an earlier connection, so writes to it can fail"
-        return Blocked(why, "reboot this node, or unmount its volumes", may_fence=alone)
+        return Blocked(why, RebootHere("reboot this node, or unmount its volumes"), may_fence=alone)
     refusal = _unsafe(own, (), cluster) or (None if operator else _needs_operator(own, readings, cluster))
     return refusal or Register(tuple(each.disk for each in refused))
 
@@ -329,13 +333,13 @@ def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> 
     for each in missing:
         if cluster.mounted and each.reserved and each.disk in own.blank:
             why = f"{each.disk} lists this node's key again, but has not accepted it for this connection"
-            return Blocked(why, "if that lasts, reboot this node, or unmount its volumes")
+            return Blocked(why, RebootHere("if that lasts, reboot this node, or unmount its volumes"))
         if cluster.mounted and each.reserved and each.disk in own.lost:
             return Fenced(f"another node has reserved {each.disk} without this node's key {own.key:#x}")
         # We may have been fenced before we kept a record, and our cache would overwrite what was recovered since.
         if cluster.mounted and each.reserved:
             why = f"{each.disk} is reserved, and this node has a mount but no key there"
-            return Blocked(why, "reboot it, or unmount its volumes")
+            return Blocked(why, RebootHere("reboot it, or unmount its volumes"))
     if not cluster.quorate:
         return Blocked("this node registers with the shared disks once it has quorum")
     # A fences B and recovers it, and the target restarts before B has noticed. The disk no longer shows the fence.
@@ -422,6 +426,23 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
             stop = Blocked("this node has lost quorum during the fence")
             return Preempt(each.disk, min(extra & victims or extra)) if cluster.has_quorum else stop
     return Done()
+
+
+def together(step: Preempt, readings: Sequence[Reading], sent: Iterable[Preempt]) -> tuple[Preempt, ...]:
+    """The commands that may be sent at the same time as a step of `fence_step`, beginning with that step.
+
+    If A and B each removed the other's key from all disks at once, each could win some, and both would be fenced. So a
+    key goes from one disk alone. That `fence_step` has moved on from there shows that this node has won.
+
+    Args:
+        readings: those from which the step was decided.
+        sent: the earlier commands of this fence.
+    """
+    order = [each.disk for each in readings]
+    earlier = set(order[: order.index(step.disk)])
+    if not any(each.key == step.key and each.disk in earlier for each in sent):
+        return (step,)
+    return tuple(Preempt(each.disk, step.key) for each in readings if step.key in each.keys)
 
 
 def _out_of_reach(victim: int, cluster: Cluster) -> Blocked | None:

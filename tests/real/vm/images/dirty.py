@@ -62,9 +62,9 @@ def node() -> Iterator[Node]:
 def main() -> None:
     """Print the medians."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--limits", type=int, nargs="+", default=[0, 16, 64, 128, 256], help="in MiB; 0 for none")
-    parser.add_argument("--speeds", type=int, nargs="+", default=[40, 0], help="in MiB/s; 0 for the host's")
-    parser.add_argument("--runs", type=int, default=1)
+    parser.add_argument("--limits", type=int, nargs="+", default=[0, 64, 128, 256], help="in MiB; 0 for none")
+    parser.add_argument("--speeds", type=int, nargs="+", default=[80, 0], help="in MiB/s; 0 for the host's")
+    parser.add_argument("--runs", type=int, default=3)
     options = parser.parse_args()
     with node() as cluster:
         for speed, pattern in itertools.product(options.speeds, ("stream", "scatter")):

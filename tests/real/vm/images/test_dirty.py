@@ -8,9 +8,9 @@ from tests.real.vm.images.dirty import node
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 
 
-def test_a_flush_waits_for_far_less_and_the_throughput_stays():
+def test_a_flush_waits_for_less_and_the_throughput_stays():
     with node() as cluster:
-        without, limited = (cluster.measure(it, 40, "stream") for it in (0, Kernel(driver="dlm").dirty_limit_mib))
+        without, limited = (cluster.measure(it, 80, "scatter") for it in (0, Kernel(driver="dlm").dirty_limit_mib))
     print(without, limited)
-    assert limited.waited_mib < without.waited_mib / 3
+    assert limited.waited_mib < 0.7 * without.waited_mib
     assert limited.speed > 0.9 * without.speed

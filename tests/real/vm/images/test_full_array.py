@@ -19,8 +19,8 @@ CREATE = f"""modprobe -a dm_thin_pool loop; export DM_DISABLE_UDEV=1; dmsetup cr
 for n in 0 1; do
     dmsetup message pool 0 "create_thin $n"; dmsetup create lun$n --table "0 1400000 thin /dev/mapper/pool $n"
 done
-dd if=/bin/dash of=/dev/mapper/lun1 conv=fsync"""
-"""The last line keeps the superblock from the start of the pool, where blkid would find it too."""
+dd if=/dev/zero of=/dev/mapper/lun0 bs=64k count=1 conv=fsync"""
+"""A full pool fails even a flush while the first block is unallocated, and OCFS2 then aborts its journal."""
 FILL = "! dd if=/dev/zero of=/dev/mapper/lun1 bs=1M oflag=direct"
 EXTEND = f"dmsetup load pool {POOL.format(512 << 11)}; dmsetup --noudevsync resume pool"
 

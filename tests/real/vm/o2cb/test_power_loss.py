@@ -58,3 +58,21 @@ def test_a_dead_nodes_file_is_read_only_after_its_fence(cluster):
     cluster.until("the fence is in the log", lambda: cluster.has_logged(1, "life_fenced", life))
     assert cluster.guests[1].messages("jid=.: Replayed")
     cluster.do(1, "umount /mnt/1; fsck.gfs2 -n /dev/vdb")
+
+
+@pytest.mark.apart
+def test_fsck_refuses_a_classic_volume_and_gfs2_until_their_user_is_gone_and_then_replays_its_journals(cluster):
+    cluster.do(1, f"{MKFS_GFS2} /dev/vdb {160 << 8}; {cluster._mkfs} -b 4096 /dev/vdc")
+    cluster.do(2, "mount -t gfs2 /dev/vdb /mnt/1; mount -t ocfs2 /dev/vdc /mnt/2")
+    for disk in ("/dev/vdb", "/dev/vdc"):
+        refusal = cluster.do(1, f"! ours ocfs2_ctl fsck --yes {disk}")
+        assert "n2" in refusal.partition("is not checked")[2]
+    await_beats(cluster, 2, MIN_BEATS + 1)
+    cluster.do(2, "seq 5000 | tee /mnt/1/file >/mnt/2/file; sync /mnt/[12]/file")
+    life = cluster.life(2)
+    cluster.power_off(2)
+    cluster.until("the fence is in the log", lambda: cluster.has_logged(1, "life_fenced", life))
+    for disk in ("/dev/vdb", "/dev/vdc"):
+        assert "was not repaired" in cluster.do(1, f"! ours ocfs2_ctl fsck --dry-run {disk}")
+        assert f"{disk} is clean" in cluster.do(1, f"ours ocfs2_ctl fsck --yes {disk}")
+    cluster.do(1, "mount -t gfs2 /dev/vdb /mnt/1; mount -t ocfs2 /dev/vdc /mnt/2; cmp /mnt/[12]/file")
