@@ -79,6 +79,7 @@ def test_the_result_passes_the_check_and_a_second_run_changes_no_file(machine, b
     machine.write("etc/fstab", before)
     text = machine.set_up(given and type(POINT)(given))
     assert str(load(machine.config).engine.volume) == point
+    assert text.count("barrier=1") == 1
     assert failures(text, load(machine.config).engine.volume) == []
     assert "\n\tuse_lvmlockd = 1\n" in (machine.root / "etc/lvm/lvm.conf").read_text()
     machine.config.write_text(machine.config.read_text() + "[timeouts]\ngrace = 300\n")
