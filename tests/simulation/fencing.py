@@ -105,6 +105,35 @@ class ReservationsRun(OperatorRun):
             self.fault("unfence", n)
 
 
+class ManyDisksRun(ReservationsRun):
+    """One seeded run with four disks, in which fences meet each other, or a loss of quorum, between two commands."""
+
+    def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
+        super().__init__(seed, size=size, steps=steps, recorded=recorded)
+        self.cluster.san, self.cluster.fence_delay = blank(4), 0.0
+        self.episodes += [ManyDisksRun.race] * len(self.episodes)
+
+    def race(self):
+        r, w = self.random, self.cluster
+        self.fault("heal")
+        for node in self.here("F", mounted=False):
+            self.fault("mount", node.number, "F", False)
+        self._take_choices(lambda _: True)
+        self.fault("cut", (self.somebody(),), ())
+        self._take_choices(lambda it: it[0] != "agent")
+        self._take_choices(lambda it: it[0] == "agent", r.randrange(6))
+        if len(w.nodes) > 2 and w.san.calls:
+            self.fault("cut", (w.san.calls[0].caller,), ())
+            self._take_choices(lambda it: it[0] != "agent")
+        self._take_choices(lambda it: it[0] == "agent")
+
+    def _take_choices(self, is_wanted, most=3000):
+        for _ in range(most):
+            if not (choices := list(filter(is_wanted, self.cluster.choices()))):
+                break
+            self.do(self.random.choice(choices))
+
+
 class ArrayCheckedCluster(UnreliableArray, ReservationsCheckedCluster):
     """The checked cluster on an unreliable array."""
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
-from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
+from tests.simulation.fencing import ArrayRun, ManyDisksRun, OperatorRun, ReservationsRun
 from tests.simulation.many import everywhere
 from tests.simulation.shrink import failure_of
 
@@ -20,6 +20,11 @@ def test_no_seed_with_reservations_violates_an_invariant():
     assert any("resets this node: this node is fenced" in line for line in trace)
 
 
+@pytest.mark.long
+def test_no_seed_with_disks_that_go_together_violates_an_invariant():
+    assert [failure for seed in range(8) if (failure := failure_of(ManyDisksRun(seed)))] == []
+
+
 def test_no_seed_on_an_unreliable_array_violates_an_invariant():
     coverage = Coverage()
     for run in map(ArrayRun, range(8)):
@@ -33,7 +38,8 @@ def test_no_seed_on_an_unreliable_array_violates_an_invariant():
         (OperatorRun, "lowered-votes-start-a-fence", "invariant 23"),
         (ReservationsRun, "a-fenced-node-keeps-its-mount", "invariant 23"),
         pytest.param(ArrayRun, "one-path-speaks-for-all", "invariant 23", marks=pytest.mark.apart),
-        pytest.param(ReservationsRun, "all-disks-go-together", "invariant 23", marks=pytest.mark.apart),
+        pytest.param(ManyDisksRun, "all-disks-go-together", "its key on all disks", marks=pytest.mark.apart),
+        pytest.param(ManyDisksRun, "a-scsi-fence-goes-on-without-quorum", "without quorum", marks=pytest.mark.apart),
         (ArrayRun, "a-path-that-disagreed-may-die", "invariant 23"),
         pytest.param(ArrayRun, "a-fence-counts-before-its-read", "invariant 23", marks=pytest.mark.apart),
         pytest.param(ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23", marks=pytest.mark.apart),
@@ -46,6 +52,6 @@ def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ArrayRun])
+@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ManyDisksRun, ArrayRun])
 def test_a_thousand_seeds_violate_no_invariant(kind):
     assert list(everywhere(0, 1000, kind)) == []
