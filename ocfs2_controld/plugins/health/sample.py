@@ -6,6 +6,7 @@ from ipaddress import IPv6Address, ip_address
 from typing import Final
 
 from protocol.frozen import EMPTY, frozen
+from protocol.health import Problem
 
 _DLM_RS_DONE: Final = 0x40
 """In recover_status: this node has been through all steps of lock recovery."""
@@ -53,6 +54,7 @@ class Filesystem:
         withdrawn: GFS2: it has withdrawn.
         replay_failure: OCFS2: the last one, unless a replay has succeeded since.
         skipped_journal: GFS2: since its mount, it has been told of a failed node without that node's journal.
+        frozen_here: GFS2: this node has frozen it for all nodes.
     """
 
     device: str
@@ -63,6 +65,7 @@ class Filesystem:
     withdrawn: bool = False
     replay_failure: ReplayFailure | None = None
     skipped_journal: bool = False
+    frozen_here: bool = False
 
 
 @frozen
@@ -115,6 +118,7 @@ class Sample:
         replayed: lockspace and journal of each replay that this node has finished since the previous sample.
         waiting: the thread ids of the test reads that wait for I/O, and not just for a processor.
         changing: the lockspaces of the filesystems whose mount or unmount is under way.
+        refused: the findings writes_refused.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -126,11 +130,18 @@ class Sample:
     replayed: tuple[tuple[str, int], ...] = ()
     waiting: frozenset[int] = frozenset()
     changing: frozenset[str] = frozenset()
+    refused: tuple[Problem, ...] = ()
 
 
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:
     """From a lockspace's recover_status and recover_nodeid."""
     return LockRecovery(bool(int(status, 16) & _DLM_RS_DONE), int(nodeid))
+
+
+def parse_frozen_here(status: str) -> bool:
+    """From GFS2's file `status`. Linux 6.1 has only the second flag, and sets it only on the node that has frozen."""
+    flags = dict(line.partition(":")[::2] for line in status.splitlines())
+    return flags.get("FS Freeze Initiator", flags.get("FS Frozen", "")).strip() == "1"
 
 
 def parse_addr_list(text: str) -> str:

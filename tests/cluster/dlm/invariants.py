@@ -5,7 +5,7 @@ model cannot know: which nodes died with a filesystem mounted, and which can sti
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
@@ -16,7 +16,7 @@ from o2cb_controld import actions as o2do
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, KernelDone
 from ocfs2_controld.drivers.dlm.state import dlm_state
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.dlm.simulated import DlmSimulatedCluster
@@ -148,6 +148,9 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
     def _started(self, node: SimNode, fs: str) -> None:
         members = node.kernel.members(fs)
         self._keep(fs, self._barrier(fs).start(node.number, members))
+        for n in sorted(members & node.kernel.cancelled):
+            raise InvariantViolation(f"invariant 20: n{node.number} starts {short(fs)}, and may never send to n{n}")
+        node.kernel = replace(node.kernel, contacted=node.kernel.contacted | (members - {node.number}))
         lives = [self.life(n) for n in members]
         if node.writes(fs) and node.life not in self.falsely_fenced:
             for other in predicates.left_out(self.nodes.values(), node, fs, lives, self.falsely_fenced):
@@ -169,6 +172,8 @@ class DlmInvariantCluster(InvariantCluster, DlmSimulatedCluster):
             stale |= {(n, fs, me) for n, other in self.nodes.items() if me in other.kernel.members(fs)}
         self.truth = replace(self.truth, stale=frozenset(x for x in stale if x[:2] != (me, fs)))
         self.truth = replace(self.truth, dirty=frozenset(x for x in self.truth.dirty if x[:2] != (me, fs)))
+        if node.kernel.dlm.spaces.keys() == {fs}:
+            node.kernel = replace(node.kernel, cancelled=node.kernel.contacted)
         super()._ended(node, fs)
 
     # Checks that differ with this driver.

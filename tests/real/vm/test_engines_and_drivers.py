@@ -59,6 +59,8 @@ COMMANDS = {
     # With links and classic it refuses once it has read the volume (test_setup_o2cb.py of the unit tests).
     "setup o2cb --dry-run /none": ("/none", {f"dlm {SANDBOXES}": "O2CB is not online"}),
     "grow /none": ("/none", ONLY_DLM),
+    "fsck /none": ("/none is not a block device", NO_SANDBOX),
+    "waive volume_damaged /none": ("is no device", {f"links classic {SANDBOXES}": "does not apply"}),
     "convert /none": ("/none", {}),
     "history": ("No failures|in the journal", NOT_CLASSIC),
     "metrics": ("^ocfs2_", {}),
@@ -77,6 +79,7 @@ KEYS = {
     "engine.node": ("n2", "dlm links classic o2cb"),
     "engine.volume": ("/other", f"dlm links classic {SANDBOXES}"),
     "kernel.root": ("/other", ""),
+    "kernel.dirty_limit_mib": (7, SANDBOXES),
     "sockets.clients": ("@other", "classic"),
     "sockets.ordering": ("@other", ""),
     "sockets.run": ("/other", ""),
