@@ -3,6 +3,7 @@
 A round gets the nodes in random order. It returns once the harm is done; series.py then waits for the recovery.
 """
 
+import operator
 import random
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -337,32 +338,35 @@ def restart_of_the_target(context: RoundContext) -> None:
 
 def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], release: Callable[[], None]) -> None:
     """A write that takes no lock is on its way when its node is cut off. It must not arrive after the fence."""
-    cluster, boot = context.cluster, max(context.nodes, key=lambda it: it.number)  # of two nodes, not the survivor
+    cluster, last = context.cluster, max(context.nodes, key=lambda it: it.number)
+    writers = context.nodes if context.plan.nodes == 2 else [last]  # of two nodes, either may lose
 
-    def sector() -> bytes:
+    def sectors() -> list[bytes]:
         with cluster.disks[0].image.open("rb") as image:
             image.seek(512 * _SPARE_SECTOR)
-            return image.read(512)
+            return [image.read(512) for _ in writers]
 
-    where = f"of={cluster.disks[0].device} seek={_SPARE_SECTOR}"
-    loop = f"sh -c 'while dd if=/dev/urandom {where} count=1 oflag=direct status=none; do sleep 0.5; done'"
-    before = sector()
-    cluster.begin(boot.number, loop, "sector")
-    cluster.until("the sector is written", lambda: sector() != before)
+    before = sectors()
+    for sector, boot in enumerate(writers, _SPARE_SECTOR):
+        write = f"dd if=/dev/urandom of={cluster.disks[0].device} seek={sector} count=1 oflag=direct status=none"
+        loop = f"touch /run/sector; while [ -e /run/sector ] && {write}; do sleep 0.5; done"
+        cluster.begin(boot.number, f"sh -c '{loop}'", "sector")
+    cluster.until("the sectors are written", lambda: all(map(operator.ne, sectors(), before)))
     hold()
-    context.isolate([boot])
-    others = [it for it in context.nodes if it is not boot]
-    context.until_logged("fence_begun", others)
+    context.isolate([last])
+    context.until_logged("fence_begun")
     with suppress(AssertionError):  # the hold ends well within the fence's wait of 30 s
-        cluster.until("the fence", lambda: context.has_logged("life_fenced", others), deadline=8)
-    fenced = sector() if context.has_logged("life_fenced", others) else None
+        cluster.until("the fence", lambda: context.has_logged("life_fenced"), deadline=8)
+    fenced = sectors() if context.has_logged("life_fenced") else None
     release()
-    context.until_logged("life_fenced", others)
-    fenced = fenced or sector()
+    winner = context.until_logged("life_fenced")
+    fenced = fenced or sectors()
     context.until_down()
-    context.checker.await_writes(others)
-    if sector() != fenced:
-        context.checker.find("late write", f"a write of n{boot.number} reached the disk after its fence")
+    cluster.run(winner.number, "rm -f /run/sector").check()
+    index, victim = next((index, boot) for index, boot in enumerate(writers) if boot is not winner)
+    context.checker.await_writes([boot for boot in context.nodes if boot is not victim])
+    if sectors()[index] != fenced[index]:
+        context.checker.find("late write", f"a write of n{victim.number} reached the disk after its fence")
 
 
 @_round(lambda plan: plan.reservations, weight=2, family=Family.IN_FLIGHT)
