@@ -17,7 +17,7 @@ from libo2cb.ctl.validation.latency import measure_latency
 from libo2cb.ctl.validation.network import probe_network
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
-from libo2cb.fence.methods import is_testable
+from libo2cb.fence.methods import is_testable, method_for
 from libo2cb.status.check_line import CheckLine, Grade, note, passed, skipped
 from libo2cb.status.human import counted
 from libo2cb.tools import common
@@ -46,7 +46,7 @@ def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterat
     lines = [line for line in checked if line.topic != validation.TOPIC]  # this validation is about to settle those
     devices = list(_remaining(node, "devices", [line for line in lines if line.topic == "fencing"]))
     fencing, drill = config.fencing, engine_kind(config.engine.kind).fence_drill
-    if fencing.kind == "heartbeat":
+    if method_for(fencing).description.heartbeat:
         yield note("devices", f"{node} relies on O2CB's heartbeat, which needs no fence device")
     elif not is_testable(fencing):
         do = drill if fencing.mode == "command" else "ocfs2_ctl fence setup --help"
