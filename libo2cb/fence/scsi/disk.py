@@ -94,7 +94,10 @@ class Disk:
         """Why a fence sends this disk a plain PREEMPT and then waits; empty if its PREEMPT AND ABORT is trusted."""
         if self.agent.option(PLAIN_PREEMPT):
             return f"the option {PLAIN_PREEMPT} is set"
-        return "the storage is Linux's own target (LIO), whose abort is unsafe" if lio.serves(self.path) else ""
+        is_lio = self.tool is not NVME_CLI and lio.serves(self.path)
+        if is_lio is None and _has_driver(self.path):
+            return "the disk is missing or does not name its vendor, so its abort is not trusted"
+        return "the storage is Linux's own target (LIO), whose abort is unsafe" if is_lio else ""
 
     def live_paths(self) -> list[str]:
         """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""

@@ -14,11 +14,14 @@ _IDENTIFIERS: Final = ("naa.6001405", f"t10.{_VENDOR}")
 """How its world-wide identifiers begin. 001405 is its default company id."""
 
 
-def serves(disk: str) -> bool:
-    """Whether any path of a disk shows LIO's identifier or vendor string. A product built on LIO can change both."""
+def serves(disk: str) -> bool | None:
+    """Whether any path of a disk shows LIO's identifier or vendor string; None if the disk shows nobody's, or is gone.
+
+    A product built on LIO can change both.
+    """
     device = block.in_sysfs(disk)
-    return any(
-        block.attribute(path, "device/wwid").startswith(_IDENTIFIERS)
-        or block.attribute(path, "device/vendor") == _VENDOR
-        for path in (block.leaves(device) if device else ())
-    )
+    paths = block.leaves(device) if device else []
+    shown = [(block.attribute(path, "device/wwid"), block.attribute(path, "device/vendor")) for path in paths]
+    if not any(identifier or vendor for identifier, vendor in shown):
+        return None
+    return any(identifier.startswith(_IDENTIFIERS) or vendor == _VENDOR for identifier, vendor in shown)

@@ -146,6 +146,10 @@ def test_an_option_leaves_the_abort_out_and_the_fence_waits_once_for_all_disks(t
     assert [(lun["keys"], lun["aborts"]) for lun in storage.luns] == [({"n1": 1}, 0)] * 2
 
 
+def test_the_abort_of_a_missing_disk_is_not_trusted(tmp_path):
+    assert "missing" in Machine(Storage(tmp_path), 1, devices=tmp_path / "late").disks[0].why_no_abort()
+
+
 def test_that_option_holds_for_the_same_disks_in_every_table_and_for_no_others(tmp_path):
     scsi, nvme = Storage(tmp_path), Storage(tmp_path, NVME)
     tables = scsi.table("n1", "n1") + scsi.table("n1", "n2", plain_preempt=True) + nvme.table("n1")
