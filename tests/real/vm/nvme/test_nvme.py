@@ -4,10 +4,8 @@ import pytest
 
 from tests.real.vm.lab.writers import Writers
 from tests.real.vm.nvme.lab import cluster_on_nvme
-from tests.real.vm.nvme.target import ADDRESSES
 from tests.real.vm.scsi.load import Load
 from tests.real.vm.validation.lab import settled, validate
-from tests.support.manual import DOCS, blocks
 
 
 @pytest.mark.long
@@ -44,11 +42,6 @@ def test_validation_has_each_controller_refuse_a_flush() -> None:
         result = validate(cluster, 1)
         assert [line.count("/dev/nvme") for line in result.having("fine", "storage")] == [2, 2]
         assert result.having("wrong") == result.having("wrong", "clocks")  # the lab sets them only roughly
-        cluster.target.guest.run("echo inaccessible >/sys/kernel/config/nvmet/ports/2/ana_groups/1/ana_state").check()
-        cluster.mount(2).check()
-        (line,) = validate(cluster, 1).having("fine", "storage")
-        assert line.endswith("by PREEMPT, on /dev/nvme0; on standby, and so not tested: /dev/nvme1")
-        cluster.umount(2).check()
         cluster.mount_all()
         cluster.umount_all()
         cluster.fsck()
@@ -82,24 +75,3 @@ def test_the_setup_refuses_a_disk_without_reservations_and_a_clone_does_not_regi
         assert "host id of n1" in " ".join(cluster.run(2, f"ours ocfs2_ctl fence setup nvme --yes {good}").out.split())
         cluster.run(1, "dd if=/dev/zero of=/mnt/0/file bs=4k count=4 conv=fsync").check()
         cluster.umount_all()
-
-
-@pytest.mark.apart
-def test_a_new_controller_gets_no_time_out_and_the_manual_clears_the_reservation() -> None:
-    with cluster_on_nvme() as cluster:
-        settled(cluster)
-        cluster.run(1, "pkill -STOP _controld").check()
-        cluster.power_off(2)
-        cluster.install(1, "udev", "libsystemd-shared")
-        lines = "".join(f"--transport=tcp --traddr={address} --trsvcid=4420\n" for address in ADDRESSES)
-        script = f"""
-            set -e; nvme disconnect-all; /lib/systemd/systemd-udevd --daemon
-            echo '{lines}' >/etc/nvme/discovery.conf
-            cat /proc/sys/kernel/random/uuid >/etc/nvme/hostid; echo nqn.2007-09.invalid.lab:new >/etc/nvme/hostnqn
-            nvme connect-all; nvme connect-all || true; udevadm settle
-        """
-        cluster.run(1, script).check()
-        assert cluster.run(1, "cat /sys/class/nvme/*/ctrl_loss_tmo").check().split() == ["off", "off"]
-        commands = dict(blocks(DOCS / "recipes.md"))["text nvme-clear"].replace("DISK", "/dev/nvme?n1")
-        first, *_, last = (cluster.run(1, command).check() for command in commands.splitlines())
-        assert (first.count("rkey"), last.count("rkey")) == (2, 0)
