@@ -33,7 +33,8 @@ def check_corosync() -> Iterator[CheckLine]:
         written = parse(system_files.read(Path(path)))
     running = state_directory.running_settings() if started else {}
     found = [*_directories(written, running or written), *_own_test(path), *_masked()]
-    found += [*changed_settings(written, running), *_changed_key(running, started)] if running else ()
+    found += changed_settings(written, running)
+    found += () if "totem.key" in written else _changed_key(running, started)
     yield from found or [passed(TOPIC, "it can store its ring id, and could start again")]
 
 

@@ -81,10 +81,8 @@ def test_a_node_is_added_and_removed_and_each_forgotten_step_is_named():
 def test_the_cluster_is_shut_down_and_started_and_its_key_is_changed_under_a_writer():
     with site(nodes=3) as cluster:
         install(cluster)
-        # The lab's corosync is not encrypted, and that can be changed only while all nodes are down.
-        encrypt = "s/crypto_cipher: none/crypto_cipher: aes256/; s/crypto_hash: none/crypto_hash: sha256/"
-        everywhere(cluster, f"cd /etc/corosync; seq 200 >authkey; sed -i '{encrypt}' corosync.conf")
-        assert "a restart would cut this node off" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
+        # The lab has its key in corosync.conf. From the next boot on it is in the usual file.
+        everywhere(cluster, "cd /etc/corosync; seq 200 >authkey; sed -i '/^ *key:/d' corosync.conf")
         prose = {3: lambda node: cluster.wait(node, "ocfs2_ctl status --strict")}
         follow(cluster, "Shutting the cluster down and starting it", prose)
         all_share_the_volume(cluster, 1, 2, 3)

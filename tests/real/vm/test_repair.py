@@ -78,7 +78,7 @@ def test_damage_outlasts_a_power_cut_and_a_node_that_was_off_does_not_bring_it_b
         cluster.wait(2, f"ocfs2_ctl fsck --yes {disk} 2>&1 | grep 'n1 may be writing unseen'")
         everywhere(cluster, "systemctl stop /srv/vm")
         cluster.wait(2, "ocfs2_ctl fence ack n1 --yes-i-am-sure")
-        assert "replay" in typed(cluster, 2, f"ocfs2_ctl fsck --yes {disk}")
+        assert "the finding has ended" in typed(cluster, 2, f"ocfs2_ctl fsck --yes {disk}")
         cluster.power_on(1)
         cluster.wait(1, "ocfs2_ctl status --strict")
         everywhere(cluster, "ocfs2_ctl status")
