@@ -7,7 +7,8 @@ import pytest
 
 from tests.real.vm import plock_scenarios
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import stock
 from tests.real.vm.plock_scenarios import Locker
 
 pytestmark = pytest.mark.apart
@@ -38,7 +39,11 @@ signal.pause()
 @pytest.fixture(scope="module")
 def cluster():
     try:
-        with stock(Rig(megabytes=128, slots=2, packages=PACKAGES)) as cluster:
+        with stock(
+            emulated(
+                "it describes the lockd of Debian's Linux 6.1", token=10_000, megabytes=128, slots=2, packages=PACKAGES
+            )
+        ) as cluster:
             plock_scenarios.equip(cluster)
             cluster.each(lambda node: cluster.run(node, RPC).check(), cluster.on)
             cluster.run(1, SERVER).check()

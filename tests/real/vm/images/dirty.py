@@ -51,7 +51,19 @@ class Node(StockCluster):
 @contextmanager
 def node() -> Iterator[Node]:
     """With a volume that has both files."""
-    with stock(Rig(1, 0, 1, 2600, kind="uml", suite=uml.FASTEST, token=30_000), Node) as cluster:
+    with stock(
+        Rig(
+            1,
+            0,
+            1,
+            2600,
+            kind="uml",
+            suite=uml.FASTEST,
+            token=30_000,
+            why_patient="the writers starve the one processor",
+        ),
+        Node,
+    ) as cluster:
         cluster.run(1, _DISK).check()
         set_up_volume(cluster, 1, "/dev/loop0", "/srv/vm", "--format")
         fill = f"cd /srv/vm; dd if=/dev/zero of=busy bs=1M count={IMAGE_MIB} && cp /bin/dash quiet && sync"

@@ -5,7 +5,8 @@ import sys
 
 import pytest
 
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import stock
 from tests.real.vm.nvme import target
 from tests.real.vm.nvme.lab import NvmeCluster
 from tests.support.manual import DOCS, blocks
@@ -42,7 +43,7 @@ def connect_as_a_new_host(cluster: NvmeCluster) -> None:
 
 def test_controllers_are_kept_an_inaccessible_one_is_recognised_and_keys_are_removed() -> None:
     packages = (*target.PACKAGES, "udev", "libsystemd-shared")
-    with stock(Rig(1, kind="qemu", packages=packages, fencing='kind = "manual"'), WithoutDaemons) as cluster:
+    with stock(emulated("NVMe", nodes=1, packages=packages, fencing='kind = "manual"'), WithoutDaemons) as cluster:
 
         def run(script: str) -> list[str]:
             return cluster.run(1, script).check().split()
