@@ -1,6 +1,6 @@
 """Mount groups: membership, state exchange, and STOP and START recovery.
 
-docs/design.md describes the protocol. These rules are easy to miss:
+docs/internals/design.md describes the protocol. These rules are easy to miss:
 
 - Each START has an id that is unique across all groups. Otherwise a late confirmation could count for a group that was
   removed and created again.

@@ -14,7 +14,7 @@ from tests.failures.plan import METHODS
 from tests.failures.rounds import ROUNDS, Family
 from tests.real.vm.lab.machine import SOURCE
 
-PAGE: Final = SOURCE / "docs/failures.md"
+PAGE: Final = SOURCE / "docs/internals/failures.md"
 README: Final = SOURCE / "README.md"
 MARGIN: Final = 10
 """Seconds by which a pause may exceed the configured times without an explanation."""

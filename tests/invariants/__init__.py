@@ -1,4 +1,4 @@
-"""The checkers of docs/invariants.md: pure functions of a recorded history.
+"""The checkers of docs/internals/invariants.md: pure functions of a recorded history.
 
     verdicts = check_invariants(history)             a whole history: recorded, built, or from a simulation
     checker = Checker(RULES); checker.feed(fact)     the same, fact by fact; checker.finish(at_rest=True) at the end

@@ -21,7 +21,7 @@ PYTHONS: Final = {"bookworm": "3.11", "trixie": "3.13"}
 BUILDER: Final = ("debhelper", "python3-venv", "lintian")
 FILES: Final = (
     *debian.PROJECT,
-    *("debian", "docs", "Makefile", "pyproject.toml", "constraints.txt", "README.md", "LICENSE"),
+    *("debian", "docs", "Makefile", "pyproject.toml", "constraints.txt", "README.md", "CHANGELOG.md", "LICENSE"),
 )
 _ENTER: Final = """
 set -e

@@ -115,7 +115,7 @@ class ClassicNode(OrderingNode):
         if fs not in self.kernel.regions or node is None:
             raise TranscriptError("a kernel sees only heartbeats of nodes in its tree, on mounted volumes")
         if any(isinstance(action, do.RemoveNode) and action.name == name for action in self._line):
-            raise TranscriptError("between the check and the rmdir; see the classic driver in docs/design.md")
+            raise TranscriptError("between the check and the rmdir; see the classic driver in docs/internals/design.md")
         self._beat(fs, self.number(name))
 
     def _do_silent(self, words: list[str]) -> None:

@@ -60,7 +60,7 @@ from tests.support.o2cb_daemon import Lab, Peer, play
 from tests.support.o2cb_states import settled
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs" / "invariants.md"
+PAGE = ROOT / "docs/internals" / "invariants.md"
 B = "ocfs2_controld"
 
 
@@ -77,9 +77,9 @@ def test_documented_limits_match_the_code() -> None:
 @pytest.mark.parametrize(
     ("page", "words", "constant"),
     [
-        ("docs/operations.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MAX_FILESYSTEMS"),
-        ("docs/operations.md", "a cluster {},", "ocfs2_controld.core.table.MAX_GROUPS"),
-        ("docs/operations.md", "have {} references", "ocfs2_controld.mount.requests.MAX_SERVICES"),
+        ("docs/limits.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MAX_FILESYSTEMS"),
+        ("docs/limits.md", "a cluster {},", "ocfs2_controld.core.table.MAX_GROUPS"),
+        ("docs/limits.md", "have {} references", "ocfs2_controld.mount.requests.MAX_SERVICES"),
         ("docs/fencing.md", "last {} bytes of output", "libo2cb.fence.runner.MAX_OUTPUT_BYTES"),
         ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MAX_NODES"),
         ("docs/operations.md", "does not answer in {} s", "protocol.grow.SECONDS"),

@@ -19,10 +19,12 @@ import pytest
 from pydantic.fields import FieldInfo
 
 from libo2cb.config import ConfigError, parse
+from libo2cb.daemon.cli import VERSION
 from libo2cb.events import Event
 from libo2cb.sandbox.cli import _parser as sandbox_parser
 from libo2cb.status.verdict import EXITS
 from tests.invariants import NUMBER_OF_INVARIANTS, RULES
+from tests.releases import RELEASES
 from tests.sandbox_cleanup import cleaned_up
 from tests.support.manual import (
     DOCS,
@@ -34,8 +36,8 @@ from tests.support.manual import (
     walk_through,
 )
 
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "tests" / "README.md", *sorted(DOCS.glob("*.md"))]
-PAGES.append(ROOT / "libo2cb/engine/corosync/README.md")
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "tests" / "README.md", *sorted(DOCS.rglob("*.md"))]
+PAGES += [ROOT / "CHANGELOG.md", ROOT / "libo2cb/engine/corosync/README.md"]
 PACKAGES = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 
 
@@ -180,14 +182,14 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 
 
 def test_every_rule_of_fencing_names_a_function_that_exists():
-    text = section((DOCS / "design.md").read_text(), "## The rules of fencing")
+    text = section((DOCS / "internals/design.md").read_text(), "## The rules of fencing")
     named = re.findall(r"\[`(\w+)`\]\(([^)]+)\)", text)
     assert {"may_be_writing", "fence_obstacles", "start_obstacles"} < {name for name, _ in named}
-    assert [name for name, path in named if f"def {name}(" not in (DOCS / path).read_text()] == []
+    assert [name for name, path in named if f"def {name}(" not in (DOCS / "internals" / path).read_text()] == []
 
 
 def test_every_invariant_is_listed_with_its_checker():
-    text = section((DOCS / "invariants.md").read_text(), "## Invariants")
+    text = section((DOCS / "internals/invariants.md").read_text(), "## Invariants")
     table = {int(cells[0]): cells for cells in rows(text) if cells[0].isdigit()}
     assert list(table) == list(range(1, len(table) + 1))
     assert len(table) >= NUMBER_OF_INVARIANTS
@@ -226,8 +228,19 @@ def test_every_page_that_a_message_or_unit_names_exists() -> None:
 
 
 @pytest.mark.parametrize("page", sorted(DOCS.glob("*.md")), ids=lambda page: page.name)
-def test_every_page_is_listed_in_the_readme(page: Path) -> None:
-    assert f"(docs/{page.name})" in (ROOT / "README.md").read_text()
+def test_an_administrators_page_names_no_test_and_no_old_release(page: Path) -> None:
+    old = "|".join(re.escape(release.version.removesuffix(".0")) for release in RELEASES)
+    prose = re.sub(r"(?s)```.*?```", "", page.read_text())
+    assert re.findall(rf"pytest|\btests[/.]\w|(?<![\d.])(?:{old})(?!\d| s\b)", prose) == []
+
+
+def test_the_index_lists_every_page() -> None:
+    listed = set(re.findall(r"\]\(([^)]+)\)", (DOCS / "index.md").read_text()))
+    assert {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - listed == {"index.md"}
+
+
+def test_the_changelog_begins_with_this_release() -> None:
+    assert re.findall(r"(?m)^## (.*)", (ROOT / "CHANGELOG.md").read_text())[0] == VERSION
 
 
 def test_every_named_sandbox_command_exists() -> None:

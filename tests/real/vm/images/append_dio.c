@@ -1,5 +1,5 @@
 /*
- * OCFS2 loses direct writes to a growing file, without any failure. docs/ocfs2-faults.md has the cause.
+ * OCFS2 loses direct writes to a growing file, without any failure. docs/internals/ocfs2-faults.md has the cause.
  *
  *     mkfs.ocfs2 -M local -b 4096 -C 128K DEVICE && mount DEVICE /mnt
  *     gcc -pthread -o append_dio append_dio.c && ./append_dio /mnt/file [quiet]

@@ -1,5 +1,5 @@
 #!/bin/sh
-# OCFS2's fsync does not commit a direct write into a hole. docs/ocfs2-faults.md has the cause.
+# OCFS2's fsync does not commit a direct write into a hole. docs/internals/ocfs2-faults.md has the cause.
 #
 #     sh direct_fsync.sh [buffered]        as root, with ocfs2-tools
 #
