@@ -1,7 +1,8 @@
 """Which acknowledged writes outlast a power loss, for each way to write, each promise and each place in a file.
 
-The known losses are expected, so a repaired kernel fails here too: then correct the table, and docs/internals/ocfs2-faults.md.
-The volumes are mounted without a cluster. `-k 'trixie and gfs2'` chooses a kernel and a filesystem.
+The known losses are expected, so a repaired kernel fails here too: then correct the table, and
+docs/internals/ocfs2-faults.md. The volumes are mounted without a cluster. `-k 'trixie and gfs2'` chooses a kernel and a
+filesystem.
 """
 
 import itertools
