@@ -17,6 +17,7 @@
     session.py        connects, and reconnects whenever corosync goes away
     link_monitor.py   members that are reachable, but not over the link that the DLM uses
     quorum_device.py  which members the quorum device votes for
+    state_directory.py  whether corosync could store its next ring id
     membership.py     MembershipPort
     channel.py        ChannelPort
 
