@@ -81,7 +81,7 @@ def test_many_groups_recover_from_losing_a_node(count: int) -> None:
             says(f"{name} has joined {count} groups")
         lab.rest()
         for name in lab.nodes:
-            assert connections(lab, name) == 1
+            assert connections(lab, name) == 2, "one for all mount groups, and one for the state of corosync"
             for daemon in DAEMONS:
                 print(f"{daemon} on {name}: {memory(lab[name], daemon):.1f} MiB")
         lab.power_off("n3")
