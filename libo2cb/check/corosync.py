@@ -4,6 +4,8 @@ import getopt
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from ipaddress import ip_address
+from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -20,13 +22,13 @@ PID_FILE: Final = Path("/run/corosync.pid")
 TEST_SECONDS: Final = 30.0
 """corosync resolves the names in its nodelist."""
 _KEY_FILE: Final = "/etc/corosync/authkey"
-_SHARED: Final = ("totem.cluster_name", "totem.transport", "totem.crypto_cipher", "totem.crypto_hash")
-"""A corosync that starts with other values than its peers have does not form this cluster with them."""
+_FIRST_PORT: Final = 5405
+_NODE_KEY: Final = re.compile(r"(?P<node>nodelist\.node\.\d+)\.(?P<key>nodeid|ring(?P<link>\d)_addr)")
 _NOT_YET: Final = "before you restart corosync or this node"
 
 
 def check_corosync() -> Iterator[CheckLine]:
-    """Only what is wrong, or else one line."""
+    """A line for each fault that is found, or one line that says that there is none."""
     path, started = _process()
     written: dict[str, str] = {}
     with suppress(ConfigError):  # corosync's own test says so
@@ -39,25 +41,69 @@ def check_corosync() -> Iterator[CheckLine]:
 
 
 def parse(text: str) -> dict[str, str]:
-    """The values of corosync.conf by their names in cmap. Of repeated sections the last counts. Pure."""
-    found, sections = {}, []
+    """The values of corosync.conf by their names in cmap, which numbers the nodes in turn and the links by id. Pure.
+
+    There are none if its braces do not match. corosync's own test reports that.
+    """
+    sections: list[tuple[str, dict[str, str]]] = [("", {})]
+    nodes = count()
     for line in (line for line in map(str.strip, text.splitlines()) if not line.startswith("#")):
         key, colon, value = line.partition(":")
         if line.endswith("{"):
-            sections.append(line.rstrip("{: \t"))
+            sections.append((line.rstrip("{: \t"), {}))
         elif colon:
-            found[".".join((*sections, key.strip()))] = value.strip()
+            sections[-1][1][key.strip()] = value.strip()
         elif line == "}":
-            del sections[-1:]
-    return found
+            if len(sections) == 1:
+                return {}
+            name, values = sections.pop()
+            if name == "node":
+                name += f".{next(nodes)}"
+            elif name == "interface":
+                name += f".{values.get('linknumber', values.get('ringnumber', 0))}"
+            sections[-1][1].update((f"{name}.{each}", it) for each, it in values.items())
+    return sections[0][1] if len(sections) == 1 else {}
 
 
 def changed_settings(written: Mapping[str, str], running: Mapping[str, str]) -> Iterator[CheckLine]:
-    """Pure."""
-    for key in _SHARED:
-        if key in written and key in running and written[key] != running[key]:
-            what = f"{key} is {running[key]}, but corosync.conf has {written[key]}: a restart would cut this node off"
+    """A line for each difference between the file and the running corosync that would keep it from its peers. Pure."""
+    if not (written and running):
+        return
+    after = _shared_settings(written)
+    for key, value in _shared_settings(running).items():
+        if after.get(key, value) != value:
+            what = f"{key} is {value}, but corosync.conf has {after[key]}: a restart can cut this node off"
             yield failed(TOPIC, what, f"undo the edit {_NOT_YET}, unless you shut the whole cluster down for it")
+    members = (key.removesuffix("status") for key, value in running.items() if value == "joined")
+    newest = max((int(running.get(f"{member}config_version", 0)) for member in members), default=0)
+    if (own := written.get("totem.config_version", "")).isdecimal() and 0 < int(own) < newest:
+        what = f"corosync.conf has config_version {own}, and a member runs with {newest}: a restart would end corosync"
+        yield failed(TOPIC, what, f"give all nodes the newest file {_NOT_YET}, then run corosync-cfgtool -R")
+
+
+def _shared_settings(settings: Mapping[str, str]) -> dict[str, str]:
+    """The settings that all nodes must have alike, with corosync's defaults filled in.
+
+    Nodes and links are named, so that a new one, which a reload can add, is no difference.
+    """
+    secure = settings.get("totem.secauth") == "on"
+    defaults = {
+        "totem.cluster_name": "none",
+        "totem.transport": "knet",
+        "totem.crypto_cipher": "aes256" if secure else "none",
+        "totem.crypto_hash": "sha256" if secure else "none",
+    }
+    found = {key: settings.get(key, default) for key, default in defaults.items()}
+    for key, value in settings.items():
+        if not (entry := _NODE_KEY.fullmatch(key)):
+            continue
+        name, link = settings.get(f"{entry['node']}.name"), entry["link"]
+        with suppress(ValueError):  # a host name may stand for the same address
+            found |= {f"{entry['key']} of {name}": str(ip_address(value) if link else int(value))} if name else {}
+        if link:
+            for each, default in (("mcastport", str(_FIRST_PORT + int(link))), ("knet_transport", "udp")):
+                found[f"{each} of link {link}"] = settings.get(f"totem.interface.{link}.{each}", default)
+    return found
 
 
 def _process() -> tuple[str, float]:

@@ -16,10 +16,10 @@ TIMEOUT: Final = 5.0
 
 
 def running_settings() -> dict[str, str]:
-    """The texts in the running corosync's sections totem and system. Empty if it does not answer, as when it hangs."""
+    """The settings and members of the running corosync, by their names in cmap. Empty if it does not answer."""
     with suppress(OSError):
-        shown = run_program(("corosync-cmapctl", "totem.", "system."), TIMEOUT).stdout
-        return dict(re.findall(r"(?m)^(\S+) \(str\) = (.*)", shown))
+        shown = run_program(("corosync-cmapctl", "totem.", "system.", "nodelist.", "runtime.members."), TIMEOUT).stdout
+        return dict(re.findall(r"(?m)^(\S+) \(\w+\) = (.*)", shown))
     return {}
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from libo2cb.ctl import hb_ctl
 from tests.process.lab import O2CB, OCFS2, until
-from tests.real.corosync.cluster import Cluster, Member, configuration
+from tests.real.corosync.cluster import Cluster, Member, Settings, configuration
 from tests.support.corosync_nodes import fenced_by_dummy, finding
 from tests.support.old_configuration import CONF, parts
 
@@ -144,3 +144,33 @@ def test_what_would_end_corosync_or_keep_it_from_starting_is_named(tmp_path):
         assert (ok_to_stop(n1), ok_to_stop(n2)) == (True, False)
         lab.cluster.run(1, ("mount", "-o", "remount,bind,rw", "/var/lib/corosync")).check_returncode()
         until("n2 may stop", lambda: ok_to_stop(n2))
+
+
+def test_an_edit_that_corosync_accepts_but_that_would_keep_it_from_its_peers_is_named():
+    """`corosync -t` passes each of these files. After a restart, corosync stays alone with it, or exits."""
+    program = "from libo2cb.check.corosync import check_corosync as c; print(*(it.what for it in c()), sep='\\n')"
+    link = "interface {\nlinknumber: %d\n%s\n}\ntoken:"
+    with Cluster.up(2, Settings(transport="knet", token=3000, totem=("config_version: 5",))) as cluster:
+        one, two = (seat.directory / "etc/corosync.conf" for seat in cluster.seats.values())
+
+        def said():
+            return cluster.run(1, [sys.executable, "-c", program]).stdout
+
+        for old, new, expected in (
+            ("version: 5", "version: 4", "has config_version 4, and a member runs with 5"),
+            (r"crypto_\w+: \w+", "", "totem.crypto_cipher is aes256, but corosync.conf has none"),
+            ("token:", link % (0, "mcastport: 5500"), "mcastport of link 0 is 5405, but corosync.conf has 5500"),
+            ("nodeid: 1", "nodeid: 7", "nodeid of n1 is 1, but corosync.conf has 7"),
+            ("10.99.0.2", "10.99.0.9", "ring0_addr of n2 is 10.99.0.2, but corosync.conf has 10.99.0.9"),
+            # Other spellings of the same, and what a reload may add.
+            (r"(?s)transport: knet.*sha256", "secauth: on", "could start again"),
+            ("token:", link % (0, "mcastport: 5405"), "could start again"),
+            ("version: 5", "version: 6", "could start again"),
+            ("nodelist {", "nodelist {\nnode {\nname: n3\nnodeid: 3\nring0_addr: 10.99.0.3\n}", "could start again"),
+        ):
+            with edited(one, old, new):
+                assert expected in said()
+
+        with edited(two, "version: 5", "version: 6"):  # an edit that has not reached n1
+            cluster.run(2, ["corosync-cfgtool", "-R"]).check_returncode()
+            until("n1 is behind", lambda: "has config_version 5, and a member runs with 6" in said())
