@@ -29,14 +29,14 @@ _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/gfs2.md"
 
 
 def are_off(mount: FstabLine) -> bool:
-    """Whether a mount has no barriers. The kernel's table of mounts has GFS2's word the right way round."""
+    """Whether a mount, as the kernel lists it, has no write barriers. OCFS2 has none by default."""
     if mount.fstype == "ocfs2":
         return mount.values("barrier")[-1:] in ([], ["0"])
     return _SHOWN_IF_OFF in mount.options
 
 
 def ocfs2_remarks(entry: FstabLine, mount: FstabLine | None) -> list[str]:
-    """What a setup leaves to the operator, given an OCFS2 volume's entry afterwards, and its present mount."""
+    """The advice on barriers that `setup volume` prints, given a volume's new fstab entry and its present mount."""
     why = "OCFS2 never flushes the disk's write cache"
     if not entry.values("barrier"):
         return [f"Warning: {entry.origin} sets the options, so add {BARRIER} there. Without it {why}."]
@@ -77,7 +77,10 @@ def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
 
 
 def check_barriers(mounts: Iterable[FstabLine]) -> Iterator[CheckLine]:
-    """One note for each risk. Only mounts count: fstab may be newer, and kernels differ on GFS2's option."""
+    """A note for each mount whose barriers are unsafe for its filesystem and disk.
+
+    Only mounts count: fstab may be newer, and kernels differ on GFS2's option.
+    """
     points: dict[tuple[str, str], list[str]] = {}
     for mount in mounts:
         device = table.device_of(mount.source) if mount.fstype in CLUSTER_TYPES and "ro" not in mount.options else None

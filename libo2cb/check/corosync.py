@@ -124,7 +124,7 @@ def _directories(*settings: Mapping[str, str]) -> Iterator[CheckLine]:
 
 
 def _own_test(path: str) -> Iterator[CheckLine]:
-    """It covers the file, the key, the log file, and whether this node is in the nodelist."""
+    """Run `corosync -t`, which tests the file, the key, the log file, and that this node is in the nodelist."""
     try:
         done = run_program(("corosync", "-t", "-f", "-c", path), TEST_SECONDS)
     except OSError as error:
@@ -143,7 +143,10 @@ def _masked() -> Iterator[CheckLine]:
 
 
 def _changed_key(running: Mapping[str, str], started: float) -> Iterator[CheckLine]:
-    """Corosync shows neither the key that it uses nor the time of its last reload, so this is only a note."""
+    """A note if corosync's key file has changed since corosync started.
+
+    Corosync shows neither the key that it uses nor the time of its last reload, so this is only a note.
+    """
     path = Path(running.get("totem.keyfile", _KEY_FILE))
     uses_key = running.get("totem.crypto_hash", "none") != "none" or running.get("totem.secauth") == "on"
     with suppress(OSError):

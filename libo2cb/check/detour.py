@@ -17,7 +17,7 @@ TURN_ON: Final = (
 
 
 def check_detour(config: Config, report: O2cbReport | None) -> Iterator[CheckLine]:
-    """A line for each member, as o2cb_controld's probes find it."""
+    """A line on whether the DLM could reach each member over a second link, by o2cb_controld's probes."""
     if why_unused(config, "cluster.detour"):
         return
     detours = report.detours if report else None

@@ -18,7 +18,7 @@ REMEDY: Final = f"use the page cache, and for a guest qcow2 with cache=writeback
 
 
 def check_layouts(seen: Seen, cluster: str) -> Iterator[CheckLine]:
-    """A note for each feature of a volume that new ones lack, unless another cluster owns it. Pure."""
+    """A note for each unsafe feature, such as append-dio, of each OCFS2 volume of this cluster. Pure."""
     named = set()
     for path, it in seen.items():
         if not isinstance(it, Superblock) or it.cluster not in {"", cluster} or it.uuid in named:
@@ -36,7 +36,10 @@ def check_layouts(seen: Seen, cluster: str) -> Iterator[CheckLine]:
 
 
 def _loses_appends(volume: Superblock) -> bool:
-    """The fault is in the zeroing of the rest of a new cluster. A cluster of one page has no rest."""
+    """Whether a direct write that extends a file can be lost on this volume.
+
+    The fault is in the zeroing of the rest of a new cluster. A cluster of one page has no rest.
+    """
     return volume.append_dio and volume.cluster_size > 1 << MIN_CLUSTER_BITS
 
 

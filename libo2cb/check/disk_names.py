@@ -12,7 +12,7 @@ from libo2cb.volumes.fstab import FstabLine
 
 
 def check_disk_names(fencing: Fencing, entries: Iterable[FstabLine]) -> Iterator[CheckLine]:
-    """A line for each such name in fstab, a mount unit, controld.toml or sbd's settings."""
+    """A line for each name like /dev/sdb in fstab, a mount unit, controld.toml or sbd's settings."""
     for entry in (entry for entry in entries if entry.is_cluster_volume):
         yield from _notes("fstab", entry.origin, [entry.source], "UUID=, as blkid shows it")
     named = (dict(table.options).get(option, "") for table in fencing.device for option in ("devices", "device"))

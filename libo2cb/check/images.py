@@ -22,7 +22,7 @@ _SETTING: Final = re.compile(r"^[ \t]+(\S+)[ \t]+(.*\S)", re.MULTILINE)
 
 
 def check_images(mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
-    """The notes for this node."""
+    """Notes on disk images that are open on GFS2, and on Proxmox VE's storages with unsafe defaults."""
     if any(mount.fstype == "gfs2" for mount in mounts):
         opened = ((writer.program, path) for writer in writers("gfs2") for path in writer.files)
         images = {path for program, path in opened if program.startswith(("qemu", "kvm")) or path.endswith(_SUFFIXES)}
@@ -36,7 +36,7 @@ def check_images(mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
 
 
 def check_storages(storage_cfg: str, mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
-    """A note for each storage of Proxmox VE whose new guests would be exposed. Pure."""
+    """A note for each storage of Proxmox VE whose new guests could lose flushed writes. Pure."""
     for _, name, body in _SECTION.findall(storage_cfg):
         settings = dict(_SETTING.findall(body))
         above = [it for it in mounts if PurePath(settings.get("path", "")).is_relative_to(it.mount_point)]

@@ -46,7 +46,10 @@ def _removal(disk: Disk, path: str, own: int, key: int) -> str:
 
 
 def _check_registrations(disk: Disk, reading: Reading, key: int, node: str) -> Iterator[CheckLine]:
-    """Each new iSCSI session can leave a registration behind, and an array has room for only so many."""
+    """A note if a disk lists this node's key more often than the node has paths to it.
+
+    Each new iSCSI session can leave a registration behind, and an array has room for only so many.
+    """
     count, paths = reading.listed.count(key), len(block.paths(disk.path))
     if count > paths:
         what = f"{disk.path} has {count} registrations of this node, which has {paths} path{'s' * (paths > 1)} to it"
@@ -67,7 +70,7 @@ def foreign_reservation(fencing: Fencing, path: str) -> str:
 
 
 def _reserved_by(disk: str, timeout: float) -> str:
-    """The name of the setup for a disk that is reserved; empty for any other."""
+    """The kind of reservation that a disk has, "scsi" or "nvme"; empty if it has none."""
     if nvme.is_namespace(disk):
         transport = nvme.Nvme(FenceAgent(FenceDevice(agent=tables.NVME), timeout), timeout)
         return "nvme" if transport.read(disk).reserved else ""

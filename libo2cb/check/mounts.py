@@ -12,7 +12,7 @@ from protocol.frozen import replace
 
 
 def check_mounts(entries: Sequence[FstabLine], *, damage: bool = False) -> Iterator[CheckLine]:
-    """Only what is wrong. With `damage`, some volume is known to be damaged."""
+    """A line for each fault of this node's mounts. With `damage`, the remedy begins with `ocfs2_ctl fsck`."""
     mounts = table.mounted()
     for device, point in lockless_mounts():
         what, reason = lockless_reason(device, point)
@@ -34,7 +34,10 @@ def check_mounts(entries: Sequence[FstabLine], *, damage: bool = False) -> Itera
 
 
 def _bare_files(entry: FstabLine, mounts: Mapping[str, FstabLine]) -> list[str]:
-    """A mount point within another shared filesystem is not searched, since that may be frozen."""
+    """Some of the files that were written into a mount point while its volume was not mounted.
+
+    A mount point within another shared filesystem is not searched, since that may be frozen.
+    """
     if not entry.mount_point.startswith("/") or any(mounts[p].is_remote for p in entry.needed_paths if p in mounts):
         return []
     return bare.files_in(entry.mount_point, mounted=entry.mount_point in mounts)

@@ -27,7 +27,7 @@ def advised_here(disks: Iterable[str] = ()) -> int:
 
 
 def check_stuck(config: Config) -> Iterator[CheckLine]:
-    """One line, if the key is set, and applies to this driver."""
+    """One line on whether `timeouts.stuck` can work as it is set; none if it is unset or has no effect."""
     seconds = config.timeouts.stuck
     if seconds is None or why_unused(config, "timeouts.stuck"):
         return

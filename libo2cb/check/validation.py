@@ -15,7 +15,7 @@ TOPIC: Final = "validate"
 
 
 def check_validated(config: Config, node: str, nodes: Collection[str]) -> Iterator[CheckLine]:
-    """Nothing for a disk that has refused some victim, and has let none write.
+    """A line on the fence disks that have failed a validation, or have not had one; none for those that passed.
 
     Args:
         node: this node's name.

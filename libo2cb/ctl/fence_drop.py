@@ -33,7 +33,7 @@ RESTART_SECONDS: Final = 60.0
 
 
 def run(options: argparse.Namespace) -> int:
-    """Plan, ask, change, and release."""
+    """Take the disks out of controld.toml once the operator agrees, and clear reservations that no node needs."""
     try:
         return _drop(options, common.configuration(options.config), find_config(options.config))
     except DeviceError as trouble:
@@ -118,6 +118,6 @@ def _release(config: Config, disks: Sequence[Disk], device: str, *, wait: bool) 
 
 
 def _is_outdated(cluster: Cluster, names: set[str]) -> bool:
-    """Whether it is from this node's previous daemon, or from before the new one has heard of the others."""
+    """Whether the daemon's record still has this node using these disks, as it does until the restart is over."""
     local = next(node.name for node in cluster.nodes if node.number == cluster.local)
     return local in dropping.still_needed_by(cluster, names)

@@ -32,7 +32,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
-    """The same for either transport."""
+    """Run `fence setup scsi` or `fence setup nvme`, whichever `command` names. `planner` lists its changes."""
     config = common.configuration(options.config)
     if config.kernel.driver == "classic":
         raise common.Failure("kernel.driver is classic, which fences by its own disk heartbeat")

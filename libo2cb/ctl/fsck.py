@@ -134,7 +134,7 @@ def _check(checker: Checker, volume: Volume, descriptors: Sequence[int], options
 
 
 def _check_classic(checker: Checker, path: str, options: argparse.Namespace) -> None:
-    """The same for a volume under O2CB's own lock manager, in which only fsck.ocfs2 itself can lock the others out.
+    """Like `_check`, for a volume of O2CB's own lock manager, where only fsck.ocfs2 can lock the others out.
 
     It does so with -p, and not with -n. That pass comes first, because with -y it would take a foreign volume over.
     """
@@ -169,7 +169,10 @@ def _confirm(options: argparse.Namespace) -> None:
 
 
 def _end(config: Config, device: Path, reports: Sequence[Damage]) -> None:
-    """A copy has the name of its original, and proves nothing about it."""
+    """End the reports of damage to the volume on all nodes, unless they concern another disk than the one checked.
+
+    A copy has the name of its original, and proves nothing about it.
+    """
     ended = []
     for report in reports:
         if other := difference([backing_of(device)], report.backings, config.cluster.same_disks):

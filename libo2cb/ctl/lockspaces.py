@@ -69,7 +69,7 @@ def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNT
 
 
 def _gfs2(root: Path) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """The lockspace and the mount points of each GFS2."""
+    """The lockspace and the mount points of each mounted GFS2 filesystem."""
     for each in gfs2_sysfs.clustered(root):
         points: tuple[str, ...] = ()
         with suppress(OSError, ValueError):

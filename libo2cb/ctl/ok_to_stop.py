@@ -138,7 +138,7 @@ def _recovery_obstacles(facts: Facts, nodes: dict[int, str], number: int) -> Ite
 
 
 def _broken_fencing(facts: Facts, local: str) -> Iterator[tuple[str, str, str]]:
-    """Cause, remedy, and the node whose reboot that is.
+    """For each fault of fencing: its cause, its remedy, and the node to reboot if that is the remedy.
 
     A shutdown that hangs ends in a fence, and a node that returns may be unable to mount.
     """

@@ -109,7 +109,10 @@ def _set_up(
 
 
 def _stop_if_copy(config: Config, plan: Sequence[changes.Change], seconds: float) -> None:
-    """Raise Failure if the mount was refused for its disk. Its new line goes again, or a boot might mount it first."""
+    """Raise Failure if the mount was refused because the other nodes have the volume on another disk.
+
+    The new line of fstab is removed again, or a later boot might mount this disk first.
+    """
     report = common.facts(config, common.REPORT_TIMEOUT).ocfs2
     for refused in report.refused_joins if report else ():
         if refused.errno == ENOTUNIQ and refused.ago <= seconds:

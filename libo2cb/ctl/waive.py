@@ -19,7 +19,7 @@ from protocol.damage import ANSWER_SECONDS
 
 
 def run(options: argparse.Namespace) -> int:
-    """End the finding."""
+    """End the finding that the operator has named, and print what was waived."""
     config = common.configuration(options.config)
     if not daemons.keep_records(config):
         raise Failure("this does not apply here: only the driver dlm on a real kernel has these findings")
@@ -42,13 +42,16 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _refused_writes(report: Ocfs2Report, lockspace: str) -> list[KernelProblem]:
-    """Only this node's: the operator may have yet to restart the guests of the others."""
+    """This node's findings of refused writes for a volume.
+
+    Those of other nodes stay: the operator may have yet to restart the guests there.
+    """
     own = (it for it in report.kernel_problems if it.node == report.local_name)
     return [it for it in own if it.kind == "writes_refused" and lockspace in it.lockspaces]
 
 
 def _await_end(config: Config, lockspace: str) -> None:
-    """That finding ends with the daemon's next look at the kernel."""
+    """Wait until status has dropped the refused writes, at the daemon's next look at the kernel."""
     until = time.monotonic() + ANSWER_SECONDS
     while _refused_writes(daemons.report(config), lockspace):
         if time.monotonic() >= until:
@@ -57,7 +60,10 @@ def _await_end(config: Config, lockspace: str) -> None:
 
 
 def _lockspace(config: Config, report: Ocfs2Report, typed: str) -> str:
-    """The volume need not be mounted, and its disk may be gone. Raises Failure if no single one is meant."""
+    """The lockspace of the volume that the operator has typed. Raises Failure if no single one is meant.
+
+    The volume need not be mounted, and its disk may be gone.
+    """
     named = {it.lockspace for it in report.damaged_volumes if typed in {it.lockspace, it.label}}
     if len(named) > 1:
         raise Failure(f'"{typed}" fits several volumes; give {listed(sorted(named), "or")}')

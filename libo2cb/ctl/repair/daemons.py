@@ -36,7 +36,7 @@ def lockspace_of(volume: Volume) -> str:
 
 
 def report(config: Config) -> Ocfs2Report:
-    """That of this node's ocfs2_controld. Raises Failure."""
+    """The status report of this node's ocfs2_controld. Raises Failure."""
     answer = common.ask_for(Ocfs2Report, config)
     if not isinstance(answer, Ocfs2Report):
         raise Failure(f"{answer.daemon} does not answer: {answer.why}; {answer.do}")
@@ -63,5 +63,5 @@ def ask(config: Config, lockspace: str, ends: Iterable[Damage] = (), *, waives_w
 
 
 def unsaved(replies: Replies) -> list[str]:
-    """A warning for each node that could not store the end of a finding."""
+    """A warning for each node that could not write its record of damaged volumes to its disk."""
     return [f"nodeid {node} {it.unsaved}; it keeps trying" for node, it in replies.answers.items() if it.unsaved]

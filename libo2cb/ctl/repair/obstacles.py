@@ -22,7 +22,7 @@ def of_the_cluster(report: Ocfs2Report, lockspace: str) -> Iterator[str]:
 def of_the_nodes(
     report: Ocfs2Report, lockspace: str, answers: Mapping[int, Answer] | None, may_mean: Callable[[str], bool]
 ) -> Iterator[str]:
-    """The members that use the volume, are about to, or do not say.
+    """An obstacle that names the members that use the volume, are about to mount it, or have not answered.
 
     Args:
         answers: None if the daemons of this setup cannot be asked.

@@ -102,7 +102,10 @@ class Checker:
         return Result.FAULTS if result is Result.CLEAN and (child.returncode or (gfs2 and gfs2.in_fsck)) else result
 
     def _drop_cache(self) -> None:
-        """fsck.gfs2 reads through this node's cache of the device, which knows nothing of the other nodes' writes."""
+        """Drop this node's page cache of the device.
+
+        fsck.gfs2 reads through this node's cache of the device, which knows nothing of the other nodes' writes.
+        """
         with os.fdopen(os.open(self._device, os.O_RDONLY), "rb") as device:
             os.posix_fadvise(device.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
@@ -131,7 +134,7 @@ def handling_signals(handler: "signal._HANDLER") -> Iterator[None]:
 
 
 def _shown(output: Iterable[str]) -> Iterator[str]:
-    """The warning about -F is left out: the command holds the volume's lockspace itself."""
+    """Print and yield fsck's lines, except its warning about -F: this command holds the lockspace itself."""
     for line in (each.rstrip("\n").removeprefix(_QUESTION) for each in output):
         if not _WITHOUT_LOCK.match(line):
             say(line.expandtabs())

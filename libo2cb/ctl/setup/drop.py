@@ -1,4 +1,4 @@
-"""Takes disks out of the tables for reservations in controld.toml, and clears their reservations."""
+"""Takes disks out of the [[fencing.device]] sections of controld.toml, and clears their reservations."""
 
 import re
 from collections.abc import Collection, Iterable, Sequence
@@ -26,7 +26,7 @@ def _is_same_disk(one: str, other: str) -> bool:
 
 
 def configured_names(fencing: Fencing, devices: Iterable[str]) -> list[str]:
-    """The names that the tables have for these disks. One that is there, and that they lack, is dropped already.
+    """These disks as controld.toml spells them. One that exists but is not listed there is left out.
 
     Raises:
         Failure: a name is neither in a table nor that of a device.

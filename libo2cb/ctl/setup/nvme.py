@@ -27,7 +27,7 @@ UDEV_RULES: Final = Path("/etc/udev/rules.d/90-ocfs2-controld-nvme.rules")
 
 
 def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | None) -> Plan:
-    """As `scsi.plan`. The nodes keep the keys that they have on SCSI disks.
+    """Plan the changes for fencing by these namespaces. The nodes keep the keys that they have on SCSI disks.
 
     Raises:
         Failure, DeviceError: reservations cannot be used here.
@@ -69,7 +69,7 @@ def _keep_controllers(disks: Iterable[str]) -> Iterator[Change]:
 
 
 def _check_releases(daemons: Iterable[PeerDaemon], engine: EngineUp | None) -> list[str]:
-    """Refuse a node that could never register; returns a warning of those whose release is not known."""
+    """Raise Failure if a node's release has no NVMe reservations. Return a warning if a release is unknown."""
     known = set()
     for each in daemons:
         if (release := release_number(each.version or "")) is None:

@@ -37,7 +37,7 @@ _MULTIPATH_LINKS: Final = "dm-uuid-mpath-*"
 
 @frozen
 class Kind:
-    """A transport.
+    """What differs between the setups for SCSI and for NVMe.
 
     Attributes:
         command: the last word of its setup.
@@ -52,7 +52,7 @@ class Kind:
     unnamed: str
 
     def has_table(self, table: FenceDevice) -> bool:
-        """Whether a table is for reservations of this kind."""
+        """Whether a [[fencing.device]] of controld.toml is for reservations of this kind."""
         return topology.names_reservations(table) and (tables.NVME in table.agent) == (self is NVME)
 
 
@@ -104,7 +104,7 @@ class Found:
 
 
 def refuse_given_keys(old: Iterable[FenceDevice], path: Path) -> None:
-    """Raise Failure if one table for all nodes would change their keys."""
+    """Raise Failure if controld.toml sets the nodes' keys itself, which the setup's new section would change."""
     if any(dict(table.options).keys() & {"key", "plug", "port", "nodename"} for table in old):
         raise Failure(f"{path} sets the nodes' keys, which must stay: add the disks to the option devices there")
 
@@ -167,7 +167,7 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
 
 
 def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options: Mapping[str, object]) -> Change:
-    """The change of controld.toml: one table for all nodes, with the options of an old one and these."""
+    """The change of controld.toml that writes one [[fencing.device]] for all nodes, with these options added."""
     kind, old = found.kind, list(filter(topology.names_reservations, fencing.device))
     if any(dict(each.options).get(tables.PLAIN_PREEMPT) for each in filter(kind.has_table, old)):
         options = {**options, tables.PLAIN_PREEMPT: True}  # it must also outlast a change to multipath
@@ -255,7 +255,7 @@ def _owners(engine: EngineUp) -> dict[int, str]:
 
 
 def _check_keys(reading: Reading, owners: Mapping[int, str], engine: EngineUp, *, known: bool) -> list[str]:
-    """Refuse another node's host id; returns a warning of foreign keys, unless the setup is `known`."""
+    """Raise Failure if this node has another's NVMe host id. Warn of keys of no node, unless `known` is set."""
     twin = owners.get(reading.host_key or 0)
     if any(node.name == twin and node.number != engine.local for node in engine.nodes):
         raise Failure(f"this node reaches {reading.disk} with the NVMe host id of {twin}: {NEW_HOST_ID}")

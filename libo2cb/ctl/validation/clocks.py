@@ -15,7 +15,10 @@ class Offset(NamedTuple):
     most: float
 
     def narrowed(self, least: float, most: float) -> "Offset":
-        """The closer of this measurement and another. Two need not overlap, because a clock may be set in between."""
+        """This offset or a new measurement, whichever has the narrower bounds.
+
+        They are not intersected, because a clock may have been set in between.
+        """
         return min(self, Offset(least, most), key=lambda each: each.most - each.least)
 
 
@@ -23,7 +26,7 @@ UNKNOWN: Final = Offset(-math.inf, math.inf)
 
 
 def judge(offsets: Mapping[str, Offset]) -> CheckLine:
-    """The line for these nodes. Only file times and the order of the logs depend on the clocks."""
+    """One line on whether these nodes' clocks agree. Only file times and the order of the logs depend on that."""
     ahead, behind = max(offsets, key=lambda it: offsets[it].least), min(offsets, key=lambda it: offsets[it].most)
     if (gap := offsets[ahead].least - offsets[behind].most) > CLOCK_SKEW:
         what = f"the clock of {ahead} is {gap:.1f} s ahead of that of {behind}, so file times and logs disagree"

@@ -20,7 +20,7 @@ A = TypeVar("A", Clock, Account)
 
 
 class Daemons:
-    """Every method blocks.
+    """The command's connection to the daemons of all nodes. Every method blocks.
 
     Attributes:
         engine: the cluster's configuration.
@@ -42,7 +42,7 @@ class Daemons:
     @classmethod
     @contextmanager
     def joined(cls, config: Config, engine: EngineUp, members: Members) -> Iterator[Self]:
-        """Be a member of the group. Raises Failure unless this node's daemon is one too."""
+        """Join the CPG group for validations within the block. Raises Failure unless this node's daemon is in it."""
         with asyncio.Runner() as runner:
             daemons = cls(config, engine, members, runner)
             try:
@@ -96,7 +96,7 @@ class Daemons:
         self._runner.run(ask())
 
     def ask_all(self, step: Step, kind: type[A], boot: str = "") -> dict[int, A]:
-        """The answers of all daemons that give one in time. `boot` is that of this node's drill."""
+        """Ask all daemons for a step, and return the answers that come in time. `boot` names a drill's victim."""
         answers: dict[int, A] = {}
 
         def take(node: int, answer: validation.Answer) -> None:
@@ -108,7 +108,10 @@ class Daemons:
         return answers
 
     def ask_one(self, step: Step, node: int, seconds: float) -> tuple[list[CheckLine], bool] | None:
-        """The findings of one node, and whether its turn was interrupted; None if it leaves or takes too long."""
+        """Ask one daemon for a step; return its results, and whether its turn as the victim was interrupted.
+
+        The result is None if that daemon leaves, or takes too long.
+        """
         parts: list[Findings] = []
 
         def take(sender: int, answer: validation.Answer) -> None:

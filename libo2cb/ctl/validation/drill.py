@@ -34,7 +34,7 @@ MARGIN_SECONDS: Final = 15.0
 
 
 def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure: bool) -> Iterator[CheckLine]:
-    """Run the drill. There is a line only if this node outlives it.
+    """Run the drill. It returns, with a line on the result, only if no fence has ended this program.
 
     Raises:
         Failure: it is refused, cannot be set up, or is interrupted.
@@ -115,7 +115,7 @@ def _confirm(name: str) -> None:
 
 
 def _have_it_watched(daemons: Daemons, drill: Drill) -> None:
-    """The others begin to time the fence, and this node's daemon promises to fence nobody."""
+    """Announce the drill: the other daemons begin to time the fence, and this node's will fence nobody."""
     answers = daemons.ask_all(Step.WATCH, Account, drill.boot)
     if answers.keys() != set(daemons.members.members):
         raise Failure("the drill has not begun, because the membership has changed or a daemon does not answer")

@@ -76,7 +76,10 @@ def _only_mount(point: str) -> FstabLine:
 
 
 def _only_lockspace(facts: Facts, point: str) -> str:
-    """A lockspace also shows a volume that is mounted in a container, or was unmounted lazily."""
+    """The lockspace of the drill's volume. Raises Failure if this node uses another, or no peer uses this.
+
+    Lockspaces also show a volume that is mounted in a container, or was unmounted lazily.
+    """
     groups = [group for group in facts.groups if group.here and owner(group.fs) != "LVM"]
     if len(groups) != 1:
         names = some([facts.fs_name(group.fs) for group in groups]) or "none"

@@ -27,7 +27,7 @@ def is_mounted(config: Config, drill: Drill) -> bool:
 
 
 def conclude(directory: Path, pending: Journal, daemons: Daemons, output: Output) -> Iterator[CheckLine]:
-    """All lines about the drill. Afterwards nothing is left of it."""
+    """Judge the drill, remove its files, and return the lines of the result."""
     yield from _fence_lines(pending, daemons)
     output.progress(f"checking the records in {pending.drill.scratch}")
     yield drill_verdict.records_line(pending, records.lost(pending))
@@ -42,7 +42,7 @@ def conclude(directory: Path, pending: Journal, daemons: Daemons, output: Output
 
 
 def without_volume(directory: Path, pending: Journal, daemons: Daemons) -> Iterator[CheckLine]:
-    """What can be said while the volume is not mounted. The drill stays pending."""
+    """The result of the drill as far as it is known while its volume is not mounted. It stays pending."""
     yield from _fence_lines(pending, daemons)
     what = f"the records are not checked, because their volume is not running at {pending.drill.mount_point}"
     file = shlex.quote(str(directory / journal.FILE))

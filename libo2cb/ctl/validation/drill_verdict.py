@@ -23,7 +23,7 @@ _DAMAGED: Final = (
 
 
 def fence_lines(node: str, journal: Journal, accounts: Mapping[str, Account]) -> Iterator[CheckLine]:
-    """The fence, and the time for which the others waited."""
+    """The lines that say whether the fence has stopped the victim's writes, and how long the others waited."""
     seen = {name: account for name, account in accounts.items() if account.watched}
     silent = journal.of(Kind.SILENT)
     if not silent:
@@ -39,7 +39,10 @@ def fence_lines(node: str, journal: Journal, accounts: Mapping[str, Account]) ->
 
 
 def outlived(node: str, journal: Journal) -> CheckLine:
-    """The line of a drill that has waited to its end. Only the other nodes know what they have done meanwhile."""
+    """The result of a drill whose victim still runs when its time is up.
+
+    Only the other nodes know what they have done meanwhile.
+    """
     waited, do = took(journal.drill.seconds), f"{AFTERWARDS}, which shows what has happened"
     if journal.drill.may_survive and _last_write(journal) < _last_sign(journal) - SLACK_SECONDS:
         return skipped(TOPIC, f"{node} cannot write any more, but still runs after {waited}; corosync runs again", do)

@@ -24,7 +24,7 @@ from libo2cb.tools import common
 
 
 def inspect() -> Iterator[CheckLine]:
-    """Test the network, the fence devices, all that the check does, and the disks' latency."""
+    """Test the network, the fence devices and the disks' latency, and run `ocfs2_ctl check`."""
     config = common.configuration(None)
     asked = asyncio.run(ask_engine(config))
     if isinstance(asked, CheckLine):
@@ -69,7 +69,7 @@ def _remaining(node: str, topic: str, lines: Sequence[CheckLine]) -> Iterator[Ch
 
 
 def main() -> int:
-    """The daemon reports the last line of the output if it is not JSON."""
+    """Print the results as JSON, or else one line with the error, which the daemon passes on."""
     try:
         common.print_result(json.dumps([astuple(line) for line in inspect()]))
     except (common.Failure, ConfigError, O2cbError, OSError) as error:

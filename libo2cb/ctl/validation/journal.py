@@ -23,7 +23,7 @@ VERSION: Final = 1
 
 @frozen
 class Drill:
-    """What was planned.
+    """The plan of a drill, which is the first line of the file.
 
     Attributes:
         lockspace: of the volume.
@@ -67,7 +67,7 @@ class Entry(NamedTuple):
 
 @frozen
 class Journal:
-    """The file's content."""
+    """The drill and its entries, as read from the file."""
 
     drill: Drill
     entries: tuple[Entry, ...]
@@ -93,11 +93,11 @@ class Writer:
         self.start_clock()
 
     def start_clock(self) -> None:
-        """Let the times count from now."""
+        """Make the times of all later entries count from now."""
         self._zero = time.monotonic()
 
     def now(self) -> float:
-        """The time, as entries have it."""
+        """The seconds since `start_clock`."""
         return time.monotonic() - self._zero
 
     def note(self, kind: Kind, at: float | None = None, record: int = 0) -> None:

@@ -48,7 +48,7 @@ async def measure_latency(config: Config, node: str) -> list[CheckLine]:
 
 
 def _disks(config: Config, node: str) -> Iterator[str]:
-    """The check reports those that cannot be listed."""
+    """The paths of the fence disks and volumes. An error in listing them is left to `ocfs2_ctl check`."""
     fencing = config.fencing
     with suppress(DeviceError):
         yield from (disk.path for disk in disks_of(agents_of(fencing, node), fencing.timeout))

@@ -23,7 +23,7 @@ EXIT_INCOMPLETE: Final = 3
 
 
 class Output:
-    """Progress goes to stderr. On a terminal, the next line replaces it.
+    """Prints a validation. Progress goes to stderr, where on a terminal the next line replaces it.
 
     Args:
         strict: a test that could not be made gives the exit code EXIT_INCOMPLETE instead of 0.
@@ -49,7 +49,7 @@ class Output:
         self._drawn = self._redraws
 
     def show(self, found: Iterable[CheckLine], record: Path) -> int:
-        """Print each line as soon as it is known, or all as one JSON object. Keep them, and return the exit code."""
+        """Print each result as soon as it is known, or all as JSON. Store them in a file, and return the exit code."""
         lines = []
         for line in found:
             lines.append(line)

@@ -57,7 +57,9 @@ def _add_files(drill: Drill, journal: Writer) -> None:
 
 @contextmanager
 def writing(drill: Drill, journal: Writer) -> Iterator[None]:
-    """Write the files and a first block, and then more blocks within this block. A writer that hangs is not awaited.
+    """Write the drill's files and its first block, and go on writing blocks for as long as the context lasts.
+
+    A writer that hangs is not awaited.
 
     Raises:
         OSError: those first records cannot be written.

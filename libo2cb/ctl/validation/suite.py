@@ -20,7 +20,7 @@ _CLOCK_ROUNDS: Final = 5
 
 
 def run(daemons: Daemons, output: Output) -> Iterator[CheckLine]:
-    """The lines of all tests."""
+    """Run all tests, and yield a line for each result."""
     nodes = sorted(daemons.present)
     for node, name in daemons.names.items():
         if node not in daemons.members.members:
@@ -41,7 +41,10 @@ def run(daemons: Daemons, output: Output) -> Iterator[CheckLine]:
 
 
 def _offsets(daemons: Daemons, nodes: Sequence[int]) -> dict[str, clocks.Offset]:
-    """A daemon reads its clock between the request and the arrival of its answer."""
+    """Measure by how much each node's clock differs from this one's.
+
+    A daemon reads its clock between the request and the arrival of its answer.
+    """
     offsets = dict.fromkeys(nodes, clocks.UNKNOWN)
     for _ in range(_CLOCK_ROUNDS):
         sent = time.time()
@@ -53,7 +56,10 @@ def _offsets(daemons: Daemons, nodes: Sequence[int]) -> dict[str, clocks.Offset]
 
 
 def _turns(daemons: Daemons, nodes: Sequence[int], output: Output) -> Iterator[CheckLine]:
-    """After an interrupted turn there are no others, because each of them could cost another reboot."""
+    """Test the storage with each node in turn as the victim, whose key is removed and registered again.
+
+    After an interrupted turn there are no others, because each of them could cost another reboot.
+    """
     stopped = False
     for node in nodes:
         name = daemons.name(node)
