@@ -73,7 +73,7 @@ class Way:
 
 
 def adopted(hop: Hop) -> Way:
-    """The way to a peer for which an earlier daemon has left a route."""
+    """The initial state for a peer whose detour an earlier daemon has left in the routing table."""
     return Way(hop, active=True, carries=True)
 
 
@@ -85,7 +85,7 @@ def probes(way: Way) -> tuple[Route, ...]:
 
 
 def step(way: Way, peer: PeerLinks, devices: Mapping[str, str], replies: Mapping[Route, Reply]) -> Way:
-    """End a round.
+    """Return the state of the way to a peer after a round of probes.
 
     Args:
         peer: its links, as corosync last reported them.
@@ -134,7 +134,10 @@ def _while_direct(way: Way, hop: Hop, replies: Mapping[Route, Reply]) -> Way:
 
 
 def _during_detour(way: Way, replies: Mapping[Route, Reply]) -> Way:
-    """A detour that carries nothing ends at once: the peer was paused or off, or has gone back to the direct path."""
+    """The state after a round of probes during a detour, which ends once the direct path has worked for a while.
+
+    A detour that carries nothing ends at once: the peer was paused or off, or has gone back to the direct path.
+    """
     good = 0 if way.direct_missed >= LOSSY_ROUNDS else way.direct_good + 1
     if Route.DIRECT in replies and (good >= HOLD_ROUNDS or not way.carries):
         return Way(way.hop, rounds=way.rounds)

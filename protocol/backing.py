@@ -104,12 +104,12 @@ def _conflict(one: BackingDisk, other: BackingDisk, same: SameDisks) -> tuple[st
 
 
 def _kind(identifier: str) -> tuple[str, int]:
-    """The first digit of an NAA identifier is its format."""
+    """The format of a disk's identifier: its prefix, which for NAA includes the first digit, and its length."""
     return identifier[: 5 if identifier.startswith("naa.") else 4], len(identifier)
 
 
 def to_json(backings: Iterable[Backing]) -> list[dict[str, Any]]:
-    """The form in which they are sent."""
+    """These backings as they are sent in a JSON message."""
     return [
         {
             "device": each.device,

@@ -19,5 +19,5 @@ def encode(why: str) -> bytes:
 
 
 def decode(payload: bytes) -> str | None:
-    """That reason; None if this version does not understand the message."""
+    """The reason for which the sender's corosync would exit; None if this version does not understand the message."""
     return decode_versioned(payload, VERSION, lambda fields: typed(fields["why"], str)[:MAX_TEXT])

@@ -102,7 +102,7 @@ class Account:
 
 @frozen
 class Poll:
-    """The victim asks all members for their consent.
+    """The victim asks all members to consent to the next step of its turn.
 
     Attributes:
         serial: of its turn.
@@ -152,7 +152,7 @@ class Offer:
 
 @frozen
 class Removed:
-    """The peer has finished.
+    """The peer reports that it has removed the victim's key, or why it could not.
 
     Attributes:
         disks: those that have confirmed its command.

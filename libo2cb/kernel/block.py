@@ -64,7 +64,7 @@ def logical_volume(device: Path) -> tuple[str, str]:
 
 
 def lvm_names(mapped: str) -> tuple[str, str]:
-    """The same for a name in /dev/mapper, where LVM joins the two with a hyphen and doubles those within them."""
+    """Split a name in /dev/mapper into volume group and logical volume. LVM doubles the hyphens within each."""
     group, _, name = mapped.replace("--", "/").partition("-")
     return group.replace("/", "-"), name.replace("/", "-")
 

@@ -21,7 +21,7 @@ _CHANGES: Final = sum(1 << (group - 1) for group in (1, 5, 7, 8, 9, 11, 19))
 
 
 def _rules(port: int) -> dict[int, tuple[str, int]]:
-    """Selector and table by priority.
+    """The detour's policy rules: the selector and the routing table of each, by priority.
 
     Each rule also has this node's address as its source, which leaves forwarded packets alone, such as those of guests.
     `iif lo` would do that too, but the reverse path filter then does not look at a packet's ports.
@@ -101,7 +101,10 @@ class DetourRoutes:
             raise OSError(f"ip: {errors.splitlines()[0]}")
 
     def _ask(self, commands: list[str]) -> Iterator[dict[str, Any]]:
-        """A table that does not exist, and an address without a route, give an error and no entry."""
+        """Run these queries of `ip`, and return the entries that it prints.
+
+        A routing table that does not exist, and an address without a route, give an error and no entry.
+        """
         for line in self._run(commands)[0].splitlines():
             with suppress(ValueError):
                 yield from json.loads(line)

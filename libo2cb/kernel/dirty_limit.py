@@ -30,7 +30,7 @@ def settings_of(device: Path) -> Path:
 
 
 def is_supported(settings: Path) -> bool:
-    """Linux has these settings since 6.2."""
+    """Whether the kernel can limit a device's dirty data, as Linux can since 6.2."""
     return (settings / "strict_limit").exists()
 
 

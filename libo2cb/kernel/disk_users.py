@@ -64,7 +64,10 @@ def _device_files(device: Path) -> list[str]:
 
 
 def _writers(files: Collection[str]) -> Iterator[tuple[str, str]]:
-    """QEMU and sbd do not open a disk exclusively. multipathd and udev keep it open too, but only for reading."""
+    """Find the processes that have a disk open for writing.
+
+    QEMU and sbd do not open a disk exclusively. multipathd and udev keep it open too, but only for reading.
+    """
     for process in (each for each in _PROC.iterdir() if each.name.isdecimal()):
         with suppress(OSError):  # it has exited
             for link in (process / "fd").iterdir():

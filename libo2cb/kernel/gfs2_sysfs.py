@@ -21,17 +21,17 @@ class Gfs2(NamedTuple):
 
     @property
     def lockspace(self) -> str:
-        """Empty if it has none."""
+        """The name of its lockspace; empty if it has none."""
         return "" if self.lockless else self.directory.name.partition(":")[2]
 
     @property
     def device_number(self) -> str:
-        """As "MAJOR:MINOR"; empty if it has just been unmounted."""
+        """Its device as "MAJOR:MINOR"; empty if it has just been unmounted."""
         return block.attribute(self.directory, "id")
 
 
 def filesystems(root: Path | None = None) -> list[Gfs2]:
-    """All of them. `root` is the directory that contains sys."""
+    """All GFS2 filesystems of this kernel. `root` is the directory that contains sys."""
     return [Gfs2(each, is_lockless(each)) for each in ((root or ROOT) / "sys/fs/gfs2").glob("*")]
 
 
@@ -52,7 +52,7 @@ def is_lockless(directory: Path) -> bool:
 
 
 def clustered(root: Path | None = None) -> list[Gfs2]:
-    """Those that use a lockspace."""
+    """The GFS2 filesystems that use a lockspace."""
     return [each for each in filesystems(root) if each.lockspace]
 
 

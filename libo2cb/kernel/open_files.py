@@ -39,7 +39,7 @@ def writers(fstype: str, flags: int = 0) -> Iterator[Writer]:
 
 
 def _written_files(process: Path, wanted: int) -> Iterator[tuple[str, bytes]]:
-    """The path of each, and the id of its mount."""
+    """The path and the mount id of each file that a process has open for writing."""
     for link in (process / "fd").iterdir():
         with suppress(OSError):  # closed meanwhile
             path = os.fspath(link.readlink())

@@ -38,7 +38,7 @@ _SYN_OR_RST: Final = (
 
 
 class _IpVersion(NamedTuple):
-    """Its header's size, and its socket options, which Python 3.11 does not define."""
+    """The header size and the socket options of IPv4 or IPv6. Python 3.11 does not define those options."""
 
     header_bytes: int
     level: int
@@ -113,7 +113,7 @@ class SynProbe:
         return min(self._raw.getsockopt(ip.level, ip.mtu), _MAX_PACKET_BYTES)
 
     async def send(self, tries: int = TRIES, *, listening: bool = False, size: int = 0) -> bool:
-        """Whether anything answers: the peer, or a firewall on its behalf.
+        """Send one probe, and return whether anything answers: the peer, or a firewall on its behalf.
 
         Args:
             listening: a reset does not count.

@@ -42,7 +42,7 @@ def regions(facts: Facts) -> list[str]:
 
 
 def users(facts: Facts, uuid: str) -> str:
-    """What is known of the users of a classic volume. It has no mount group, so it is never called unused."""
+    """A phrase on who uses a volume of the classic driver. It has no mount group, so it is never called unused."""
     if region := next((each for each in _regions(facts) if each.uuid == uuid), None):
         return f"heartbeating on it: {_heartbeating(region)}"
     return "it has no heartbeat region on this node; to see where it is mounted: mounted.ocfs2 -f"

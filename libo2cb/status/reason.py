@@ -36,7 +36,7 @@ class RebootHere(str):
 
 
 class RebootTested(str):
-    """Likewise, to reboot the node whose fence device was tested."""
+    """The text of a remedy that is to reboot the node whose fence device was tested. It has a code too."""
 
     __slots__ = ()
     code = "reboot_tested"

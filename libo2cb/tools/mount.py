@@ -182,7 +182,10 @@ def with_stack(how: MountOptions, volume: Superblock) -> MountOptions:
 
 
 def _on_its_stack(config: Config, device: str, volume: Superblock, mount: Callable[[], None]) -> None:
-    """A kernel boots with the stack o2cb, and with the links driver no daemon selects another."""
+    """Have the kernel use the volume's cluster stack for this mount.
+
+    A kernel boots with the stack o2cb, and with the links driver no daemon selects another.
+    """
     mount_dlm.set_label(config, device, volume)
     mount()
 

@@ -22,7 +22,7 @@ _OTHERWISE: Final = "see dmesg and ocfs2_ctl check; if they do not explain it, p
 
 
 def explain(error: OSError) -> str:
-    """One sentence."""
+    """One sentence with the file that the error concerns, its cause, and a remedy."""
     name = os.fsdecode(error.filename) if isinstance(error.filename, str | bytes) else ""
     if isinstance(error, NotInstalled):
         package = _PACKAGES.get(name)

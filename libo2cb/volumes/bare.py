@@ -17,7 +17,10 @@ VIEW: Final = "/run/bare"
 
 
 def files_in(point: str, *, mounted: bool) -> list[str]:
-    """The first few, as absolute paths. None is found below a mount without root. The volume itself is not touched."""
+    """The first few files in the bare directory, as absolute paths. The volume itself is not touched.
+
+    While the volume is mounted, only root can find them.
+    """
     parent, name = posixpath.split(point)
     # A copy of the parent's mount has none of the mounts below it. It belongs to no namespace, and ends when closed.
     flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
@@ -45,7 +48,7 @@ def _files(directory: str, top: int | None) -> Iterator[str]:
 
 
 def listing(files: Collection[str]) -> str:
-    """Name them."""
+    """Name some of these files, for a message."""
     return ", ".join([*files][:NAMED]) + " and more" * (len(files) > NAMED)
 
 

@@ -58,7 +58,10 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
 
 
 def _needs_daemon(entry: FstabLine) -> bool:
-    """A classic volume does not, and O2CB's control volume has to be mounted before the daemons can work."""
+    """Whether a mount can succeed only while ocfs2_controld admits it.
+
+    A classic volume does not, and O2CB's control volume has to be mounted before the daemons can work.
+    """
     return bool(entry.started_groups) or not {CLUSTER_UNIT, "ocfs2_controld.service"}.isdisjoint(entry.named_units)
 
 
@@ -77,7 +80,7 @@ def _pending(entry: FstabLine, watch: Watch, obstacle: str, now: float) -> Pendi
 
 
 def _volumes() -> dict[str, FstabLine]:
-    """Of several lines for one mount point, systemd uses the first."""
+    """The cluster volumes of fstab by their mount units. Of several lines for one point, systemd uses the first."""
     entries = (it for it in reversed(table.read_table()) if it.is_cluster_volume and it.mount_point.startswith("/"))
     return dict(sorted({unit_name(entry.mount_point): entry for entry in entries}.items()))
 

@@ -22,7 +22,7 @@ def which_disks(found: Difference, here: str, there: str) -> str:
 
 
 def remedy(found: Difference) -> str:
-    """What to do about them."""
+    """The advice for two nodes that have one volume on different disks."""
     do = f"use one of them on all nodes; to mount both, follow {TO_RESTORE}"
     if found.identifiers:
         key = f"same_disks = {json.dumps([sorted(found.identifiers)])}"

@@ -13,14 +13,17 @@ READ_SECONDS: Final = 2.0
 
 
 class LocklessMount(NamedTuple):
-    """One such mount. It has no mount point if it is in another namespace, or was unmounted lazily."""
+    """A mount without cluster locks. It has no mount point in another namespace, or after a lazy unmount."""
 
     device: str
     mount_point: str
 
 
 def lockless_mounts() -> list[LocklessMount]:
-    """All of them. It reads a disk only for a GFS2 without locks, which may have been made for a single node."""
+    """All cluster volumes that are mounted here without locks.
+
+    A disk is read only for a GFS2 without locks, which may have been made for a single node.
+    """
     mounts = [mount for mount in table.mounted().values() if mount.meant_type]
     # The kernel shows these options only if they were given, so they count even if the disk does not answer.
     given = {mount.source: mount.mount_point for mount in mounts if mount.lockless}

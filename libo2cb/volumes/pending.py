@@ -12,7 +12,7 @@ FILE: Final = Path("/run/ocfs2-mount-retry/pending.json")
 
 
 class PendingMount(NamedTuple):
-    """One such mount. `why` says what is missing."""
+    """A mount that the boot is still trying. `why` says what is missing."""
 
     mount_point: str
     source: str
@@ -26,7 +26,7 @@ def save(mounts: Iterable[PendingMount]) -> None:
 
 
 def load() -> list[PendingMount]:
-    """The mounts; none if the service is not running."""
+    """The mounts that the boot is still trying; none if the service is not running."""
     with suppress(OSError, ValueError, LookupError, TypeError):
         return [PendingMount(*(str(it[key]) for key in PendingMount._fields)) for it in json.loads(FILE.read_bytes())]
     return []

@@ -71,7 +71,7 @@ def decide(
     without_disk: Collection[str] = (),
     held: Collection[str] = (),
 ) -> Decision:
-    """Take one look at the units.
+    """Decide which of the watched units are started now, and which need no more watching.
 
     Args:
         attempts: of the watched units, and of all that they need.

@@ -56,7 +56,7 @@ class SystemdMounts:
             _run("systemctl", "start", "--", *self._markers_of(self._markers))
 
     def attempts(self, units: Collection[str]) -> dict[str, Attempt]:
-        """Where each stands."""
+        """For each of these units, whether it is starting, has failed, is active, or was stopped."""
         shown = _show((*units, *self._markers_of(units)), "Job", "ActiveState", "LoadState", _ACTIVE_AT, _BEGUN_AT)
         return {unit: self._attempt(unit, shown) for unit in units}
 

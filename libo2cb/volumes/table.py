@@ -66,7 +66,10 @@ def source_for(typed: str) -> str:
 
 
 def _is_due(entry: FstabLine) -> bool:
-    """A service that wants the mount need not be running, so only a target counts."""
+    """Whether every boot mounts this entry. With noauto, that takes a unit that wants it.
+
+    A service that wants the mount need not be running, so only a target counts.
+    """
     return not entry.noauto or any(unit.endswith(".target") for unit in entry.wanted_by)
 
 

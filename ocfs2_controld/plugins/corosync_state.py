@@ -42,7 +42,7 @@ class CorosyncStateWatch(Plugin):
             self._directory = self._directory if state.engine.up else ""
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Add those members."""
+        """Add the members whose corosync cannot write to its state directory."""
         told = ((node, why) for node, why in sorted(self._told.items()) if why and node in self._engine.members)
         failing = tuple(FailingCorosync(name=self._engine.name(node), number=node, why=why) for node, why in told)
         return report.model_copy(update={"failing_corosync": failing}) if failing else report

@@ -78,7 +78,7 @@ class PeerCheck(Plugin):
                 self._channel.send(CheckMessage("heard!", asker, probe is not None and probe.answered).encode())
 
     async def _send_disks(self, asker: str) -> None:
-        """Send those that can be read while the check waits. Many disks that hang would take longer."""
+        """Send the disks under each volume to a node that runs the check, as far as they can be read in time."""
         if isinstance(reader := self.context.plugin("backing"), BackingReader):
             with suppress(TimeoutError):
                 async with asyncio.timeout(messages.ANSWER_SECONDS / 2):

@@ -39,7 +39,7 @@ def cuts_in(peers: Iterable[PeerLinks]) -> frozenset[Cut]:
 
 
 def find(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> frozenset[Cut]:
-    """Both of these in one call, for a program that does not need the links."""
+    """Ask corosync, and return the peers whose DLM link is down while another link is up. Blocks."""
     return cuts_in(read_links(cfg, peers))
 
 

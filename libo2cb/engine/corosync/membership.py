@@ -80,7 +80,10 @@ class CorosyncMembership:
         self._of_cuts = sink
 
     def watch_links(self, sink: Callable[[Network], None]) -> None:
-        """Pass the links to `sink` after each poll of `watch_cuts`. Where nothing is polled, the peers have none."""
+        """Pass the state of corosync's links to `sink` each time that `watch_cuts` has polled it.
+
+        Where corosync is not polled, the peers are reported without links.
+        """
         self._of_links = sink
 
     def leave_before_stop(self, channel: Suspendable) -> None:

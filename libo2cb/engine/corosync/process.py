@@ -37,7 +37,7 @@ def corosync_pid() -> int:
 
 
 def real_time_priority(fd: int) -> int:
-    """Return that of the process behind a connection; 0 if it has none, or is not known."""
+    """Return the real-time priority of the process at the other end of a socket; 0 if none is known."""
     with suppress(OSError), socket.socket(fileno=os.dup(fd)) as connection:
         if pid := peer_credentials(connection)[0]:
             return os.sched_getparam(pid).sched_priority

@@ -30,7 +30,7 @@ class ReservationDevice(Device):
 
     @classmethod
     def handles(cls, agent: FenceAgent) -> bool:
-        """The tables of scsi/tables.py, and a wrapper of another name that gives the metadata of one."""
+        """Whether a device fences by reservations, by its agent's name or by the metadata of a wrapper script."""
         return tool_of(agent) is not None
 
     @cached_property
@@ -226,7 +226,7 @@ class ReservationDevice(Device):
             self._disks[each.disk].register(own.key, present=own.key in each.keys)
 
     def longest_wait(self) -> float:
-        """The wait that follows an abort which was not sent or not confirmed."""
+        """The seconds that a fence waits for the victim's last writes if no disk has confirmed their abort."""
         return abort.UNSEEN_ABORT_SECONDS
 
     def fence_seconds(self) -> None:

@@ -40,12 +40,12 @@ class Progress:
 
 @frozen
 class Drain:
-    """Read a block from each disk, past this node's cache. The fence fails if that does."""
+    """The step that reads a block from each disk, past this node's cache. If that fails, so does the fence."""
 
 
 @frozen
 class Wait:
-    """Let time pass, because nobody has seen the abort on this disk succeed."""
+    """The step that waits for the victim's last writes, because this disk has not confirmed their abort."""
 
     disk: str
     seconds: float
@@ -57,7 +57,10 @@ Step: TypeAlias = rules.FenceStep | Drain | Wait
 def next_step(
     victim: int, own: Registration, readings: Sequence[Reading], cluster: Cluster, progress: Progress
 ) -> Step:
-    """`rules.fence_step`, followed by these precautions. All disks have to be read anew after each of them."""
+    """The next step of a fence: that of `rules.fence_step`, and once the keys are gone, the read and the wait.
+
+    All disks have to be read anew after each step.
+    """
     step = rules.fence_step(victim, own, readings, cluster)
     if not isinstance(step, rules.Done):
         return step

@@ -106,7 +106,7 @@ class Disk:
         return block.live_paths(self.path) or block.paths(self.path)
 
     def read(self) -> Reading:
-        """Read every live path now. doubts.py also remembers those that have disagreed."""
+        """Read the keys and the reservation on every live path. `doubts.read` adds what earlier readings showed."""
         reading, earlier = Reading(self.path), list[Reading]()
         for _ in range(MAX_ATTEMPTS):
             answers = list(parallel.on_each(self.live_paths(), self.transport.read, lambda it: not it.error).values())
@@ -222,7 +222,9 @@ class Disk:
         return answer
 
     def drain(self, reading: Reading) -> None:
-        """Read a block on one of the paths of this reading, past our cache. The storage is unlikely to have cached it.
+        """Read one block past our cache, so that it queues behind the writes that the storage still holds.
+
+        It goes over one of the paths of this reading, to a place that the storage is unlikely to have cached.
 
         Raises:
             DeviceError: no path has delivered it.
@@ -265,7 +267,7 @@ def named_disks(options: Mapping[str, str]) -> list[str]:
 
 
 def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
-    """Those of a node's tables that fence by reservations.
+    """Those of a node's fence devices in controld.toml that fence by reservations.
 
     Raises:
         DeviceError: one of them cannot be used.
@@ -288,7 +290,7 @@ def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
 
 
 def disks_of(agents: Iterable[FenceAgent], timeout: float) -> list[Disk]:
-    """The disks of this node's tables, in an order that is the same on all nodes.
+    """The disks of these fence devices, in an order that is the same on all nodes.
 
     Raises:
         DeviceError: they cannot be listed.

@@ -1,4 +1,7 @@
-"""Remembers which paths of a disk have disagreed, in the run directory. Fences, tests and the daemon all add to it."""
+"""Remembers which paths of a disk have shown different keys, in the run directory.
+
+Fences, tests of the devices and the daemon all add to that record.
+"""
 
 import hashlib
 import json
@@ -41,7 +44,10 @@ def read(disk: Disk, run_dir: Path | None) -> Reading:
 
 
 def forget_removed_paths(disk: Disk, run_dir: Path) -> None:
-    """On an operator's request: a path that has left the disk may only be down, and come back."""
+    """Stop waiting for an answer from the paths that have disagreed, and that the disk no longer has.
+
+    Only an operator may ask for this, because such a path may merely be down, and come back.
+    """
     file = _file(disk, run_dir)
     with _lock:
         if doubted := _doubted(_load(file)):
@@ -49,7 +55,10 @@ def forget_removed_paths(disk: Disk, run_dir: Path) -> None:
 
 
 def _lasting_name(path: str) -> str:
-    """A path that comes back can get another device file, and its old one can go to another path."""
+    """A path's link in /dev/disk/by-path, if it has one.
+
+    A path that comes back can get another device file, and its old one can go to another path.
+    """
     return next((str(link) for link in sorted(BY_PATH.glob("*")) if os.path.realpath(link) == path), path)
 
 

@@ -21,7 +21,10 @@ _NEW_INITIATOR: Final = RebootHere(
 
 
 def in_use_for(disks: Iterable[str]) -> tuple[str, ...]:
-    """The names in the present connections to these disks, each with its kind. The files in /etc may have others."""
+    """The iSCSI initiator names and NVMe host ids of this node's connections to these disks, each with its kind.
+
+    The files in /etc may have other names.
+    """
     found: set[str] = set()
     for disk in disks:
         leaves = block.leaves(device) if (device := block.in_sysfs(disk)) else ()

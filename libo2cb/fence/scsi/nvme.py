@@ -113,7 +113,7 @@ def parse(disk: str, output: str, own_hosts: Collection[str] = ()) -> Reading:
 
 
 class Nvme(Transport):
-    """For the table nvme_reservations."""
+    """The reservation commands for NVMe, which serve a fence device with the agent nvme_reservations."""
 
     tool = NVME_CLI
 

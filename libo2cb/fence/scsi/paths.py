@@ -50,7 +50,7 @@ def _text(answer: Reading) -> str:
 
 
 def judge(reading: Reading, answered: Collection[str], doubted: frozenset[str]) -> tuple[Reading, frozenset[str]]:
-    """The reading in the light of earlier ones, and the paths that are in doubt afterwards.
+    """Fail a reading if a path that has disagreed earlier is silent. Also return the paths that stay in doubt.
 
     Args:
         answered: the names of the paths in the reading.

@@ -229,7 +229,10 @@ def observe(own: Registration, readings: Sequence[Reading]) -> Registration:
 
 
 def _shuts_out(reading: Reading, key: int) -> bool:
-    """If its paths disagree, one is enough: the fence has hit that gateway, and this node must not use the other."""
+    """Whether a disk is reserved and lacks this key.
+
+    If its paths disagree, one is enough: the fence has hit that gateway, and this node must not use the other.
+    """
     answers = reading.paths if reading.split else () if reading.error else (reading,)
     return any(each.reserved and key not in each.keys for each in answers)
 

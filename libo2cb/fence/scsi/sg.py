@@ -68,7 +68,7 @@ def read(path: str, program: str, tool: Tool, timeout: float) -> Reading:
 
 
 class Scsi(Transport):
-    """For the tables fence_scsi and fence_mpath."""
+    """The reservation commands for SCSI, which serve a fence device with the agent fence_scsi or fence_mpath."""
 
     tool = SG_PERSIST
 
@@ -77,7 +77,7 @@ class Scsi(Transport):
         return tools.tool_of(self._agent) is MPATHPERSIST
 
     def _is_direct(self, path: str) -> bool:
-        """Whether to try SG_IO first. A program that the table names gets every command."""
+        """Whether to try SG_IO first. Not if controld.toml names a program, which then gets every command."""
         return self._program == "sg_persist" and sg_io.is_scsi_device(path)
 
     def read(self, path: str) -> Reading:
@@ -125,7 +125,10 @@ class Scsi(Transport):
         return self.renewal(key)(path)
 
     def renewal(self, key: int) -> Callable[[str], Answer]:
-        """Only the first path is asked for the disk's capabilities, unless it fails or is slow."""
+        """Return `renew` as a function of the path, for one test of all paths of a disk.
+
+        Only the first path is asked for the disk's capabilities, unless it fails or is slow.
+        """
         first, answered, shared = threading.Lock(), threading.Event(), list[Persistence | None]()
 
         def renew(path: str) -> Answer:

@@ -93,7 +93,7 @@ def _send(path: str, action: int, timeout: float, parameters: bytes = b"") -> by
 
 
 def _payload(data: bytes) -> bytes | None:
-    """What follows the generation and the length; None if it is cut short."""
+    """The data of a PERSISTENT RESERVE IN answer without its header; None if it is cut short."""
     end = _HEADER_BYTES + int.from_bytes(data[4:_HEADER_BYTES])
     return data[_HEADER_BYTES:end] if len(data) >= end else None
 
@@ -111,14 +111,14 @@ def parse(path: str, reservation: bytes, keys: bytes) -> Reading | None:
 
 
 def read(path: str, timeout: float) -> Reading | None:
-    """Read the reservation and then the keys; None if sg_persist has to."""
+    """Read the reservation and then the keys. Return None if the caller has to repeat that with sg_persist."""
     reservation = _send(path, _READ_RESERVATION, timeout)
     keys = reservation and _send(path, _READ_KEYS, timeout)
     return parse(path, reservation, keys) if reservation and keys else None
 
 
 def persistence(path: str, timeout: float) -> Persistence | None:
-    """Ask whether the disk keeps its keys; None if sg_persist has to."""
+    """Ask whether the disk keeps its keys over a restart. Return None if the caller has to use sg_persist."""
     data = _send(path, _REPORT_CAPABILITIES, timeout) or b""
     if len(data) < _HEADER_BYTES:
         return None

@@ -74,7 +74,7 @@ SG_COMPARE_AND_WRITE: Final = Tool("sg_compare_and_write_path", "sg3-utils", rea
 
 
 def tool_of(agent: FenceAgent) -> Tool | None:
-    """The tool with which a table's disks are registered; None if it does not fence by reservations."""
+    """The program that registers keys for a fence device; None if it does not fence by reservations."""
     return next((it for it in (MPATHPERSIST, SG_PERSIST, NVME_CLI) if it.option in agent.metadata.options), None)
 
 

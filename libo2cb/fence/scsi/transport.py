@@ -14,7 +14,9 @@ from libo2cb.fence.secret_file import DeviceError
 
 
 class Transport(ABC):
-    """Sends the commands. Every call blocks, may raise NotStarted, and raises DeviceError only where it says so.
+    """Sends reservation commands on one path.
+
+    Every call blocks, may raise NotStarted, and raises DeviceError only where it says so.
 
     Args:
         agent: the table, with its options.
@@ -36,7 +38,7 @@ class Transport(ABC):
 
     @abstractmethod
     def read(self, path: str) -> Reading:
-        """What this path shows."""
+        """Read the keys and the reservation that this path shows."""
 
     @abstractmethod
     def lack(self, path: str) -> str:

@@ -27,7 +27,7 @@ def directory(config: Config) -> Path:
 
 
 def load(state_dir: Path) -> Results:
-    """The results; none if the file is missing or damaged."""
+    """By disk and victim, whether its writes were refused without a key. Empty if the file is missing or damaged."""
     with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         data = json.loads((state_dir / FILE).read_bytes())
         if data["version"] == VERSION:
@@ -45,12 +45,15 @@ def untestable(state_dir: Path) -> frozenset[str]:
 
 
 def of_nodes(results: Results, disk: str, nodes: Collection[str]) -> dict[str, bool]:
-    """The results of a disk for these victims. That of a node that has left the cluster could never be corrected."""
+    """For each of these nodes that was tested, whether a disk has refused its writes without a key.
+
+    Other nodes are left out: the result of one that has left the cluster could never be corrected.
+    """
     return {node: refused for node, refused in results.get(disk, {}).items() if node in nodes}
 
 
 def note(state_dir: Path, victim: str, verdict: Verdict) -> None:
-    """Add the result of a turn.
+    """Store which disks have refused the writes of a node whose key was removed, and which have not.
 
     Raises:
         OSError: the file cannot be written.

@@ -1,4 +1,4 @@
-"""Reads for the controller, and for the cluster check."""
+"""Identifies the disks under this node's volumes, for the comparison at each join and for `ocfs2_ctl check`."""
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -21,7 +21,7 @@ DISK_SHARE: Final = 0.2
 
 
 class BackingReader(Plugin):
-    """Answers each of the controller's readings. If it cannot, the join times out; it never goes ahead unread."""
+    """Identifies a volume's disks whenever a join needs them. If it cannot, that join times out."""
 
     _state: State
 
@@ -32,11 +32,11 @@ class BackingReader(Plugin):
         self._driver_state: object = None
 
     async def start(self) -> None:
-        """Make joins wait for this plugin."""
+        """Tell the state machine that joins have to wait for this plugin from now on."""
         self.context.post(BackingsOffered(offered=True))
 
     def update(self, state: State) -> None:
-        """Begin the new readings."""
+        """Begin to identify the disks of each volume for which a join has newly asked."""
         self._state = state
         if state.driver_state is not self._driver_state:
             self._driver_state, before = state.driver_state, self._requests
@@ -45,11 +45,11 @@ class BackingReader(Plugin):
                 self.context.spawn(self._answer(fs, asked_at))
 
     async def on_failure(self) -> None:
-        """Let other nodes join. The host refuses this node's own joins."""
+        """Stop holding up other nodes' joins. This node's own are refused while the plugin has failed."""
         self.context.post(BackingsOffered(offered=False))
 
     async def read_all(self) -> AsyncIterator[tuple[str, tuple[Backing, ...]]]:
-        """What is under each of this node's filesystems, one at a time."""
+        """Yield the disks under each of this node's filesystems, one filesystem at a time."""
         for fs in [fs for fs, local in self._state.locals.items() if local.region]:
             with suppress(O2cbError, OSError):
                 if backings := await self._read(fs):

@@ -24,7 +24,7 @@ _HELPER: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("help
 
 
 def read(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> tuple[Backing, ...]:
-    """What is under each of `devices_of`. Each of the two steps that touch disks may take `seconds`."""
+    """Identify the disks under a lockspace's filesystem. Finding its device may take `seconds`, and so may this."""
     devices = devices_of(lockspace, points, asked, seconds, _IDENTIFIABLE)
     return tuple(_backing(device, seconds) for device in devices)
 
@@ -53,14 +53,17 @@ def _gfs2_devices(lockspace: str) -> list[Path]:
 
 
 def _mounted(points: Collection[str]) -> list[Path]:
-    """The uppermost mount on a point need not be this volume, so a point with several says nothing."""
+    """The devices at these mount points. A point with several mounts is skipped: any may be this volume."""
     mounts = KernelMounts().mounts() if points else ()
     found = ({mount.device.device for mount in mounts if mount.mount_point == point} for point in points)
     return [block.by_number(numbers.pop()) for numbers in found if len(numbers) == 1]
 
 
 def _search(uuid: str, seconds: float, kinds: tuple[str, ...]) -> list[Path]:
-    """OCFS2 shows its device nowhere before the join, and Debian's mount helper does not ask for a pcmk volume."""
+    """Read all disks to find those that have this OCFS2 volume and are in use.
+
+    OCFS2 shows its device nowhere before the join, and Debian's mount helper does not ask for a pcmk volume.
+    """
     named = (each for each in block.BY_NAME.glob("*") if each.name.startswith(kinds))
     usable = (each for each in named if block.attribute(each, "size") != "0")
     devices = {block.device_node(each.name): each for each in usable if not block.has_holders(each)}
@@ -85,7 +88,10 @@ def _backing(device: Path, seconds: float) -> Backing:
 
 
 def _run_helper(seconds: float, what: str, devices: Collection[str]) -> dict[str, str]:
-    """Its answer for each device that has one. Its end is not awaited, which a disk that hangs can delay."""
+    """Run helper.py, and return its answer for each device that has one.
+
+    Its exit is not awaited, because a disk that hangs can delay that.
+    """
     if not devices:
         return {}
     command = (*_HELPER, str(seconds), what, *devices)

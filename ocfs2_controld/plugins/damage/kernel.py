@@ -26,7 +26,7 @@ class Place(NamedTuple):
 
 
 def places(sign: Sign, cluster: str, in_use: Mapping[str, Local]) -> list[Place]:
-    """The cluster volumes that a sign may mean. They need not be mounted: damage can make a mount fail."""
+    """The cluster volumes that a logged error may concern. They need not be mounted: damage can fail a mount."""
     if sign.table:
         its_cluster, _, name = sign.table.partition(":")
         directory = gfs2_sysfs.directory_of(sign.table)
@@ -71,5 +71,5 @@ def _gfs2_device(directory: Path) -> Path | None:
 
 
 def _ocfs2_devices() -> Iterator[Path]:
-    """Unlike the mount table, sysfs also has those in other namespaces."""
+    """The devices of all mounted OCFS2 volumes. Unlike the mount table, sysfs has those of other namespaces."""
     return ((block.BY_NAME / each.parent.name).resolve() for each in Path("/sys/fs/ocfs2").glob("*/filecheck"))

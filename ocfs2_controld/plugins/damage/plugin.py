@@ -32,7 +32,7 @@ DISK_SECONDS: Final = 2.0
 
 
 class DamageRecord(Plugin):
-    """Keeps this node's record."""
+    """Keeps this node's record of damaged volumes."""
 
     _state: State
 
@@ -63,7 +63,7 @@ class DamageRecord(Plugin):
             self._has_cluster.set()
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Add the open reports."""
+        """Add the reports of damage that have been neither checked nor waived."""
         if not self._record.open:
             return report
         notes = (f"{self._unsaved}; after a reboot, only the other nodes would know of the damage",) * bool(
@@ -181,7 +181,10 @@ class DamageRecord(Plugin):
                 self._answers[message.id].put_nowait(message)
 
     async def _answer(self, request: Request) -> None:
-        """Any damage that this kernel has logged is sent before the answer."""
+        """Tell a command whether this node has the volume mounted, or is trying to mount it.
+
+        Any damage that this kernel has logged is sent before the answer.
+        """
         await self._catch_up()
         state, fs = self._state, request.lockspace
         with suppress(OSError):

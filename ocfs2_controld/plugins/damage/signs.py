@@ -38,7 +38,7 @@ class SignFinder:
         self._failing: set[str] = set()
 
     def read(self, line: str) -> Sign | None:
-        """Take in one message."""
+        """Take in one message, and return the volume that it reports as damaged, if any."""
         skipped = len(self._journals.skipped)
         self._journals.read(line)
         if found := _GFS2.match(line):
@@ -49,7 +49,10 @@ class SignFinder:
         return Sign() if _OCFS2_WITHOUT_DEVICE.match(line) else None
 
     def _is_inconsistent(self, table: str, text: str) -> bool:
-        """After a failed write GFS2's memory no longer matches the disk, so until the next mount nothing counts."""
+        """Whether a message of GFS2 reports damage on the disk.
+
+        After a failed write GFS2's memory no longer matches the disk, so until the next mount nothing counts.
+        """
         if text.startswith("Trying to join cluster"):
             self._failing.discard(table)
         elif _GFS2_IO_ERROR.match(text):

@@ -14,7 +14,7 @@ _SECTOR: Final = 512
 
 
 def measure(request: Measure, in_use: Sequence[Path] | None) -> str:
-    """Return the problem, or an empty string.
+    """Return why the filesystem's device is too small on this node; empty if it has the new size.
 
     Args:
         in_use: the devices under its lockspace; None if this node is no member. It could still mount it later.

@@ -34,7 +34,10 @@ def describe(
 
 
 def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
-    """`fence now` refuses the node on which it is run, and does nothing without a device."""
+    """The advice on how to fence a running node.
+
+    `fence now` refuses the node on which it is run, and does nothing without a device.
+    """
     name = engine.name(node)
     if not has_device:
         return f"power {name} off, then see ocfs2_ctl status on another node"

@@ -77,12 +77,15 @@ class MountFinder:
         return (self._root / f"sys/class/misc/dlm_{lockspace}").exists()
 
     def _ocfs2_in_service(self) -> set[str]:
-        """OCFS2 adds this directory once it has its slot and its journal, and removes it before it gives them up."""
+        """The device numbers of the OCFS2 volumes that are fully mounted.
+
+        OCFS2 adds its directory in sysfs once it has its slot and its journal, and removes it before it gives them up.
+        """
         names = (directory.parent.name for directory in (self._root / "sys/fs/ocfs2").glob("*/filecheck"))
         return {block.attribute(self._root / "sys/class/block" / name, "dev") for name in names} - {""}
 
     def _gfs2_is_in_service(self, lockspace: str) -> bool:
-        """Linux before 5.15 has no such file, and so gets the benefit of the doubt."""
+        """Whether a GFS2 is fully mounted. Linux before 5.15 does not show that, and is taken to say yes."""
         with suppress(OSError):
             for directory in gfs2_sysfs.directories(lockspace, self._root):
                 flags = (line.partition(":") for line in (directory / "status").read_text().splitlines())

@@ -231,7 +231,10 @@ def _of_recovery(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterato
 
 
 def _of_mounts(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
-    """A stopped lockspace holds up its mounts too, but the controller gives the reason for that."""
+    """Suspect each mount or unmount that is under way of being stuck.
+
+    Stopped lockspaces are left out, because the state machine gives the reason for their wait.
+    """
     for name in sorted(sample.changing):
         if name in lockspaces and lockspaces[name].start is not None:
             filesystem = sample.filesystems.get(name)
@@ -240,5 +243,5 @@ def _of_mounts(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[
 
 
 def _is_explained(problem: Problem, others: Iterable[Problem]) -> bool:
-    """Any other problem of its volume says better why a mount does not finish."""
+    """Whether this is a stuck mount whose volume has another problem, which says better why it is stuck."""
     return problem.kind is Kind.MOUNT_STUCK and any(problem.lockspaces[0] in other.lockspaces for other in others)

@@ -55,7 +55,7 @@ class RefusalLog:
         self._settle(lockspace, max((it.number for it in self.refusals.values()), default=0))
 
     def refusal(self, lockspace: str, devices: Iterable[str]) -> Refusal | None:
-        """The last one that concerns a volume on these devices."""
+        """The last refused write that concerns a volume on these devices."""
         last = max((self.refusals[it] for it in devices if it in self.refusals), default=None)
         return last if last and last.number > self.settled.get(lockspace, 0) else None
 

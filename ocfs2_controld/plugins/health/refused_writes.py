@@ -18,7 +18,7 @@ from protocol.health import Kind, Problem
 
 
 class RefusedWrites:
-    """Only `waive` may be called on the event loop.
+    """Tracks which volumes have had writes refused. Only `waive` may be called on the event loop.
 
     Args:
         root: the directory that has /sys.
@@ -49,7 +49,7 @@ class RefusedWrites:
                 self._saved = text
 
     def problems(self, filesystems: Mapping[str, Filesystem]) -> Iterator[Problem]:
-        """One for each of these volumes, given by lockspace, that has the finding."""
+        """A problem for each of these volumes, given by lockspace, that has had writes refused."""
         if not (self._log and self._log.refusals):
             return
         for name, filesystem in filesystems.items():

@@ -139,7 +139,10 @@ def parse_recovery(status: str, nodeid: str) -> LockRecovery:
 
 
 def parse_frozen_here(status: str) -> bool:
-    """From GFS2's file `status`. Linux 6.1 has only the second flag, and sets it only on the node that has frozen."""
+    """Whether this node has frozen a GFS2, by the text of its file `status` in sysfs.
+
+    Linux 6.1 has only the flag "FS Frozen", and sets it only on the node that has frozen the filesystem.
+    """
     flags = dict(line.partition(":")[::2] for line in status.splitlines())
     return flags.get("FS Freeze Initiator", flags.get("FS Frozen", "")).strip() == "1"
 

@@ -17,7 +17,7 @@ def may_be_a_kill(file: LockedFile, close: LocalRequest) -> bool:
 
 
 class Interruptions:
-    """Handles both kinds of request. The caller runs the file's queue afterwards.
+    """Handles the cancels and closes that end a wait. The caller then serves the file's other waiters.
 
     Attributes:
         kernel_cancels: the kernel is known to send cancels, so that a close is never anything but a close.

@@ -281,7 +281,7 @@ class PlockPlugin(Plugin):
         return between_nodes(locks, self._state.engine.local)
 
     def _deadlock(self) -> Iterator[Wait]:
-        """A deadlock that has ended here is not shown until the next search."""
+        """Describe a deadlock between nodes for status, unless one of its waits on this node has ended."""
         cycle, local = self._deadlocks.found, self._state.engine.local
         if cycle and {it.pid for it in cycle if it.node == local} <= {waiter.pid for waiter in self._waiters()}:
             reason, seconds = describe(self._state, cycle), monotonic() - self._deadlocks.since + LONG_SECONDS

@@ -53,7 +53,7 @@ def list_locks(question: ListLocks, volumes: Volumes, root: Path = Path("/")) ->
 
 
 def _lines(pids: Collection[int], proc: Path) -> Generator[bytes, None, None]:
-    """The fdinfo of a process's open files has the same lines for their locks as /proc/locks."""
+    """The lines of /proc/locks, or with `pids` the same lines from the fdinfo of those processes' open files."""
     for path in [path for pid in pids for path in proc.glob(f"{pid}/fdinfo/*")] if pids else [proc / "locks"]:
         with suppress(FileNotFoundError, ProcessLookupError), path.open("rb") as lines:  # a file may be closed by now
             yield from lines

@@ -89,7 +89,10 @@ class Connections:
         return reading, None if reading.error else test
 
     def _with_earlier_host_key(self, reading: Reading) -> Reading:
-        """A clone must not take a host id over when its original is fenced, because that would undo the fence."""
+        """Add to a reading the key that this node's NVMe host id had earlier, if it has none now.
+
+        A clone must not take a host id over when its original is fenced, because that would undo the fence.
+        """
         if reading.host_key is not None:
             self._host_keys[reading.disk] = nvme.host_ids(reading.disk), reading.host_key
         elif (earlier := self._host_keys.get(reading.disk)) and earlier[0] == nvme.host_ids(reading.disk):

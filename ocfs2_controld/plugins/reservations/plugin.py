@@ -132,7 +132,7 @@ class Reservations(Plugin):
     # The view of the cluster, and the record.
 
     def cluster(self) -> rules.Cluster:
-        """The nodes and their keys. It needs a survey."""
+        """The nodes and their keys. Call it only after the disks and keys have been found (survey.py)."""
         assert self._state is not None  # noqa: S101 (for the type checker)
         assert self._survey is not None  # noqa: S101 (likewise)
         keys, exchange, positional = self._survey.keys, self._exchange, self._survey.positional
@@ -395,19 +395,19 @@ class Reservations(Plugin):
         return self._own.key
 
     async def offer_key(self) -> None:
-        """Record that this node counts as fenced until `end_turn`, and tell the others that its key will be missing."""
+        """Begin a validation's turn: count as fenced until `end_turn`, and announce that our key will be missing."""
         self._own, local = replace(self._own, offered=True), self.cluster().local
         await self._save()
         await self._exchange.announce(local, replace(self._exchange.announced[local], registering=True))
 
     async def register_again(self, disk: Disk) -> None:
-        """Register with a disk from which a peer has removed the offered key. Raises DeviceError."""
+        """Register with a disk from which a validation has removed this node's key. Raises DeviceError."""
         reading = await in_thread(disk.read, "reservations")
         if trouble := await self._carry_out(rules.Register((disk.path,)), [(disk, reading)]):
             raise trouble
 
     async def end_turn(self, *, fenced: bool) -> None:
-        """Return to the ordinary rules. If the key stays offered, they take this node for fenced."""
+        """End a validation's turn. If the key stays offered, the ordinary rules take this node for fenced."""
         if fenced:
             self._report(rules.unfence_step(self._own, (), self.cluster()))
         elif self._own.offered:

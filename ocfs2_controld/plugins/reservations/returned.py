@@ -9,7 +9,7 @@ from ocfs2_controld.core.state import State
 
 
 class ReturnedKeys:
-    """Used by the plugin's one task.
+    """Watches the keys of fenced, absent nodes. Only the plugin's one task uses it.
 
     Attributes:
         inherited: the nodes that the previous daemon knew to be without a key, until they have been looked at.
@@ -30,7 +30,7 @@ class ReturnedKeys:
     def find(
         self, watched: frozenset[int], readings: Sequence[rules.Reading], cluster: rules.Cluster
     ) -> frozenset[int]:
-        """Those that have one. Without quorum this node cannot tell whether they are with the others."""
+        """The watched nodes that have a key again. None without quorum, since they may have rejoined the others."""
         if not cluster.quorate:
             return frozenset()
         found = rules.came_back(watched, readings, cluster)
@@ -42,7 +42,7 @@ class ReturnedKeys:
         return found
 
     def faults(self, cluster: rules.Cluster) -> Iterator[tuple[str, str]]:
-        """Why and what to do, for each such node."""
+        """The cause and the remedy for each node whose key has come back."""
         listed = {node.name for node in cluster.nodes if node.number in self._listed}
         for name in sorted(self.names):
             now = "; it has not been removed yet" if name in listed else ""

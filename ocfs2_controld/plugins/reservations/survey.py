@@ -24,7 +24,7 @@ _VOLUME_GROUP: Final = "lvm_"
 
 @frozen
 class Survey:
-    """The result.
+    """This node's fence disks and the keys of all nodes, as the configuration and the kernel give them.
 
     Attributes:
         disks: by path, in the order that all nodes share.
@@ -77,7 +77,10 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
 
 
 def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[str, ...]:
-    """A disk that has gone leaves no trace under its volume. So it counts if a volume is not wholly on the others."""
+    """The fence disks that lie under a mounted volume.
+
+    A disk that has gone leaves no trace there. So it counts if a volume is not wholly on the others.
+    """
     leaves = {leaf for _, device in volumes for leaf in block.leaves(device)}
     unexplained = any(block.uncovered(device, disks) for _, device in volumes)
     devices = ((disk, block.in_sysfs(disk.path)) for disk in disks.values())

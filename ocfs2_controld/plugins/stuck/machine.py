@@ -170,7 +170,10 @@ class Machine:
                 self._jams.pop(sender, None)
 
     def _follow_jams(self, now: float, sender: int, evidence: Evidence) -> None:
-        """Evidence only says which connections are jammed now, so their time is counted from message to message."""
+        """Note since when DLM traffic has been waiting on each of the sender's connections.
+
+        Its messages only say where traffic waits now, so the time is counted from one to the next.
+        """
         since = {
             peer: jam.since for peer, jam in self._jams.get(sender, {}).items() if now <= jam.until + FRESH_SECONDS
         }

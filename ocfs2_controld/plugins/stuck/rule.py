@@ -46,7 +46,7 @@ class Verdict:
 
 @frozen
 class Knowledge:
-    """What one node judges by.
+    """All that one node knows when it decides whether another is stuck.
 
     Attributes:
         evidence: by nodeid, as far as it is fresh.
@@ -164,7 +164,10 @@ class _Case:
             raise _Forbidden(f"nothing shows that the network of {self._name(min(alone))} works")
 
     def _disk_faults(self, lockspaces: tuple[str, ...]) -> list[Span]:
-        """One volume with full evidence is enough."""
+        """For each volume, the time in which the suspect's disk has failed while the others' disks have worked.
+
+        One such volume is enough for a fence.
+        """
         found, lacking = [], ""
         for name in lockspaces:
             spans = {self._node: self._disk(self._node, name).fails}
@@ -180,7 +183,11 @@ class _Case:
         return found
 
     def _network_faults(self) -> list[Span]:
-        """A firewall that drops only new connections fails the probes, while the DLM works. So one must be jammed."""
+        """The times in which the suspect has been cut off from the other nodes on the DLM's network.
+
+        A firewall that drops only new connections fails the probes, while the DLM works. So traffic must be waiting on
+        one of its connections too.
+        """
         ends = (pair for survivor in self._survivors for pair in permutations((self._node, survivor)))
         jams = [jam for node, peer in ends if (jam := self._known.jams.get(node, {}).get(peer))]
         if not jams:

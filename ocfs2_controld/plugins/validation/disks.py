@@ -1,4 +1,4 @@
-"""The commands that a turn sends to the fence disks. Every call blocks."""
+"""The commands that a validation sends to the fence disks while a node is its victim. Every call blocks."""
 
 import os
 from collections.abc import Sequence
@@ -38,7 +38,10 @@ def needing_plain_preempt(disks: Sequence[Disk], cluster: rules.Cluster) -> tupl
 
 
 def _abort_may_harm(disk: Disk, cluster: rules.Cluster) -> bool:
-    """Any lockspace counts as a use of every disk: a node names the disks of a volume only after it has mounted it."""
+    """Whether a PREEMPT AND ABORT on this disk could hit other nodes' writes.
+
+    Any lockspace counts as a use of every disk: a node names the disks of a volume only after it has mounted it.
+    """
     return any(node.mounted for node in cluster.nodes) or bool(disk.why_no_abort())
 
 

@@ -23,7 +23,7 @@ NO_COMMAND: Final = "the storage lacks the command for a write that changes no d
 
 @frozen
 class DiskTest:
-    """The writes on one disk, each by path.
+    """What became of the victim's test writes to one disk, on each path.
 
     Attributes:
         name: by which all nodes know it.
@@ -45,7 +45,7 @@ class DiskTest:
 
     @property
     def is_testable(self) -> bool:
-        """Whether a refusal would mean anything."""
+        """Whether the disk accepted the writes while the victim had its key. Otherwise a refusal proves nothing."""
         return True in self.before.values() and False not in self.before.values()
 
     @property
@@ -60,7 +60,7 @@ class DiskTest:
 
     @property
     def standby(self) -> list[str]:
-        """The paths that have reported that state to every write. They take no node's writes, so they prove nothing."""
+        """The paths that have answered every write with "standby". They take no writes, so they prove nothing."""
         stages = [stage for stage in (self.before, self.fenced, self.after) if stage]
         return [path for path in self.before if all(stage.get(path) == STANDBY for stage in stages)]
 
@@ -73,7 +73,7 @@ class DiskTest:
 
 
 def verdict(tests: Sequence[DiskTest]) -> Verdict:
-    """The result of a turn, which all nodes store."""
+    """Which disks have refused the victim's writes and which have not, as the message that all nodes store."""
     return Verdict(
         passed=tuple(it.name for it in tests if it.has_passed),
         failed=tuple(it.name for it in tests if it.is_unsafe),

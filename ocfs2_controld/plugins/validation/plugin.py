@@ -39,7 +39,7 @@ _LINES_BYTES: Final = 32 << 10
 
 
 class Validation(Plugin):
-    """Does nothing until the command asks."""
+    """The plugin that serves `ocfs2_ctl validate`. It does nothing until that command asks."""
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
@@ -58,7 +58,7 @@ class Validation(Plugin):
         await self._channel.start(self.context.guard(self._on_channel_event))
 
     def update(self, state: State) -> None:
-        """Follow the turns and the drills."""
+        """Pass the daemon's new state to the tests of the storage and the drills that are under way."""
         self._state = state
         if self._turns:
             self._turns.update(state)
@@ -163,7 +163,10 @@ class Validation(Plugin):
         self._drill = self.context.spawn(self._end_drill(command, {each.node for each in self._members}))
 
     async def _end_drill(self, command: ChannelMember, nodes: set[int]) -> None:
-        """When its corosync runs again, this node may be alone at first. As one of two, it would fence the other."""
+        """Let this node fence again, once the drill's command has ended and the other daemons are back.
+
+        When its corosync runs again, this node may be alone at first. As one of two, it would fence the other.
+        """
         while command in self._members:
             await self._next_move()
         with suppress(TimeoutError):
@@ -177,6 +180,6 @@ class Validation(Plugin):
         await self._moved.wait()
 
     async def on_failure(self) -> None:
-        """Without this plugin nobody would end the hold of a drill."""
+        """Let this node fence again if a drill has forbidden that, since nothing else would."""
         self.context.post(FencingReadiness(_DRILL.method))
         await self.close()

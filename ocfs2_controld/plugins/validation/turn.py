@@ -35,7 +35,7 @@ _OLD_RELEASE: Final = "release 0.4, whose test could disturb the shared disks"
 
 @frozen
 class Situation:
-    """What the controller knows.
+    """What a turn needs to know of the daemon's state.
 
     Attributes:
         change: the current membership change; None unless every member has a daemon, and they have a real quorum.
@@ -113,7 +113,7 @@ class Turn:
 
 @frozen
 class Consent:
-    """This node's consent to the turn of another. `until` is the last moment at which it may act on that."""
+    """This node's consent to another node's turn as the victim. It may act on that up to the time `until`."""
 
     serial: int
     change: str
@@ -122,7 +122,10 @@ class Consent:
 
 @frozen
 class Removal:
-    """This node as the peer. `done` are the first of `disks`, and those in `no_abort` get a plain PREEMPT."""
+    """This node as the peer that removes the victim's key from `disks`.
+
+    `done` are the first of them, and those in `no_abort` get a plain PREEMPT.
+    """
 
     victim: int
     serial: int
@@ -133,7 +136,10 @@ class Removal:
 
 @frozen
 class Trial:
-    """This node's part in the turns. `consents` are by victim, and are dropped as soon as they no longer hold."""
+    """The state of this machine: this node's own turn, its consents to others, and a removal that it makes.
+
+    `consents` are by victim, and are dropped as soon as they no longer hold.
+    """
 
     turn: Turn | None = None
     consents: FrozenMap[int, Consent] = EMPTY
@@ -182,12 +188,15 @@ class KeyRemoved:
 
 @frozen
 class Hold:
-    """Tell the controller to neither join nor fence."""
+    """Tell the daemon to neither join a mount group nor fence, until End."""
 
 
 @frozen
 class TryWrites:
-    """Make sure that no fence disk is in use, and try a write on each path. Ends with Finished, like the next three."""
+    """Make sure that no fence disk is in use, and try a write on each path.
+
+    The event Finished follows, as it does for Agree, TryFencedWrites and Register.
+    """
 
 
 @frozen
@@ -211,7 +220,7 @@ class Register:
 
 @frozen
 class End:
-    """End the turn, and the hold.
+    """End the turn, and let the daemon join and fence again.
 
     Attributes:
         why: it could not be completed; empty if it was.
@@ -238,7 +247,7 @@ Result: TypeAlias = tuple[Trial, list[Action]]
 
 
 def step(trial: Trial, here: Situation, now: float, event: Event) -> Result:
-    """Handle one event. A Begin needs the End of the turn before it, and the end of that turn's last action."""
+    """Handle one event. Begin may come only after the previous turn, and its last action, have ended."""
     valid = {n: it for n, it in trial.consents.items() if it.change == here.change and n not in here.targets}
     trial, actions = _watch(replace(trial, consents=FrozenMap(valid)), here, now)
     match event:
@@ -282,7 +291,10 @@ def _begin(trial: Trial, here: Situation, now: float, begin: Begin) -> Result:
 
 
 def _watch(trial: Trial, here: Situation, now: float) -> Result:
-    """Apply what can happen at any time. A join may have slipped in before the controller learnt of the hold."""
+    """Give the turn up if the membership has changed or an answer is overdue, and go on once joins are held.
+
+    The obstacles are checked again then, because a join may have slipped in before the hold took effect.
+    """
     if (turn := trial.turn) is None:
         return trial, []
     if here.change != turn.change:

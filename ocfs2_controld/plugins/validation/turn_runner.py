@@ -30,7 +30,7 @@ _Work = turn.TryWrites | turn.Agree | turn.TryFencedWrites | turn.Register
 
 
 class TurnRunner:
-    """This daemon as victim, member and peer.
+    """Plays this daemon's part in each turn: as the victim, as a member that consents, or as the key's remover.
 
     Args:
         send: multicasts a message.
@@ -46,7 +46,7 @@ class TurnRunner:
         self._peer = 0
 
     def update(self, state: State) -> None:
-        """Follow the controller. This runs after each of its steps, so it does nothing outside a validation."""
+        """Follow the daemon's state. This runs after each of its steps, so it does nothing outside a validation."""
         self._state = state
         if self._trial.turn or self._trial.consents:
             self.handle(None)

@@ -9,7 +9,7 @@ from protocol.validation import Account
 
 @frozen
 class Watch:
-    """One drill.
+    """What this node has seen so far of another node's drill.
 
     Attributes:
         since: when the victim has announced it, by the controller's clock.
