@@ -109,8 +109,10 @@ sub load_qemu_server {
     *PVE::QemuServer::print_drive_commandline_full = sub {
         my ($storages, undef, $disk) = @_;
         die "other arguments\n" if $version eq 'arguments';
+        my $scfg = $storages->{ids}{ $disk->{file} =~ s/:.*//r };
+        die "this requires machine version 10.0\n" if $scfg && $scfg->{'snapshot-as-volume-chain'};
         my $decide = $version =~ /8|drive/ ? $private : \&PVE::QemuServer::Drive::drive_uses_cache_direct;
-        my $direct = $decide->($disk, $storages->{ids}{ $disk->{file} =~ s/:.*//r });
+        my $direct = $decide->($disk, $scfg);
         return 'cache=' . ($disk->{cache} // ($direct ? 'none' : 'writeback'));
     };
 }

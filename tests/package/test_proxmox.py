@@ -187,6 +187,8 @@ def test_the_warning_is_dropped_only_where_the_default_takes_effect(host, key, r
     host.guest(f"{key}: vm:{IMAGE}")
     for version in ("8", "9"):
         assert host.call("start_guest", "task", volume=IMAGE, qemu_server=version) == []
+    chains = {"snapshot-as-volume-chain": 1}
+    assert host.call("start_guest", "task", volume=IMAGE, qemu_server="9", storage=chains) == []
     for version, on in (("9", 0), ("", 1), ("drive", 1), ("blockdev", 1), ("arguments", 1)):
         [warning] = host.call("start_guest", "task", volume=IMAGE, qemu_server=version, storage={"ocfs2-writeback": on})
         assert warning.endswith(remedy)
@@ -202,7 +204,13 @@ def test_a_raw_disk_gets_the_command_that_converts_it_in_any_cache_mode(host, ke
         [warning] = host.call("start_guest", "task", volume=RAW, qemu_server="9", storage=storage)
         assert warning.endswith(f": qm disk move 100 {key} vm --format qcow2")
         assert ("pvesm set vm --format qcow2" in warning) == (not storage)
-    assert host.call("start_guest", "task", task="qmmove", volume=RAW) == []
+
+
+@pytest.mark.parametrize(("caller", "task"), [("task", "qmmove"), ("task", "qmconfig"), ("qm set", "")])
+def test_the_command_that_a_warning_advises_does_not_repeat_it(host, caller, task):
+    host.guest(f"scsi0: vm:{RAW}\nscsi1: vm:{IMAGE},cache=none")
+    for volume in (RAW, IMAGE):
+        assert host.call("start_guest", caller, task=task, volume=volume) == []
 
 
 def test_a_writable_image_on_gfs2_gets_a_warning_and_keeps_its_cache_mode(host):

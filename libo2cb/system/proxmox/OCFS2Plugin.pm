@@ -285,7 +285,8 @@ sub parse_volname {
 # Whether the wrapper takes effect for a volume, by the options that qemu-server makes for -drive and for -blockdev.
 sub gets_writeback {
     my ($storeid, $scfg, $volname, $vmid) = @_;
-    my $storages = { ids => { $storeid => $scfg } };
+    # With volume chains VE 9 refuses to make any options for -drive.
+    my $storages = { ids => { $storeid => { %$scfg, 'snapshot-as-volume-chain' => 0 } } };
     my $disk = { file => "$storeid:$volname", interface => 'scsi', index => 0 };
     my $decide = PVE::QemuServer::Drive->can('drive_uses_cache_direct');
     my $drive = PVE::QemuServer->can('print_drive_commandline_full');
@@ -346,12 +347,15 @@ sub disk_warning {
 # Whether this process is the task that moves a virtual machine's disk.
 sub is_move { return $0 =~ /^task UPID:.*:qmmove:/ }
 
+# `qm set` runs outside a task, and the web interface has qmconfig for it.
+sub may_change_disk { return !PVE::RESTEnvironment->is_worker() || $0 =~ /^task UPID:.*:qmconfig:/ || is_move() }
+
 sub volume_warnings {
     my ($class, $storeid, $scfg, $volname) = @_;
     my ($content, undef, $vmid, undef, undef, $is_template) = $class->parse_volname($volname);
     return if $content ne 'images' || $is_template || $volname =~ /\.subvol$/;
     my @disks = guest_disks($vmid, "$storeid:$volname");
-    return if @disks && is_move();    # this is the source, and the move may be what a warning has advised
+    return if @disks && may_change_disk();    # that may be what a warning has advised
     my @writable = grep { is_writable($_) } @disks;
     return map { disk_warning($storeid, $scfg, $volname, $vmid, @$_) } @writable if filesystem_of($scfg) ne 'gfs2';
     return if @disks && !@writable;
@@ -416,8 +420,9 @@ sub deactivate_volume {
         die $@ if !is_move();
         # A move ignores any error, even that of an interruption. Only the end of its process keeps the source.
         chomp(my $why = $@);
-        print STDERR "TASK ERROR: $storeid:$volname may be incomplete: $why. The source of the move is kept;"
-            . " 'qm disk rescan' lists it as unused.\n";
+        # The source is deactivated too, once its copy is complete. Going back to it could lose a guest's later writes.
+        print STDERR "TASK ERROR: the move ends at $storeid:$volname: $why. Its source is kept, and 'qm disk rescan'"
+            . " lists it. If the image named here is the copy, that may be incomplete: attach the source again.\n";
         POSIX::_exit(1);
     }
     return $class->SUPER::deactivate_volume($storeid, $scfg, $volname, @rest);
