@@ -4,6 +4,8 @@ from importlib import resources
 from pathlib import Path
 from typing import Final
 
+from libo2cb.files import replace_file
+
 UNITS: Final = ("o2cb_controld.service", "ocfs2_controld.service")
 PACKAGED: Final = "/usr/sbin/"
 """The default directory of the daemons in the units."""
@@ -37,5 +39,5 @@ def install(directory: Path, programs: Path) -> list[Path]:
         (programs / unit.removesuffix(".service")).stat()
     written = [directory / unit for unit in UNITS]
     for file in written:
-        file.write_text(text(file.name, programs), "utf-8")
+        replace_file(file, text(file.name, programs))
     return written

@@ -102,3 +102,13 @@ def test_systemd_accepts_the_units(tmp_path: Path, folder: str) -> None:
     wrong.write_text(wrong.read_text().replace("KillSignal", "KillSignals"))
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
     assert "KillSignals" in done.stderr, "the check would not notice a mistake"
+
+
+def test_a_unit_that_does_not_fit_is_named_and_the_old_one_stays(tmp_path: Path) -> None:
+    for unit in UNITS:
+        (tmp_path / unit.removesuffix(".service")).touch()
+    (old := tmp_path / UNITS[0]).write_text("old")
+    command = ("prlimit", "--fsize=100", sys.executable, "-B", "-m", "libo2cb.daemon.units", tmp_path)
+    done = subprocess.run((*command, "--programs", tmp_path), check=False, capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (1, f"libo2cb.daemon.units: {old}: File too large\n")
+    assert old.read_text() == "old"
