@@ -45,7 +45,7 @@ class Obstacle(Enum):
 
 @frozen
 class Way:
-    """The way to one peer.
+    """The state of the DLM's path to one peer, and of its detour.
 
     Attributes:
         hop: where the detour leads, or would lead.
@@ -78,7 +78,7 @@ def adopted(hop: Hop) -> Way:
 
 
 def probes(way: Way) -> tuple[Route, ...]:
-    """What to probe in the next round."""
+    """The paths to a peer that are probed in the next round."""
     if way.active:
         return Route.DIRECT, Route.ACTIVE
     return (Route.DIRECT, Route.STANDBY) if way.hop and way.rounds % STANDBY_EVERY == 0 else (Route.DIRECT,)

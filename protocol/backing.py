@@ -81,7 +81,7 @@ def _difference(one: Backing, other: Backing, same: SameDisks) -> Difference | N
 
 
 def _absent(disks: Iterable[BackingDisk], others: Collection[BackingDisk], same: SameDisks) -> list[BackingDisk]:
-    """Those disks that provably are none of the others."""
+    """Those of one node's disks that provably are none of another node's."""
     return [disk for disk in disks if others and all(_differ(disk, other, same) for other in others)]
 
 

@@ -64,7 +64,7 @@ class Clock:
 
 @frozen
 class Findings:
-    """The results of one node.
+    """The results of one node's tests, which it sends to the command.
 
     Attributes:
         lines: each has grade, topic, result and remedy, as a line of the check has.

@@ -73,7 +73,7 @@ def _drop(options: argparse.Namespace, config: Config, path: Path) -> int:
 
 
 def _ready_cluster(config: Config) -> tuple[str, Cluster]:
-    """This node's name, and what its daemon knows of the others' disks."""
+    """This node's name, and what its daemon knows of the others' disks. Raises Failure without quorum."""
     facts, known = common.facts(config, common.REPORT_TIMEOUT), record.load(config.sockets.run)
     if facts.ocfs2 is None:
         why = "; ".join(f"{each.daemon} does not answer: {each.why}; {each.do}" for each in facts.silent)

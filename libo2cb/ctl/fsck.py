@@ -127,7 +127,7 @@ def _may_mean(device: Path, volume: Volume, source: str) -> bool:
 
 
 def _check(checker: Checker, volume: Volume, descriptors: Sequence[int], options: argparse.Namespace) -> None:
-    """Return once a pass has been clean, or raise Failure."""
+    """Run fsck, and repair if the operator agrees. Return once a pass has been clean, or raise Failure."""
     if options.yes or checker.run("n", descriptors) is not Result.CLEAN:
         _confirm(options)
         _repair(checker, "yF" if isinstance(volume, Superblock) else "y", "n", descriptors)

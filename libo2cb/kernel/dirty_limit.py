@@ -47,7 +47,7 @@ class DirtyLimits:
 
     @cached_property
     def _ours(self) -> dict[str, int]:
-        """The share that we have set, for each directory of settings."""
+        """The limits that we have set, each as a share of the node's, by the device's directory in sysfs."""
         with suppress(OSError, ValueError, TypeError):
             return dict(json.loads(self._note.read_bytes()))
         return {}

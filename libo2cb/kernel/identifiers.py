@@ -22,7 +22,7 @@ _LVM_UUID: Final = re.compile(r"LVM-.{32}(.{6})(.{4})(.{4})(.{4})(.{4})(.{4})(.{
 
 
 class Stack(NamedTuple):
-    """What a device is made of.
+    """The disks, and the logical volume if any, of which a block device is made.
 
     Attributes:
         disks: each with the number of the partition that is used, or 0. None stands for whatever may have its data on

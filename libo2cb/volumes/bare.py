@@ -17,7 +17,7 @@ VIEW: Final = "/run/bare"
 
 
 def files_in(point: str, *, mounted: bool) -> list[str]:
-    """The first few files in the bare directory, as absolute paths. The volume itself is not touched.
+    """The first few files in a mount point's own directory, which a mount hides. The volume is not touched.
 
     While the volume is mounted, only root can find them.
     """

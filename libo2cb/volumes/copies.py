@@ -17,7 +17,7 @@ _MAX_GFS2_NAME: Final = 30
 
 
 def which_disks(found: Difference, here: str, there: str) -> str:
-    """Name the disks of two nodes."""
+    """A phrase that names the different disks on which two nodes have one volume."""
     return f"{here} has it on {found.here}, and {there} on {found.there}: a copy and its original destroy each other"
 
 

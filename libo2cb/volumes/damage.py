@@ -27,7 +27,7 @@ MAX_REPORTS: Final = 4096
 
 @frozen
 class Record:
-    """What one node knows. Its methods are pure.
+    """What one node knows of damaged volumes. Its methods are pure.
 
     Attributes:
         open: the reports that have not ended.
@@ -42,7 +42,7 @@ class Record:
     line: int = -1
 
     def found(self, damage: Damage) -> "Record":
-        """Add a report of this node's kernel, which repeats it at each access. The first is kept."""
+        """Add this node's own report of damage, unless it has one for that volume: a kernel repeats its error."""
         place = damage.node, damage.lockspace, damage.backings
         repeated = any((it.node, it.lockspace, it.backings) == place for it in self.open)
         return self if repeated else self.received(damage)[0]
@@ -58,7 +58,7 @@ class Record:
         return replace(self, open=(*self.open, message)), None
 
     def without(self, ids: Iterable[str]) -> "Record":
-        """End these reports."""
+        """Return the record after these reports have been checked or waived."""
         ended = dict.fromkeys((*self.ended, *ids))
         left = tuple(it for it in self.open if it.id not in ended)
         return replace(self, open=left, ended=tuple(ended)[-MAX_REPORTS:])
@@ -83,7 +83,7 @@ def load(path: Path) -> Record | None:
 
 
 def save(path: Path, record: Record) -> None:
-    """Store it, so that a power cut leaves either the old record or the new one. Raises OSError."""
+    """Store the record, so that a power cut leaves either the old one or the new one. Raises OSError."""
     path.parent.mkdir(mode=0o755, exist_ok=True)
     draft = path.with_suffix(".next")
     replace_file(draft, json.dumps({"version": VERSION, **asdict(record)}), mode=0o644)

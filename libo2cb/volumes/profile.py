@@ -47,7 +47,7 @@ def mkfs_advice(stack: str, cluster: str, device: str, *options: str) -> str:
 
 
 def missing_options(*entries: FstabLine) -> list[str]:
-    """What a setup adds to these entries of an OCFS2 volume; nothing if the operator has made a choice."""
+    """The mount options that a setup adds for an OCFS2 volume; none if its entries already set `barrier`."""
     return [] if any(entry.values("barrier") for entry in entries) else [BARRIER]
 
 

@@ -76,7 +76,10 @@ class FencedBootsFile:
             self._writing.add_done_callback(self._written)
 
     def _write(self, record: Handover) -> None:
-        """An outdated file is left in place if this fails: a boot that was fenced stays fenced."""
+        """Replace the file.
+
+        An outdated file is left in place if this fails: a boot that was fenced stays fenced.
+        """
         if record == NO_HANDOVER:
             self._path.unlink(missing_ok=True)
             return

@@ -44,7 +44,7 @@ def report(config: Config) -> Ocfs2Report:
 
 
 def ask(config: Config, lockspace: str, ends: Iterable[Damage] = (), *, waives_writes: bool = False) -> Replies:
-    """Send a protocol.damage.Request. Raises Failure unless at least one node has handled it."""
+    """Ask all nodes about a volume, and end the reports in `ends`. Raises Failure if no node has answered."""
     request = Request(uuid.uuid4().hex, lockspace, tuple(each.id for each in ends), waives_writes)
     try:
         with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as stream:

@@ -42,7 +42,7 @@ def configured_names(fencing: Fencing, devices: Iterable[str]) -> list[str]:
 
 
 def fencing_without(fencing: Fencing, names: Collection[str]) -> Fencing:
-    """The table [fencing] without these disks. A table for reservations may be left with none."""
+    """The [fencing] settings without these disks. A fence device may be left with no disk."""
     tables = []
     for table in fencing.device:
         rest = ",".join(name for name in _disks_of(table) if name not in names)
@@ -86,7 +86,7 @@ def require_gone(plan: Sequence[Change], path: Path, names: Collection[str]) -> 
 
 
 def clear(disk: Disk, known: Record) -> str:
-    """Remove the reservation and all keys, unless another host has one. Returns what was done.
+    """Remove a disk's reservation and keys, unless another host still has a key there. Returns what was done.
 
     Raises:
         Failure: the disk refuses.

@@ -89,12 +89,12 @@ class Plan:
 
 @frozen
 class Found:
-    """The disks for one setup.
+    """The disks that one run of `fence setup scsi` or `fence setup nvme` makes fence disks.
 
     Attributes:
         units: their directories in sysfs, sorted by stable name.
         reasons: why each is included; empty if it was given.
-        others: the uncovered disks of shared volumes that are of the other kind.
+        others: the disks of shared volumes that still need the other setup: NVMe ones for SCSI, and the reverse.
     """
 
     kind: Kind
@@ -198,7 +198,7 @@ def reboot_after_a_panic(config: Config) -> Iterator[Change]:
 
 
 def configured_disks(fencing: Fencing, kind: Kind | None = None) -> list[str]:
-    """The disks that the tables for reservations list, as they are written there; of one kind, or of both."""
+    """The fence disks as controld.toml spells them: those of SCSI, of NVMe, or of both."""
     wanted = filter(kind.has_table if kind else topology.names_reservations, fencing.device)
     return [each for table in wanted for each in named_disks(dict(table.options))]
 

@@ -101,7 +101,7 @@ def _no_fence(node: str, journal: Journal, seen: Mapping[str, Account]) -> Check
 
 
 def records_line(journal: Journal, lost: Sequence[Entry]) -> CheckLine:
-    """Whether the volume has every acknowledged record."""
+    """The line that says whether the volume still has every record whose fsync had returned."""
     count, point = len(journal.of(Kind.BLOCK, Kind.FILE)), journal.drill.mount_point
     if lost:
         return failed(TOPIC, f"{point} has lost {len(lost)} of {counted(count, 'acknowledged record')}", _DAMAGED)

@@ -58,7 +58,7 @@ class Kind(StrEnum):
 
 
 class Entry(NamedTuple):
-    """One event. Its time counts from a moment at which all other nodes had begun to watch."""
+    """One event of a drill. Its time counts from a moment at which all other nodes had begun to time the fence."""
 
     kind: Kind
     time: float

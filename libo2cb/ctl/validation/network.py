@@ -22,7 +22,7 @@ _PLAIN: Final = 0
 
 
 class Path(NamedTuple):
-    """The way to one node.
+    """The result of probing one node with packets of several sizes.
 
     Attributes:
         mtu: by this node's kernel.

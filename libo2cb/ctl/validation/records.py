@@ -98,7 +98,7 @@ def writing(drill: Drill, journal: Writer) -> Iterator[None]:
 
 
 def lost(journal: Journal) -> list[Entry]:
-    """The acknowledged records that the volume does not have."""
+    """The records whose fsync had returned, and that the volume does not have."""
     return [entry for entry in journal.of(Kind.BLOCK, Kind.FILE) if not _is_whole(journal.drill, entry)]
 
 

@@ -19,7 +19,7 @@ _ALL_CHILDREN: Final = 0x40000000
 
 @contextmanager
 def stopped(pid: int, seconds: float) -> Iterator[threading.Event]:
-    """Keep a process stopped within the block, but no longer than this. The event is set once it runs again.
+    """Keep a process stopped within the context, for a limited time. Yields an event that is set once it runs.
 
     The tracer is a thread that does nothing else, so a hung disk or terminal cannot prolong that time.
 

@@ -73,7 +73,7 @@ def next_step(
 
 
 def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) -> Progress:
-    """Note a step that has been carried out. For a Preempt, `ok` means that the disk has confirmed an abort."""
+    """Return the progress of a fence after a step. For a Preempt, `ok` means that the disk has confirmed an abort."""
     if isinstance(step, Drain):
         return replace(progress, drained=True)
     if isinstance(step, Wait):

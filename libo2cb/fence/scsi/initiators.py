@@ -1,4 +1,4 @@
-"""The names by which the storage knows this node. It takes two machines with one name for one host.
+"""The names by which the storage knows this node. Two machines with the same name count as one host there.
 
 B is a clone of A. If it registered, its key would replace that of A, which would take itself for fenced and reset.
 """

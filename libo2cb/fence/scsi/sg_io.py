@@ -81,7 +81,7 @@ def is_scsi_device(path: str) -> bool:
 
 
 def _send(path: str, action: int, timeout: float, parameters: bytes = b"") -> bytes | None:
-    """PERSISTENT RESERVE OUT if there are parameters, and otherwise IN. Returns the data; None after a failure."""
+    """Send PERSISTENT RESERVE OUT if there are parameters, else IN. Returns the data; None after a failure."""
     command = _COMMAND.pack(RESERVE_OUT if parameters else RESERVE_IN, action, len(parameters) or DATA_BYTES)
     try:
         answer = _helper.ask(REQUEST.pack(command, parameters) + os.fsencode(path), timeout)

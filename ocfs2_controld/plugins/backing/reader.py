@@ -24,7 +24,10 @@ _HELPER: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("help
 
 
 def read(lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float) -> tuple[Backing, ...]:
-    """Identify the disks under a lockspace's filesystem. Finding its device may take `seconds`, and so may this."""
+    """Identify the disks under a lockspace's filesystem.
+
+    The search for its device and the questions to the disks may each take `seconds`.
+    """
     devices = devices_of(lockspace, points, asked, seconds, _IDENTIFIABLE)
     return tuple(_backing(device, seconds) for device in devices)
 
@@ -32,7 +35,7 @@ def read(lockspace: str, points: Collection[str], asked: Iterable[str], seconds:
 def devices_of(
     lockspace: str, points: Collection[str], asked: Iterable[str], seconds: float, kinds: tuple[str, ...] = ("",)
 ) -> list[Path]:
-    """The device of a lockspace's filesystem. None for LVM's; several if two are being mounted at once.
+    """The device of a lockspace's filesystem: none for a lockspace of LVM, several if two are being mounted.
 
     Args:
         points: where the mount table has it.

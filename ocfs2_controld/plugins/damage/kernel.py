@@ -46,7 +46,10 @@ def places(sign: Sign, cluster: str, in_use: Mapping[str, Local]) -> list[Place]
 
 
 def use_of(lockspace: str, cluster: str) -> tuple[bool, bool, tuple[str, ...]]:
-    """The fields `mounted`, `trying` and `unknown_sources` of this node's Answer. No disk is read."""
+    """Whether a volume is mounted here, whether the boot is trying to mount it, and what else it may be trying.
+
+    These are the fields `mounted`, `trying` and `unknown_sources` of an Answer. No disk is read.
+    """
     lock_table = f"{cluster}:{lockspace}"
     uuids = {block.in_sysfs(str(link)): link.name.replace("-", "").upper() for link in DISKS.glob("by-uuid/*")}
     devices = {device for device, uuid in uuids.items() if uuid == lockspace}

@@ -19,7 +19,7 @@ _GFS2_IO_ERROR: Final = re.compile(r"fatal: I/O error|Error -?\d+ writing to jou
 
 @frozen
 class Sign:
-    """Where a line places the damage. With neither field, it is on one of the mounted OCFS2 volumes.
+    """The volume that a line of the kernel's log calls damaged. With neither field, it is any mounted OCFS2.
 
     Attributes:
         device: OCFS2: the kernel's name for it, such as "dm-3".

@@ -32,7 +32,7 @@ class RefusedWrites:
         self._waivers: deque[str] = deque()
 
     def waive(self, lockspace: str) -> None:
-        """End a volume's finding with the next sample, unless that shows a new refusal."""
+        """Stop reporting a volume's refused writes at the next look at the kernel, unless there are new ones."""
         self._waivers.append(lockspace)
 
     def read(self, messages: Iterable[tuple[int, str]]) -> None:

@@ -21,7 +21,7 @@ MAX_NAMED: Final = 6
 
 
 class DeadlockWatch:
-    """Runs the searches, one at a time.
+    """Runs the searches for a deadlock between nodes, one at a time.
 
     Args:
         waiters: gives the requests that wait on this node.

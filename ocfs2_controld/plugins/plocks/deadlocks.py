@@ -14,7 +14,10 @@ MAX_WAITERS: Final = 32
 
 
 def may_close_cycle(table: LockTable, request: LocalRequest) -> bool:
-    """A quick test that spares most requests the search: usually nobody who holds a lock on their file waits."""
+    """Whether a request could deadlock at all: somebody who holds a lock on its file is waiting too.
+
+    This quick test spares most requests the search.
+    """
     if len(table.waiters) == 1 or (locks := table.locks.get(request.fsid, {}).get(request.number)) is None:
         return False
     return len(locks.owners) > MAX_COMPARED or not table.waiters.keys().isdisjoint(locks.owners)

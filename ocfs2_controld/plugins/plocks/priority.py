@@ -15,7 +15,10 @@ _NOT_INHERITED: Final = os.SCHED_RESET_ON_FORK
 
 
 class RealTime:
-    """A context manager. It does nothing if the priority is 0 or is refused, or if the thread has another policy."""
+    """A context in which the thread has real-time priority.
+
+    It does nothing if the priority is 0 or is refused, or if the thread has another scheduling policy.
+    """
 
     def __init__(self, priority: Callable[[], int]) -> None:
         self._priority = priority

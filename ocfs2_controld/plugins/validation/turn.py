@@ -87,7 +87,7 @@ _POLLS: Final = (Phase.FIRST_POLL, Phase.SECOND_POLL, Phase.LAST_POLL)
 
 @frozen
 class Turn:
-    """This node as the victim.
+    """The state of this node's own turn as the victim.
 
     Attributes:
         patience: seconds that it waits for another node once it has offered its key.
@@ -156,7 +156,7 @@ class Begin:
 
 @frozen
 class Received:
-    """A message of some node's daemon, this one's included."""
+    """The event that a validation message has been delivered, from any daemon including this one."""
 
     sender: int
     message: TurnMessage
@@ -399,7 +399,10 @@ def _vote(trial: Trial, here: Situation, now: float, victim: int, poll: Poll) ->
 
 
 def with_no_abort(vote: Vote, poll: Poll, disks: tuple[str, ...]) -> Vote:
-    """Complete a first vote with the disks that must get a plain PREEMPT. The caller needs some time to find those."""
+    """Add to this node's first consent to a turn the disks that must get a plain PREEMPT.
+
+    This is a step of its own, because the caller needs some time to find those disks.
+    """
     if disks and not poll.heeds_no_abort:
         return replace(vote, objection=f"it runs {_OLD_RELEASE}")
     return replace(vote, no_abort=disks)

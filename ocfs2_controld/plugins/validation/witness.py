@@ -25,7 +25,7 @@ class Watch:
 
 
 def observe(watch: Watch, state: State, now: float) -> Watch:
-    """Note what has happened for the first time.
+    """Note when the drill's victim is first seen lost, fenced and recovered.
 
     Only this node's own call of the fence method counts as a fence. An operator's acknowledgement and a new boot of
     the victim also let the volume run again, but prove nothing about the method. A new boot may end the wait after a
