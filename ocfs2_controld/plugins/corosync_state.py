@@ -29,12 +29,12 @@ class CorosyncStateWatch(Plugin):
         self._told: dict[int, str] = {}
 
     async def start(self) -> None:
-        """Join the channel, and start testing."""
+        """Join this plugin's CPG group, and start testing the directory every few seconds."""
         await self._channel.start(self.context.guard(self._receive))
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
-        """Follow the membership. A member's result outlasts its daemon, but not its corosync."""
+        """Follow the membership. A node's reported fault is kept while its daemon is down, until the node leaves."""
         if state.engine is not self._engine:
             left = self._engine.members - state.engine.members
             self._told = {node: why for node, why in self._told.items() if node not in left}

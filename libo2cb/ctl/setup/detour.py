@@ -6,7 +6,7 @@ from libo2cb.tools import common
 
 
 def advise_detour(config: Config) -> None:
-    """Print the advice, if corosync has a link that the DLM could use."""
+    """Print the advice to set cluster.detour, if corosync has a second link that the DLM could use."""
     report = None if config.cluster.detour else common.facts(config).o2cb
     if report is not None and report.detours is not None:
         common.print_result(f"\nNote: {UNUSED}.\nTo avoid that, {TURN_ON}")

@@ -1,4 +1,4 @@
-"""What a drill has shown, from this node's journal and the accounts of the others. Pure.
+"""What a drill has shown, from the notes that its victim has kept and the times that the other nodes report. Pure.
 
 No clocks are compared. Each node counts seconds from the announcement of the drill, and this node began last. So
 whatever it did at a later time than another node reports has really happened later.
