@@ -193,12 +193,12 @@ def test_a_helper_that_dies_or_does_not_answer_is_replaced(helper, array):
 
 
 @contextmanager
-def mounted(array, **settings):
+def mounted(array, source=None, **settings):
     with Lab.up(2, NodeSettings(driver="dlm", **settings), daemons=False) as lab:
         for node in lab.nodes.values():
             configure(node, array.fencing(node.name))
             for daemon in DAEMONS:
-                node.start(daemon)
+                node.start(daemon, source=source)
         volume = lab.volume("vm")
         for node in lab.nodes.values():
             node.ready()
@@ -224,6 +224,32 @@ def test_thirty_slow_disks_allow_a_mount_and_are_all_watched_only_after_a_fence(
         before = Counter(array.sent("-k"))
         since = until("four readings", lambda: (new := Counter(array.sent("-k")) - before)["lun29"] >= 4 and new)
         assert since["lun00"] <= since["lun29"] + 2
+
+
+NO_THREADS = """
+import os, threading
+
+def start(thread, real=threading.Thread.start):
+    if os.path.exists(__file__ + ".active"):
+        raise RuntimeError("can't start new thread")
+    real(thread)
+
+threading.Thread.start = start
+"""
+
+
+@pytest.mark.long
+@pytest.mark.process
+def test_a_daemon_that_can_start_no_thread_fences_and_recovers(array, tmp_path):
+    """The call itself needs a thread, and has to find one among those that the daemon keeps."""
+    (tmp_path / "sitecustomize.py").write_text(NO_THREADS)
+    with mounted(array, tmp_path) as lab:
+        (tmp_path / "sitecustomize.py.active").touch()
+        array.delay(0.01)  # each command now follows the last
+        lab.power_off("n2")
+        fenced = lab["n1"].event(OCFS2, "life_fenced")
+        until("the volume runs again", lambda: lab["n1"].lines(OCFS2, "group_started")[-1]["mono"] > fenced["mono"])
+    assert array.registered() == [{1}] * DISKS
 
 
 @pytest.mark.apart
