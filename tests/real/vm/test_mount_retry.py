@@ -65,6 +65,24 @@ def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_the
 
 
 @pytest.mark.apart
+def test_late_disks_are_mounted_for_the_lines_of_earlier_releases():
+    """They neither require ocfs2-cluster.service nor have nofail, so remote-fs.target fails with them."""
+    lines = {"after": "x-systemd.after=ocfs2_controld.service", "requires": "x-systemd.requires=o2cb_controld.service"}
+    with site(nodes=1, luns=2) as cluster:
+        for name, option in lines.items():
+            options = f"_netdev,{option},x-systemd.device-timeout=20"
+            typed(cluster, 1, f"echo LABEL={name} /srv/{name} ocfs2 {options} >>/etc/fstab")
+        enable(cluster, writer=service("/srv/after /srv/requires", "touch /srv/after/file /run/ran"))
+        cluster.reboot(1)
+        cluster.wait(1, "journalctl -u remote-fs.target | grep 'Dependency failed'")
+        cluster.wait(1, "ocfs2_ctl status | grep '/srv/after: its disk LABEL=after is missing; the boot goes on'")
+        for disk, name in zip(cluster.disks, lines, strict=True):
+            typed(cluster, 1, f"{MKFS} -L {name} {disk.device}; udevadm trigger --settle {disk.device}")
+        cluster.wait(1, "test -e /run/ran && systemctl is-active remote-fs.target")
+        cluster.wait(1, "! systemctl is-active ocfs2-mount-retry")
+
+
+@pytest.mark.apart
 def test_a_mount_that_a_dying_peer_has_broken_is_repeated_with_its_service():
     with site(nodes=2, luns=len(POINTS)) as cluster:
         for disk, point in zip(cluster.disks, POINTS, strict=True):

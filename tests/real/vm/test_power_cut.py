@@ -2,12 +2,11 @@
 
 import shlex
 import time
-from dataclasses import dataclass
 
 import pytest
 
 from tests.real.vm.lab.site import site
-from tests.real.vm.scsi.lab import Storage
+from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
@@ -15,26 +14,11 @@ ARRAY_DELAY = 300
 SERVICE = "[Unit]\nRequiresMountsFor=/srv/%i\n[Service]\nExecStart=touch /srv/%i/%H /run/served-%i\n"
 
 
-@dataclass(frozen=True, slots=True)
-class LateStorage(Storage):
-    """The boot does not wait for the iSCSI login, which is repeated. systemd starts multipathd."""
-
-    def connect(self, target, number, _luns):
-        return f"""
-            printf '%s\\n' 'defaults {{' 'find_multipaths no' 'reservation_key file' '}}' >/etc/multipath.conf
-            mkdir -p /etc/multipath /run/systemd/system/sysinit.target.wants
-            ln -s /lib/systemd/system/multipathd.service /run/systemd/system/sysinit.target.wants
-            sed -i /^ConditionVirtualization/d /lib/systemd/system/multipathd.service
-            modprobe -a dm_multipath dm_service_time
-            setsid bash -c {shlex.quote(target.login(number))} >/out/login.output 2>&1 </dev/null &
-        """
-
-
 def test_three_nodes_mount_and_serve_when_the_array_returns_five_minutes_after_them():
     """OCFS2 on a whole LUN, and both OCFS2 and GFS2 on shared LVM."""
     with site(nodes=3, luns=2, megabytes=400, storage=LateStorage(paths=2)) as cluster:
         plain, shared = (disk.device for disk in cluster.disks)
-        cluster.each(lambda node: cluster.wait(node, "ls /sys/block/dm-*/slaves | grep -c ^sd | grep 4"), cluster.on)
+        wait_for_paths(cluster, 4)
         everywhere(cluster, f"udevadm settle; ocfs2_ctl fence setup scsi --yes {plain} {shared}")
         typed(cluster, 1, f"systemctl start lvmlocks; vgcreate --shared vg {shared}")
         typed(cluster, 1, "lvcreate -L 200M -n web vg; lvcreate -L 160M -n db vg")

@@ -5,6 +5,7 @@ import pytest
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
+from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
 pytestmark = pytest.mark.usefixtures("uml")
@@ -26,12 +27,12 @@ def install(cluster, fstype):
     return disk
 
 
-def damage(cluster, fstype):
+def damage(cluster, fstype, device=""):
     """Overwrite a part of an inode, and have n1 find that."""
     block = int(typed(cluster, 1, "echo kept >/srv/vm/kept; seq 9999 >/srv/vm/file; stat -c %i /srv/vm/file"))
     everywhere(cluster, "systemctl stop /srv/vm")
     place = block * 4096 + (80 if fstype == "ocfs2" else 0)
-    typed(cluster, 1, f"printf XXXX | dd of={cluster.disks[0].device} bs=1 seek={place} conv=fsync")
+    typed(cluster, 1, f"printf XXXX | dd of={device or cluster.disks[0].device} bs=1 seek={place} conv=fsync")
     everywhere(cluster, "systemctl start /srv/vm")
     if fstype == "gfs2":
         cluster.check_kernel_log = lambda: None  # a withdraw logs a call trace
@@ -127,3 +128,22 @@ def test_status_names_the_node_that_has_left_gfs2_frozen():
         assert "fsfreeze --unfreeze" in typed(cluster, 1, "ocfs2_ctl ok-to-stop", fails=True)
         typed(cluster, 1, "fsfreeze --unfreeze /srv/vm")
         cluster.wait(2, "test -e /run/written && ocfs2_ctl status --strict")
+
+
+@pytest.mark.apart
+def test_gfs2_on_shared_lvm_and_multipath_is_repaired_from_another_node_than_has_found_the_damage():
+    """The finding ends only if both nodes take the logical volume for the same one."""
+    with site(nodes=2, megabytes=250, storage=LateStorage(paths=2)) as cluster:
+        wait_for_paths(cluster, 2)
+        everywhere(cluster, "udevadm settle")
+        typed(cluster, 1, f"systemctl start lvmlocks; vgcreate --shared vg {cluster.disks[0].device}")
+        typed(cluster, 1, f"lvcreate -L 200M -n vm vg; {MKFS['gfs2']} /dev/vg/vm")
+        for node in cluster.on:
+            typed(cluster, node, "ocfs2_ctl setup volume --yes /dev/vg/vm /srv/vm; mountpoint /srv/vm")
+        damage(cluster, "gfs2", "/dev/vg/vm")
+        typed(cluster, 2, "systemctl stop /srv/vm")
+        assert "in use on n1" in typed(cluster, 2, "ocfs2_ctl fsck --yes /srv/vm", fails=True)
+        typed(cluster, 1, "systemctl stop /srv/vm")
+        assert "the finding has ended" in typed(cluster, 2, "ocfs2_ctl fsck --yes /srv/vm")
+        for node in cluster.on:
+            typed(cluster, node, f"! {DAMAGED} && systemctl start /srv/vm && grep kept /srv/vm/kept")
