@@ -4,20 +4,20 @@ import argparse
 from statistics import median
 
 from tests.real.vm.lab.stock import stock
-from tests.real.vm.lab.two_switches import TwoSwitches, longest_pause, rig
+from tests.real.vm.lab.two_switches import cut_first_link, longest_pause, rig
 from tests.real.vm.lab.writers import Writers
 
 CONTROLS = ("ours", "dlm_controld")
 FAULTS = {
-    "The first switch fails": lambda cluster: cluster.cut(*cluster.on),
-    "One node's cable fails": lambda cluster: cluster.cut(1),
+    "The first switch fails": lambda cluster: cut_first_link(cluster, *cluster.on),
+    "One node's cable fails": lambda cluster: cut_first_link(cluster, 1),
     "One node's interface is set down": lambda cluster: cluster.run(1, "ip link set eth0 down").check(),
 }
 
 
 def pause(control, nodes, fault):
     """The longest pause of any writer. Each sample has a new cluster, so that no earlier fault affects it."""
-    with stock(rig(nodes, control=control), TwoSwitches) as cluster:
+    with stock(rig(nodes, control=control)) as cluster:
         cluster.mount_all()
         writers = Writers(cluster)
         writers.begin()

@@ -1,6 +1,5 @@
 """The cluster of a series. Its nodes come up by themselves, as systemd and fstab would bring them up."""
 
-import os
 import subprocess
 import threading
 import time
@@ -22,11 +21,11 @@ from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.guest import Done, Guest, GuestDied
-from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster
+from tests.real.vm.lab.two_switches import with_two_switches
 from tests.real.vm.scsi.lab import Storage
-from tests.real.vm.scsi.lio import Lio
 
 T = TypeVar("T")
 
@@ -77,49 +76,51 @@ class Cluster(StockCluster):
     Attributes:
         plan: what it is made of.
         boots: all that there have been.
-        target: the iSCSI target, if it has one.
         strip: the nodes' power.
         works: whether a node starts its jobs once it has mounted.
         notes: what has failed and was tried again.
     """
+
+    ctl = "ours ocfs2_ctl"
+    """How a node runs that command."""
 
     def __init__(self, lab: VmLab, plan: Plan) -> None:
         self.plan = plan
         self.boots: list[Boot] = []
         self.works = True
         self.notes: list[str] = []
-        self._storage = Storage(plan.agents, plan.paths) if plan.paths else None
         self._pool = ThreadPoolExecutor(64)
         self._kept = lab.home / "kept"
         self._kept.mkdir()
         self.strip = fencing.PowerStrip(self._kept, (lambda _: None) if plan.method == LIAR else self.power_off)
-        data = 1 if plan.lvm else len(plan.filesystems)
-        packages = (*volumes.PACKAGES, *fencing.packages(plan), *(self._storage.packages if self._storage else ()))
-        rig = Rig(
-            plan.nodes,
-            volumes=0,
-            blank=data + plan.sbd_disks,
-            megabytes=volumes.MEGABYTES * (len(plan.filesystems) if plan.lvm else 1),
-            kind="uml",
-            suite=plan.suite,
-            packages=tuple(dict.fromkeys(packages)),
-            token=plan.token,
-            fencing=f"{plan.fencing}\n{fencing.table(plan)}",
-            timeouts=plan.timeouts,
-            why_patient=plan.why_patient,
-        )
-        super().__init__(lab, rig)
-        for disk in self.disks[data:]:
-            os.truncate(disk.image, 8 << 20)
-        self.target = Lio(lab, [disk.image for disk in self.disks], plan.paths) if plan.paths else None
-        if self._storage:
-            self.disks = [replace(disk, device=self._storage.device(lun)) for lun, disk in enumerate(self.disks)]
+        super().__init__(lab, self._make_rig())
+        data = len(self.disks) - plan.sbd_disks
         self.sbd_disks = [disk.device for disk in self.disks[data:]]
         self.volumes = volumes.Volumes(plan, [disk.device for disk in self.disks[:data]])
         # The same load on the host, whatever the size of the cluster.
         rest = min(400 * plan.nodes * len(plan.filesystems), 5000)
         qemu = Qemu(cache="none") if plan.unsafe_images else Qemu()
         self.workload = Workload([volume.point for volume in self.volumes.all], rest, qemu)
+
+    def _make_rig(self) -> Rig:
+        plan = self.plan
+        rig = Rig(
+            plan.nodes,
+            volumes=0,
+            blank=(1 if plan.lvm else len(plan.filesystems)) + plan.sbd_disks,
+            megabytes=volumes.MEGABYTES * (len(plan.filesystems) if plan.lvm else 1),
+            suite=plan.suite,
+            packages=(*volumes.PACKAGES, *fencing.packages(plan)),
+            token=plan.token,
+            fencing=f"{plan.fencing}\n{fencing.table(plan)}",
+            timeouts=plan.timeouts,
+            storage=Storage(plan.agents, plan.paths) if plan.paths else Disks(),
+            why_patient=plan.why_patient,
+        )
+        return with_two_switches(rig) if plan.two_links else rig
+
+    def _megabytes(self, disk: int) -> int:
+        return self.rig.megabytes if disk < len(self.disks) - self.plan.sbd_disks else 8
 
     def node(self, number: int) -> Boot:
         """A node's latest boot."""
@@ -283,20 +284,17 @@ class Cluster(StockCluster):
         self._configure(number)
         self.begin(number, f"env LD_PRELOAD={library} corosync -f", "corosync")
 
-    def _hardware(self, number: int) -> Hardware:
-        hardware = super()._hardware(number)
-        return self.target.attach(hardware) if self.target else hardware
+    def _prepare_machine(self, number: int) -> None:
+        super()._prepare_machine(number)
+        self._restore_files(number)
 
-    def _prepare(self, number: int) -> None:
-        super()._prepare(number)
+    def _restore_files(self, number: int) -> None:
         script = f"""
             set -e; modprobe gfs2
             mkdir -p /kept /var/lib/ocfs2-controld; mount -t hostfs -o {self._kept} none /kept
             mkdir -p /kept/n{number}; mount --bind /kept/n{number} /var/lib/ocfs2-controld
             [ ! -e /kept/n{number}.tar ] || tar -C / -xmf /kept/n{number}.tar
         """
-        if self._storage and self.target:
-            script += self._storage.connect(self.target, number, len(self.disks))
         self.run(number, script).check()
 
     def _settings(self) -> Settings:
@@ -337,11 +335,14 @@ class Cluster(StockCluster):
 
     def isolate(self, numbers: Iterable[int]) -> None:
         """These nodes reach each other and the storage, but no other node."""
-        self.lab.network.move(numbers, 1)
+        numbers = list(numbers)
+        for card in range(self.rig.network.cards):
+            self.lab.network.move(numbers, 1, card)
 
     def heal(self) -> None:
         """End all partitions, and the losses of paths."""
-        self.lab.network.move(self.guests, 0)
+        for card in range(self.rig.network.cards):
+            self.lab.network.move(list(self.guests), 0, card)
         if self.target:
             self.target.repair(self.guests)
 
@@ -362,5 +363,3 @@ class Cluster(StockCluster):
             boot.guest.power_off()
         self._pool.shutdown()
         super().close()
-        if self.target:
-            self.target.close()

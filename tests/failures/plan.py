@@ -67,6 +67,11 @@ class Plan:
         return self.method in ("scsi", "mpath")
 
     @property
+    def two_links(self) -> bool:
+        """Half of the series that do not need their further cards for iSCSI have a second switch."""
+        return not self.paths and self.seed % 2 == 1
+
+    @property
     def sbd_disks(self) -> int:
         """How many."""
         return {"sbd": 1, "sbd3": 3}.get(self.method, 0)

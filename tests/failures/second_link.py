@@ -1,36 +1,9 @@
-"""Clusters with two links and cluster.detour, and the rounds in which one link fails. They must cost no node."""
+"""Rounds in which one of two links fails, with cluster.detour. They must cost no node."""
 
-from dataclasses import replace
-
-from tests.failures.cluster import Cluster
 from tests.failures.rounds import Family, RoundContext, _round
-from tests.real.vm.lab.two_switches import NETWORKS, TwoSwitches
+from tests.real.vm.lab.two_switches import cut_first_link
 
-
-def has_two_links(plan):
-    """Half of the series that do not need their further cards for iSCSI."""
-    return not plan.paths and plan.seed % 2 == 1
-
-
-class _WithKnet(TwoSwitches):
-    def __init__(self, lab, rig):
-        super().__init__(lab, replace(rig, transport="knet", networks=NETWORKS))
-
-
-class TwoLinkCluster(Cluster, _WithKnet):
-    """In the other rounds, a partition is one of both networks."""
-
-    def isolate(self, numbers):
-        numbers = list(numbers)
-        super().isolate(numbers)
-        self.lab.network.move(numbers, 1, card=1)
-
-    def heal(self):
-        super().heal()
-        self.lab.network.move(self.guests, 0, card=1)
-
-
-_link_round = _round(has_two_links, family=Family.LINKS)
+_link_round = _round(lambda plan: plan.two_links, family=Family.LINKS)
 
 
 def _keep_writing(context: RoundContext) -> None:
@@ -52,7 +25,7 @@ def loss_of_a_cable(context: RoundContext) -> None:
     """Or the interface is set down, which also removes its routes."""
     cluster, number = context.cluster, context.nodes[0].number
     if context.chance.random() < 0.5:
-        cluster.cut(number)
+        cut_first_link(cluster, number)
     else:
         cluster.run(number, "ip link set eth0 down").check()
     _keep_writing(context)
@@ -69,7 +42,7 @@ def flapping_cable(context: RoundContext) -> None:
 @_link_round
 def failure_and_mount_without_the_first_switch(context: RoundContext) -> None:
     cluster, (victim, *others) = context.cluster, context.nodes
-    cluster.cut(*(boot.number for boot in context.nodes))
+    cut_first_link(cluster, *(boot.number for boot in context.nodes))
     context.nap(5, 10)
     context.power_off(victim)
     context.until_logged("life_fenced", others)

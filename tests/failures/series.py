@@ -10,12 +10,11 @@ from functools import partial
 from pathlib import Path
 
 from libo2cb.daemon.cli import VERSION
-from tests.failures import absent_nodes, image_rounds, rounds, stuck  # noqa: F401 (these add their rounds)
+from tests.failures import absent_nodes, image_rounds, rounds, second_link, stuck  # noqa: F401 (these add their rounds)
 from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
-from tests.failures.second_link import TwoLinkCluster, has_two_links
 from tests.failures.volumes import DAMAGED
 from tests.failures.workload import FILES, LOCKS
 from tests.real.vm.lab import uml
@@ -214,7 +213,7 @@ def run(
     source = commit()
     with (
         VmLab.up("uml", plan.suite) as lab,
-        closing((TwoLinkCluster if has_two_links(plan) else Cluster)(lab, plan)) as cluster,
+        closing(Cluster(lab, plan)) as cluster,
         closing(Series(cluster, logs, log)) as series,
     ):
         series.run(names, go_on)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import stock
-from tests.real.vm.lab.two_switches import TwoSwitches, longest_pause, rig
+from tests.real.vm.lab.two_switches import cut_first_link, longest_pause, rig
 from tests.real.vm.lab.writers import Writers
 
 pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
@@ -22,7 +22,7 @@ def await_status(cluster, words, *, shown=True):
 
 @pytest.mark.parametrize("nodes", [2, 5])
 def test_either_switch_can_fail(nodes):
-    with stock(rig(nodes, slots=8, megabytes=512, timeouts=TIMEOUTS), TwoSwitches) as cluster:
+    with stock(rig(nodes, slots=8, megabytes=512, timeouts=TIMEOUTS)) as cluster:
         everyone, last = cluster.on, cluster.on[-1]
         cluster.mount_all()
         writers = Writers(cluster)
@@ -35,7 +35,7 @@ def test_either_switch_can_fail(nodes):
         cluster.lab.network.move(everyone, 0, card=1)
         await_status(cluster, "detour", shown=False)
 
-        cluster.cut(*everyone)
+        cut_first_link(cluster, *everyone)
         print(f"{nodes} nodes lose the first switch: the writers pause for {longest_pause(writers, everyone):.1f} s")
         await_status(cluster, "takes a detour over link 1")
         writers.end()
@@ -50,7 +50,7 @@ def test_either_switch_can_fail(nodes):
         cluster.run(last, "mount -t ocfs2 /dev/vda /mnt/0").check()
         writers.begin(last)
 
-        cluster.repair()
+        cluster.lab.network.move(everyone, 0)
         await_status(cluster, "detour", shown=False)
         writers.go_on()
         writers.end()

@@ -6,14 +6,13 @@ It does not count what it holds, so the volume is on a linear device above it.
 
 import time
 from dataclasses import replace
-from functools import partial
 
 import pytest
 
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
-from tests.real.vm.scsi.lab import ScsiCluster, Storage
+from tests.real.vm.scsi.lab import Storage
 
 pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
 
@@ -77,7 +76,7 @@ def test_a_full_thin_pool_fences_nobody():
     """The pool runs full under n3's copy. n1 and n2 go on overwriting blocks that they have."""
     storage = Storage()
     rig = replace(storage.rig(3, 1, 0), token=10_000, timeouts=f"join = 280\nstuck = {2 * STUCK}")
-    with stock(rig, partial(ScsiCluster, storage)) as cluster:
+    with stock(rig) as cluster:
         cluster.mount_all()
         cluster.target.guest.run(THIN_POOL).check()
         for number in (1, 2):

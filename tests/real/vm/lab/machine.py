@@ -1,10 +1,11 @@
 """A virtual machine of either kind: what it is made of, and what the lab can do with it.
 
-QEMU (qemu.py) boots Debian's usual kernel, and can have systemd, debugfs and several kinds of devices. User-Mode Linux
-(uml.py) runs the kernel as a program of the host. Without KVM it is several times faster, but has none of these.
+QEMU (qemu.py) boots Debian's usual kernel, and can have debugfs and several kinds of devices. User-Mode Linux (uml.py)
+runs the kernel as a program of the host. Without KVM it is several times faster, but has neither.
 """
 
 import os
+import shlex
 import shutil
 import socket
 import subprocess
@@ -23,6 +24,8 @@ SOURCE: Final = Path(__file__).resolve().parents[4]
 PROJECT: Final = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 AGENT: Final = Path(__file__).with_name("agent.py")
 ENVIRONMENT: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/run/tmp"
+THEN_SYSTEMD: Final = "& trap 'exec /lib/systemd/systemd --unit=multi-user.target' USR1; wait"
+"""Follows the agent's command in the script that is a guest's first process."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +44,10 @@ class Hardware:
         saved: QEMU: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
         devices: QEMU: further arguments.
         environ: QEMU: NAME=VALUE, if those need modules that are not installed.
-        cards: User-Mode Linux: how many network cards. eth1 is on another network than eth0, and so on.
-        tree: User-Mode Linux: files that it has in addition to this machine's.
-        systemd: User-Mode Linux: its first process becomes systemd when it gets SIGUSR1.
+        cards: on a `Switch`: how many network cards. eth1 is on another network than eth0, and so on.
+        tree: files that it has in addition to this machine's.
+        systemd: its first process becomes systemd when it gets SIGUSR1.
+        own_disk: User-Mode Linux: an ext4 image that takes all changes to its root, which are otherwise in memory.
         processors: QEMU: how many.
     """
 
@@ -61,6 +65,7 @@ class Hardware:
     cards: int = 1
     tree: Path | None = None
     systemd: bool = False
+    own_disk: Path | None = None
     processors: int = 1
 
 
@@ -77,6 +82,12 @@ class Boot:
     initrd: Path
     words: str
     devices: Sequence[str]
+
+
+def copy_into_root(tree: Path) -> str:
+    """The command with which a guest adds the files of a tree to its own."""
+    left_out = " ".join(f"--exclude=./usr/share/{name}" for name in ("doc", "man", "locale"))
+    return f"tar -C {shlex.quote(str(tree))} {left_out} -c . | tar -C / -xm --keep-directory-symlink --skip-old-files"
 
 
 def require(programs: Mapping[str, str]) -> None:

@@ -21,7 +21,7 @@ class Multicast:
 
 
 class Switch:
-    """For User-Mode Linux: bridges in a network namespace of their own, in which the host has no address.
+    """Bridges in a network namespace of their own, in which the host has no address.
 
     The guests' first cards are on one network, their second cards on another, and so on. A network can be split into
     sides. A card keeps its side while its guest reboots.

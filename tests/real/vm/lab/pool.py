@@ -63,19 +63,19 @@ class VmLab:
         disk: the image of the disk that guests share.
     """
 
-    def __init__(self, home: Path, kind: Kind, suite: str) -> None:
+    def __init__(self, home: Path, kind: Kind, suite: str, *, switch: bool = False) -> None:
         self.home = home
         self.kind = kind
         self.suite = suite
         self._guests: dict[int, Guest] = {}
         self._costs: list[Cost] = []
-        self.network = Switch() if kind == "uml" else Multicast()
+        self.network = Switch() if switch or kind == "uml" else Multicast()
         self.disk = home / "disk"
 
     @classmethod
     @contextmanager
-    def up(cls, kind: Kind = "qemu", suite: str = "") -> Iterator[Self]:
-        """A lab without guests; all of them are ended at the end.
+    def up(cls, kind: Kind = "qemu", suite: str = "", *, switch: bool = False) -> Iterator[Self]:
+        """A lab without guests; all of them are ended at the end. With `switch`, QEMU's too are on a `Switch`.
 
         Raises:
             Unavailable: this machine cannot run guests.
@@ -84,7 +84,7 @@ class VmLab:
             uml.refuse(suite)
         else:
             qemu.refuse()
-        lab = cls(Path(tempfile.mkdtemp(prefix="vm")), kind, suite)
+        lab = cls(Path(tempfile.mkdtemp(prefix="vm")), kind, suite, switch=switch)
         # If this process is killed, its guests die with it, and the keeper cleans up when its input ends.
         keeper = subprocess.Popen(
             ("/bin/sh", "-c", 'read -r done || sleep 1; rm -rf "$1"', "keeper", str(lab.home)),

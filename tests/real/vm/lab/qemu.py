@@ -15,7 +15,8 @@ import psutil
 
 from tests.real.vm.lab import kernel
 from tests.real.vm.lab.agent import PORT
-from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, Boot, Hardware, Machine, require
+from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, THEN_SYSTEMD, Boot, Hardware, Machine, copy_into_root, require
+from tests.real.vm.lab.network import Switch
 
 QEMU: Final = "qemu-system-x86_64"
 COMMAND_LINE: Final = (
@@ -95,10 +96,11 @@ class QemuMachine(Machine):
             # What a guest has written outlives its QEMU without a flush of the host's own disk.
             drive = f"file={disk},format=raw,if=none,id=disk{number},cache=none,cache.no-flush=on,file.locking=off"
             command += ["-drive", drive, "-device", f"virtio-blk-pci,drive=disk{number},share-rw=on"]
-        if hardware.network is not None:
-            mac = f"52:54:00:09:00:{hardware.number:02x}"
-            command += ["-netdev", f"socket,id=net,mcast={hardware.network.group},localaddr=127.0.0.1"]
-            command += ["-device", f"virtio-net-pci,netdev=net,mac={mac}"]
+        for card, backend in enumerate(_cards(hardware)):
+            mac = f"52:54:00:09:{card:02x}:{hardware.number:02x}"
+            command += ["-netdev", f"{backend},id=net{card}", "-device", f"virtio-net-pci,netdev=net{card},mac={mac}"]
+        if isinstance(hardware.network, Switch):
+            command[:0] = hardware.network.enter
         if hardware.saved is not None:
             command += ["-incoming", f"exec:cat {shlex.quote(str(hardware.saved))}"]
         with (home / "qemu").open("wb") as output:
@@ -159,6 +161,14 @@ class QemuMachine(Machine):
         return "\n".join(text for text in messages if text)
 
 
+def _cards(hardware: Hardware) -> list[str]:
+    """The host's side of each network card."""
+    if isinstance(network := hardware.network, Switch):
+        ports = (network.port(hardware.number, card) for card in range(hardware.cards))
+        return [f"tap,ifname={port},script=no,downscript=no" for port in ports]
+    return [f"socket,mcast={network.group},localaddr=127.0.0.1"] if network else []
+
+
 def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:
     """The guest's second program, once it is on the host's root file system."""
     modules = f"/lib/modules/{linux.release}"
@@ -174,7 +184,8 @@ def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:
             f"modprobe -a {' '.join(MODULES)}",
             "mount -t configfs none /sys/kernel/config",
             "mount -t debugfs none /sys/kernel/debug",
-            f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))}",
+            copy_into_root(hardware.tree) if hardware.tree else "",
+            f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))} {THEN_SYSTEMD * hardware.systemd}",
             "echo o >/proc/sysrq-trigger",
             "sleep 60",
             "",

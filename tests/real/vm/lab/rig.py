@@ -5,13 +5,14 @@ fault, so a test that wants either has to say why.
 """
 
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from libo2cb.config.model import Timeouts
 from tests.real.corosync.cluster import Member, Transport
 from tests.real.vm.lab.corosync import TOKEN
 from tests.real.vm.lab.machine import Kind
+from tests.real.vm.lab.parts import Disks, Init, Network, Part
 from tests.real.vm.lab.uml import STABLE
 
 PATIENT: Final = "grace = 600\njoin_delay = 600\njoin = 120"
@@ -46,6 +47,9 @@ class Rig:
         timeouts: the lines of that table in controld.toml.
         more: further tables of it.
         processors: of each guest; more than one need QEMU.
+        storage: virtual disks, iSCSI (scsi/lab.py) or NVMe (nvme/lab.py).
+        network: one switch, or two (two_switches.py).
+        init: the lab's service manager, or systemd (site.py).
         why_qemu: required with that kind.
         why_patient: required if `timeouts` or `token` raises a time-out.
     """
@@ -72,6 +76,9 @@ class Rig:
     timeouts: str = ""
     more: str = ""
     processors: int = 1
+    storage: Disks = field(default_factory=Disks)
+    network: Network = field(default_factory=Network)
+    init: Init = field(default_factory=Init)
     why_qemu: str = ""
     why_patient: str = ""
 
@@ -80,6 +87,16 @@ class Rig:
         raised = [key for key in usual if given.get(key, 0) > usual[key]] + ["token"] * (self.token > TOKEN)
         assert self.why_patient or not raised, f"say in why_patient why this test raises {', '.join(raised)}"
         assert self.why_qemu or self.kind != "qemu", "say why this test needs QEMU: emulated(why, ...)"
+
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        """In the order in which a boot needs them."""
+        return self.network, self.storage, self.init
+
+    @property
+    def all_packages(self) -> tuple[str, ...]:
+        """With those of the parts."""
+        return tuple(dict.fromkeys((*self.packages, *(name for part in self.parts for name in part.packages))))
 
     def member(self, number: int) -> Member:
         """The nodelist entry of nN."""

@@ -1,4 +1,4 @@
-"""Nodes with the real systemd and udev in User-Mode Linux, on LUNs of an iSCSI target.
+"""Nodes with the real systemd and udev, by default on LUNs of an iSCSI target.
 
     with site(nodes=2) as cluster:        corosync has formed and the daemons run; fencing and fstab are not set up
         cluster.run(1, "ocfs2_ctl status")
@@ -12,17 +12,17 @@ package, the network and iSCSI are up before systemd starts, and only the files 
 
 import shlex
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
-from functools import partial
+from pathlib import Path
 from typing import Final
 
 from tests.real.vm.lab import cache, uml
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.machine import Hardware
-from tests.real.vm.lab.stock import Rig, stock
-from tests.real.vm.scsi.lab import ScsiCluster, Storage
+from tests.real.vm.lab.parts import Disks, Init
+from tests.real.vm.lab.stock import Rig, StockCluster, stock
+from tests.real.vm.scsi.lab import Storage
 from tests.support.stock_guests import PACKAGES
 
 KEPT: Final = "etc/{fstab,corosync,default,dlm,lvm,ocfs2,rc?.d,systemd/system} var/lib/{corosync,ocfs2-controld}"
@@ -31,7 +31,7 @@ INSTALL: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 _EVERY_BOOT: Final = f"""
     set -e
     # Nothing that the host runs at its own boot is started here.
-    rm -rf /.dockerenv /dev/misc /etc/systemd/system /etc/rc?.d /etc/rc.local /lib/systemd/system/*.target.wants
+    rm -rf /.dockerenv /etc/systemd/system /etc/rc?.d /etc/rc.local /lib/systemd/system/*.target.wants
     mkdir -p /etc/systemd/system /etc/rc{{0..6}}.d /etc/dlm /var/lib/ocfs2-controld
     cd /lib/systemd/system; mkdir {{sysinit,multi-user}}.target.wants
     ln -s ../systemd-{{journald,udevd,udev-trigger}}.service sysinit.target.wants
@@ -40,29 +40,61 @@ _EVERY_BOOT: Final = f"""
     : >/etc/fstab; hostname >/etc/hostname
     {shlex.quote(sys.executable)} -m libo2cb.system / >/dev/null
     echo 'global {{ use_lvmlockd = 1 }} activation {{ monitoring = 0 }}' >/etc/lvm/lvm.conf
-    mkdir -p /run/systemd/{{journald.conf.d,system/systemd-udev-trigger.service.d}} /run/lvm /run/lock/lvm
-    printf '[Journal]\\nStorage=volatile\\nReadKMsg=no\\n' >/run/systemd/journald.conf.d/lab.conf
+    mkdir -p ../journald.conf.d systemd-udev-trigger.service.d
+    printf '[Journal]\\nStorage=volatile\\nReadKMsg=no\\n' >../journald.conf.d/lab.conf
     printf '[Service]\\nExecStart=\\nExecStart=udevadm trigger --action=add -s block -s misc\\n' \\
-      >/run/systemd/system/systemd-udev-trigger.service.d/lab.conf
+      >systemd-udev-trigger.service.d/lab.conf
+"""
+_START: Final = """
+    set -e; rm /dev/misc; mkdir -p /run/lvm /run/lock/lvm
+    kill -USR1 1; until [ -S /run/systemd/private ]; do sleep 0.2; done
 """
 
 
-class Site(ScsiCluster):
-    """The cluster. Made by `site`."""
+class Systemd(Init):
+    """The real systemd and udev. They start what is enabled, which on a new machine is nothing."""
 
-    def _hardware(self, number: int) -> Hardware:
-        return replace(super()._hardware(number), memory=768, systemd=True)
+    @property
+    def packages(self) -> tuple[str, ...]:
+        return (*PACKAGES, "dmsetup", *cache.lacking("systemd", "udev"))
 
-    def _prepare(self, number: int) -> None:
-        super()._prepare(number)
-        self.run(number, _EVERY_BOOT).check()
-        if (kept := self.lab.home / f"n{number}.tar").exists():
-            (self.guests[number].out / "kept.tar").write_bytes(kept.read_bytes())
-            self.run(number, "tar -C / -xf /out/kept.tar").check()
-        self.run(number, "kill -USR1 1; until [ -S /run/systemd/private ]; do sleep 0.2; done").check()
+    def cluster_type(self) -> type[StockCluster]:
+        return Site
+
+    def equip(self, _cluster: StockCluster, hardware: Hardware) -> Hardware:
+        return replace(hardware, memory=768, systemd=True)
+
+    def prepare(self, cluster: StockCluster, number: int) -> None:
+        self.restore_files(cluster, number)
+        cluster.run(number, _START).check()
+
+    def restore_files(self, cluster: StockCluster, number: int) -> None:
+        """Those of a new machine with the product, and over them what `Site.save` has kept."""
+        cluster.run(number, _EVERY_BOOT).check()
+        if (kept := cluster.lab.home / f"n{number}.tar").exists():
+            (cluster.guests[number].out / "kept.tar").write_bytes(kept.read_bytes())
+            cluster.run(number, "tar -C / -xf /out/kept.tar").check()
+
+
+class Site(StockCluster):
+    """A cluster with `Systemd`, and what its operator can do."""
+
+    def form(self) -> None:
+        """Up to step 3 of docs/install.md."""
+        super().form()
+        self.each(self.preload, self.on)
+        self.each(self.write_corosync_conf, self.on)
+        self.each(lambda it: self.run(it, f"systemctl enable --now corosync && {INSTALL}").check(), self.on)
+        self.each(lambda it: self.wait(it, "ocfs2_ctl status --strict"), self.on)
+
+    def keep(self, place: Path | None = None) -> Path:
+        """With the journals of the nodes that are on."""
+        with suppress(AssertionError):
+            self.each(lambda it: self.run(it, "journalctl >/out/journal"), self.on)
+        return super().keep(place)
 
     def enter(self, *numbers: int) -> None:
-        """Systemd starts what is enabled, and on a new machine nothing is."""
+        """Only wait for systemd."""
         self.each(lambda number: self.wait(number, "systemctl is-active basic.target"), numbers)
 
     def write_corosync_conf(self, number: int) -> None:
@@ -74,10 +106,6 @@ class Site(ScsiCluster):
         self._manager(number)
         script = r"""printf '#!/bin/sh\nexec ours ocfs2_ctl "$@"' | install /dev/fd/0 /usr/local/sbin/ocfs2_ctl"""
         self.run(number, script).check()
-
-    def wait(self, number: int, command: str) -> None:
-        """Repeat a command until it succeeds."""
-        self.until(f"n{number}: {command}", lambda: self.run(number, f"{command} || ! sleep 2").code == 0)
 
     def save(self, number: int) -> None:
         """Make its next boot find the files as they are now."""
@@ -102,28 +130,13 @@ class Site(ScsiCluster):
         self.power_on(*numbers)
 
 
-@contextmanager
 def site(
-    nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST, megabytes: int = 100, storage: Storage | None = None
-) -> Iterator[Site]:
+    nodes: int = 2, luns: int = 1, suite: str = uml.FASTEST, megabytes: int = 100, storage: Disks | None = None
+) -> AbstractContextManager[Site]:
     """A cluster as after step 3 of docs/install.md, with blank LUNs and the default time-outs.
 
     Raises:
         Unavailable: this machine cannot run it.
     """
-    storage = storage or Storage()
-    packages = tuple(dict.fromkeys((*storage.packages, *PACKAGES, "dmsetup", *cache.lacking("systemd", "udev"))))
-    rig = Rig(nodes, 0, luns, megabytes, kind="uml", suite=suite, control="nobody", packages=packages, transport="knet")
-    with stock(rig, partial(Site, storage)) as cluster:
-        assert isinstance(cluster, Site)
-        try:
-            cluster.each(cluster.preload, cluster.on)
-            cluster.each(cluster.write_corosync_conf, cluster.on)
-            cluster.each(
-                lambda it: cluster.run(it, f"systemctl enable --now corosync && {INSTALL}").check(), cluster.on
-            )
-            cluster.each(lambda it: cluster.wait(it, "ocfs2_ctl status --strict"), cluster.on)
-            yield cluster
-        finally:
-            with suppress(AssertionError):
-                cluster.each(lambda it: cluster.run(it, "journalctl >/out/journal"), cluster.on)
+    parts = {"storage": storage or Storage(), "init": Systemd()}
+    return stock(Rig(nodes, 0, luns, megabytes, suite=suite, control="nobody", transport="knet", **parts))

@@ -34,7 +34,7 @@ from tests.real.vm.lab import cache, uml, warm
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, Cluster, Driver, SharedDisk
 from tests.real.vm.lab.guest import Done, Guest, GuestDied, KernelComplained, complaints
-from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.machine import Hardware, copy_into_root
 from tests.real.vm.lab.pool import Regions, VmLab
 from tests.real.vm.lab.rig import EMULATION, PATIENT, Rig
 
@@ -61,6 +61,7 @@ class StockCluster(Cluster):
     Attributes:
         rig: its configuration. A change applies to what is started after it.
         disks: the volumes, then the blank disks.
+        target: what exports them; None for virtual disks.
         lives: all guests so far, including dead ones.
     """
 
@@ -71,17 +72,25 @@ class StockCluster(Cluster):
         self._saved: Path | None = None
         self.members = {number: rig.member(number) for number in range(1, rig.nodes + 1)}
         self.disks = [
-            SharedDisk(lab.home / f"disk{it}", f"/dev/vd{chr(ord('a') + it)}", f"/mnt/{it}", uuid4().hex.upper())
+            SharedDisk(lab.home / f"disk{it}", rig.storage.device(it), f"/mnt/{it}", uuid4().hex.upper())
             for it in range(rig.volumes + rig.blank)
         ]
-        for disk in self.disks:
+        for index, disk in enumerate(self.disks):
             disk.image.touch()
-            os.truncate(disk.image, rig.megabytes << 20)
+            os.truncate(disk.image, self._megabytes(index) << 20)
         for volume in range(rig.volumes):
             self.format(volume, rig.label, rig.slots)
+        self.target = rig.storage.serve(lab, [disk.image for disk in self.disks])
         self._device.start()
 
+    def _megabytes(self, _disk: int) -> int:
+        return self.rig.megabytes
+
     # Power.
+
+    def form(self) -> None:
+        """Boot a new cluster."""
+        self.power_on(*self.members)
 
     def power_on(self, *numbers: int) -> None:
         """Boot nodes, and wait until all that are on have formed and are ready."""
@@ -120,12 +129,18 @@ class StockCluster(Cluster):
     def _hardware(self, number: int) -> Hardware:
         images = [disk.image for disk in self.disks]
         hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images, processors=self.rig.processors)
-        tree = cache.layer(*self.rig.packages) if self.rig.packages and self.rig.kind == "uml" else None
-        return replace(hardware, suite=self.rig.suite, kernel_options=self.rig.kernel_options, tree=tree)
+        packages = self.rig.all_packages
+        tree = cache.layer(*packages) if packages and self.rig.kind == "uml" else None
+        hardware = replace(hardware, suite=self.rig.suite, kernel_options=self.rig.kernel_options, tree=tree)
+        for part in self.rig.parts:
+            hardware = part.equip(self, hardware)
+        return hardware
 
     def _new_life(self, number: int) -> None:
         hardware = self._hardware(number)
-        if not self.guests and self.rig.control == "ours" and self.rig.kind == "qemu":
+        # A copy has the first guest's cards, and the lab can give only one of them a new address.
+        can_copy = self.rig.kind == "qemu" and hardware.cards == 1 and not hardware.systemd
+        if not self.guests and self.rig.control == "ours" and can_copy:
             try:
                 self._saved = warm.save(hardware, DLM.modules, self.lab.home)
             except AssertionError as why:
@@ -135,6 +150,11 @@ class StockCluster(Cluster):
         self.lives.append(self.guests[number])
 
     def _prepare(self, number: int) -> None:
+        self._prepare_machine(number)
+        for part in self.rig.parts:
+            part.prepare(self, number)
+
+    def _prepare_machine(self, number: int) -> None:
         guest, rig = self.guests[number], self.rig
         for name in ("fence", "log"):
             (guest.out / name).mkdir()
@@ -157,16 +177,15 @@ class StockCluster(Cluster):
             cat /proc/sys/kernel/random/boot_id
         """
         self._lives[number] = self.run(number, script).check().split()[-1]
-        if rig.packages and guest.machine.hardware.tree is None:
-            self.install(number, *rig.packages)
+        if rig.all_packages and guest.machine.hardware.tree is None:
+            self.install(number, *rig.all_packages)
         if rig.control == "ours" or self._saved is not None:  # a copy polls until its manager is started
             self._manager(number)
 
     def install(self, number: int, *packages: str) -> None:
         """Give a guest the files of Debian's packages. None of their scripts is run."""
         tree = cache.compiled(cache.unpacked(*packages))
-        pack = f"tar -C {shlex.quote(str(tree))} --exclude=./usr/share/{{doc,man,locale}} -c ."
-        self.run(number, f"{pack} | tar -C / -xm --keep-directory-symlink --skip-old-files").check()
+        self.run(number, copy_into_root(tree)).check()
 
     def _corosync(self, number: int) -> None:
         self._configure(number)
@@ -214,7 +233,7 @@ class StockCluster(Cluster):
                 cd /sys/kernel/config/dlm; mkdir -p cluster; echo 21064 >cluster/tcp_port
             """
             self.run(number, script).check()
-            self.begin(number, "dlm_controld --foreground", "dlm_controld")
+            self.begin(number, f"dlm_controld --foreground --protocol {self.rig.network.dlm_protocol}", "dlm_controld")
             self.run(number, f"until dlm_tool status 2>&1 | grep -q '^node {number} M'; do sleep 0.5; done").check()
 
     def configure(self, number: int) -> None:
@@ -226,6 +245,8 @@ class StockCluster(Cluster):
             f"[timeouts]\n{self.rig.timeouts}\n{self.rig.more}\n"
         )
         self._put(number, "/etc/ocfs2/controld.toml", text)
+        for part in self.rig.parts:
+            part.configure(self, number)
 
     def start(self, number: int, daemon: str, *strace: str, anew: bool = False, wait: bool = True) -> None:
         """Start one of our daemons.
@@ -266,6 +287,10 @@ class StockCluster(Cluster):
         self.each(lambda number: self.run(number, script).check(), self.on)
         self.rig = replace(self.rig, control=control)
         self.each(self._start, self.on)
+
+    def wait(self, number: int, command: str) -> None:
+        """Repeat a command until it succeeds."""
+        self.until(f"n{number}: {command}", lambda: self.run(number, f"{command} || ! sleep 2").code == 0)
 
     # Volumes.
 
@@ -364,11 +389,13 @@ class StockCluster(Cluster):
         return place
 
     def close(self) -> None:
-        """End the fence device and all guests."""
+        """End the fence device, all guests, and then the target."""
         self._ends.set()
         self._device.join()
         for life in self.lives:
             life.close()
+        if self.target:
+            self.target.close()
 
 
 def _or_emulated(rig: Rig) -> Rig:
@@ -383,8 +410,8 @@ def _or_emulated(rig: Rig) -> Rig:
 
 
 @contextmanager
-def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -> Iterator[StockCluster]:
-    """A cluster that has formed, with nothing mounted. `make` may be a subclass with other hardware.
+def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] | None = None) -> Iterator[StockCluster]:
+    """A cluster that has formed, with nothing mounted. `make` may be a subclass for one kind of test.
 
     Raises:
         Unavailable: this machine cannot run it.
@@ -392,12 +419,12 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -
     for program in ("corosync", "mkfs.ocfs2", "strace"):
         if shutil.which(program) is None:
             raise Unavailable(f"there is no {program}")
-    if rig.kind == "uml" and make is StockCluster:  # further network cards and systemd need User-Mode Linux
+    if rig.kind == "uml":
         rig = _or_emulated(rig)
-    with VmLab.up(rig.kind, rig.suite) as lab:
-        cluster, keeps = make(lab, rig), True
+    with VmLab.up(rig.kind, rig.suite, switch=any(part.needs_switch for part in rig.parts)) as lab:
+        cluster, keeps = (make or rig.init.cluster_type() or StockCluster)(lab, rig), True
         try:
-            cluster.power_on(*cluster.members)
+            cluster.form()
             yield cluster
             cluster.check_kernel_log()
             keeps = bool(os.environ.get("OCFS2_LAB_KEEP"))

@@ -1,45 +1,45 @@
-"""A cluster on the stock kernel in which each of corosync's two links has a card and a switch of its own."""
+"""A network in which each of corosync's two links has a card and a switch of its own."""
 
 import time
 from dataclasses import replace
 
-from tests.real.vm.lab.stock import Rig, StockCluster
+from tests.real.vm.lab.parts import Network
+from tests.real.vm.lab.rig import Rig
 from tests.real.vm.lab.uml import FASTEST
 
-NETWORKS = ("10.9.0.", "10.9.1.")
+
+class TwoSwitches(Network):
+    """Our daemons have cluster.detour. dlm_controld uses SCTP, which is that daemon's way to use both links."""
+
+    cards = 2
+    dlm_protocol = "sctp"
+    needs_switch = True
+
+    def equip(self, _cluster, hardware):
+        return replace(hardware, cards=self.cards)
+
+    def prepare(self, cluster, number):
+        address = f"10.9.1.{number}/24"
+        cluster.run(number, f"set -e; ip address del {address} dev eth0; ip address add {address} dev eth1").check()
+        cluster.run(number, "ip link set eth1 up" + "; modprobe sctp" * (cluster.rig.control == "dlm_controld")).check()
+
+    def configure(self, cluster, number):
+        cluster.run(number, "sed -i '/^.cluster.$/a detour = true' /etc/ocfs2/controld.toml").check()
+
+
+def with_two_switches(rig):
+    return replace(rig, network=TwoSwitches(), transport="knet", networks=("10.9.0.", "10.9.1."))
 
 
 def rig(nodes, **changes):
     """With corosync's default token."""
-    return replace(Rig(nodes, kind="uml", suite=FASTEST, transport="knet", networks=NETWORKS, token=3000), **changes)
+    return with_two_switches(replace(Rig(nodes, suite=FASTEST, token=3000), **changes))
 
 
-class TwoSwitches(StockCluster):
-    """Our daemons have cluster.detour. dlm_controld uses SCTP, which is that daemon's way to use both links."""
-
-    def _hardware(self, number):
-        return replace(super()._hardware(number), cards=2)
-
-    def _prepare(self, number):
-        super()._prepare(number)
-        address = f"10.9.1.{number}/24"
-        self.run(number, f"set -e; ip address del {address} dev eth0; ip address add {address} dev eth1").check()
-        self.run(number, "ip link set eth1 up" + "; modprobe sctp" * (self.rig.control == "dlm_controld")).check()
-
-    def configure(self, number):
-        super().configure(number)
-        self.run(number, "sed -i '/^.cluster.$/a detour = true' /etc/ocfs2/controld.toml").check()
-
-    def begin(self, number, command, name):
-        return super().begin(number, f"{command} --protocol sctp" if name == "dlm_controld" else command, name)
-
-    def cut(self, *numbers):
-        """Leave each of these nodes alone on the first network."""
-        for number in numbers:
-            self.lab.network.move([number], number)
-
-    def repair(self):
-        self.lab.network.move(self.on, 0)
+def cut_first_link(cluster, *numbers):
+    """Leave each of these nodes alone on the first network."""
+    for number in numbers:
+        cluster.lab.network.move([number], number)
 
 
 def longest_pause(writers, numbers, files=60):

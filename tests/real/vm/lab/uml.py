@@ -22,7 +22,7 @@ import psutil
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.agent import REQUESTS
 from tests.real.vm.lab.cache import Unavailable
-from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, PROJECT, SOURCE, Hardware, Machine, require
+from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, PROJECT, SOURCE, THEN_SYSTEMD, Hardware, Machine, require
 from tests.real.vm.lab.network import Switch
 
 STABLE: Final = "trixie"
@@ -38,7 +38,8 @@ COMMAND_LINE: Final = (
 )
 _LOADER: Final = b"/lib64/ld-linux-x86-64.so.2\0"
 _UBD_MAJOR: Final = 98
-_SYSTEMD: Final = "& trap 'exec /lib/systemd/systemd --unit=multi-user.target' USR1; wait"
+_OWN_DISK: Final = 15
+"""The last that the kernel has."""
 _TRIAL_SECONDS: Final = 300
 # The guest's memory is a file in TMPDIR. The shell stays as the first process of the namespace, because that one gets
 # no signal for which it has no handler.
@@ -140,6 +141,7 @@ class UmlMachine(Machine):
             *(f"mem={hardware.memory}M", f"uml_dir={home}", "umid=uml", f"ssl0=fd:{theirs.fileno()}"),
             *(f"OUT={home}", f"MODULES={kernel.modules}", f"TREE={hardware.tree or ''}"),
             *(f"ubd{index}c={disk}" for index, disk in enumerate(hardware.disks)),  # c: shared, so it takes no lock
+            *([f"ubd{_OWN_DISK}={hardware.own_disk}", f"OWN={16 * _OWN_DISK}"] if hardware.own_disk else []),
             *(_card(switch, hardware.number, card) for card in cards),
             *(["seccomp=on"] if kernel.version >= (6, 16) else []),
             *hardware.kernel_options.split(),
@@ -227,11 +229,11 @@ def _begin(hardware: Hardware, kernel: Kernel, cards: range) -> str:
     return f"""
         export {ENVIRONMENT}
         mkdir -p /run/tmp /run/lock /lib/modules
-        ln -s {shlex.quote(str(kernel.modules))} /lib/modules/
+        ln -sf {shlex.quote(str(kernel.modules))} /lib/modules/
         hostname {shlex.quote(hardware.name)}
         printf 'link set lo up\\n{links}' | ip -batch -
         {"; ".join(disks)}
         modprobe configfs
         mount -t configfs none /sys/kernel/config
-        {shlex.quote(sys.executable)} -IS {shlex.quote(str(AGENT))} /dev/ttyS0 {_SYSTEMD * hardware.systemd}
+        {shlex.quote(sys.executable)} -IS {shlex.quote(str(AGENT))} /dev/ttyS0 {THEN_SYSTEMD * hardware.systemd}
     """

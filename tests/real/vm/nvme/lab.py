@@ -1,14 +1,16 @@
-"""Two nodes whose volumes are namespaces of an NVMe target (target.py), in QEMU guests. User-Mode Linux has no NVMe."""
+"""Storage whose volumes are namespaces of an NVMe target (target.py), for QEMU guests."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.guest import Guest
 from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
@@ -19,26 +21,33 @@ _SPARE_SECTOR: Final = 5
 """OCFS2 does not use it."""
 
 
+class Nvme(Disks):
+    """Only the first namespace has reservations."""
+
+    packages = target.PACKAGES
+
+    def device(self, volume: int) -> str:
+        return target.device(volume)
+
+    def serve(self, lab: VmLab, images: Sequence[Path]) -> target.Target:
+        assert lab.kind == "qemu", "User-Mode Linux has no NVMe"
+        return target.Target(lab, images, range(1, len(images)))
+
+    def equip(self, _cluster: StockCluster, hardware: Hardware) -> Hardware:
+        return replace(hardware, disks=())
+
+    def prepare(self, cluster: StockCluster, number: int) -> None:
+        cluster.target.serve()  # only now, so that it boots at the same time as the first nodes
+        cluster.run(number, cluster.target.connect(number)).check()
+
+
 class NvmeCluster(StockCluster):
-    """The cluster. Made by `cluster_on_nvme`. Only its first disk has reservations."""
+    """Two nodes on `Nvme` that fence by its reservations, and the steps that their tests share."""
 
     def __init__(self, lab: VmLab, rig: Rig) -> None:
         super().__init__(lab, rig)
-        self.disks = [replace(disk, device=target.device(volume)) for volume, disk in enumerate(self.disks)]
-        self.target = target.Target(lab, [disk.image for disk in self.disks], range(1, len(self.disks)))
         self._configuration = ""
         self._fenced: list[Guest] = []
-
-    def _hardware(self, number: int) -> Hardware:
-        return replace(super()._hardware(number), disks=())
-
-    def boot(self, *numbers: int) -> None:
-        """The target boots at the same time as the first nodes."""
-        first = not self.lives
-        super().boot(*numbers)
-        if first:
-            self.target.serve()
-        self.each(lambda number: self.run(number, self.target.connect(number)).check(), numbers)
 
     def configure(self, number: int) -> None:
         """Set a node up as its operator would. Guests keep no files, so later boots get the result."""
@@ -92,11 +101,6 @@ class NvmeCluster(StockCluster):
         finally:
             self.lives = everybody
 
-    def close(self) -> None:
-        """End the guests, and then the target."""
-        super().close()
-        self.target.close()
-
 
 @contextmanager
 def cluster_on_nvme(volumes: int = 1, blank: int = 0, megabytes: int = 256) -> Iterator[NvmeCluster]:
@@ -108,7 +112,7 @@ def cluster_on_nvme(volumes: int = 1, blank: int = 0, megabytes: int = 256) -> I
         volumes=volumes,
         blank=blank,
         megabytes=megabytes,
-        packages=target.PACKAGES,
+        storage=Nvme(),
         fencing=fencing,
         timeouts=timeouts,
     )

@@ -3,6 +3,7 @@
 It listens on two addresses, so each node has two controllers under the kernel's native multipath.
 """
 
+import threading
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -37,9 +38,11 @@ class Target:
         self._lab, self._plain = lab, plain
         self._hardware = replace(lab.hardware(100), name="nvmet", memory=384, disks=images, suite=NEWEST)
         self.guest = Guest(self._hardware, lab.home)
+        self._serving: Guest | None = None
+        self._lock = threading.Lock()
 
     def serve(self) -> None:
-        """Export the namespaces. Their identifiers are the same in each boot."""
+        """Export the namespaces, unless that has been done. Their identifiers are the same in each boot."""
         script = f"""
             set -e; ip link set eth0 up; modprobe -a nvmet nvmet-tcp
             cd /sys/kernel/config/nvmet; s=subsystems/{_NQN}; mkdir $s
@@ -57,8 +60,11 @@ class Target:
                 echo tcp >$p/addr_trtype; echo ipv4 >$p/addr_adrfam
                 echo {address} >$p/addr_traddr; echo 4420 >$p/addr_trsvcid; ln -s $PWD/$s $p/subsystems/
             """
-        self.guest.ready()
-        self.guest.run(script).check()
+        with self._lock:
+            if self._serving is not self.guest:
+                self.guest.ready()
+                self.guest.run(script).check()
+                self._serving = self.guest
 
     def connect(self, host: int) -> str:
         """The script with which a node gets the namespaces, as the host of this number."""

@@ -8,7 +8,7 @@ import pytest
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import stock
 from tests.real.vm.nvme import target
-from tests.real.vm.nvme.lab import NvmeCluster
+from tests.real.vm.nvme.lab import Nvme, NvmeCluster
 from tests.support.manual import DOCS, blocks
 
 pytestmark = pytest.mark.apart
@@ -42,8 +42,8 @@ def connect_as_a_new_host(cluster: NvmeCluster) -> None:
 
 
 def test_controllers_are_kept_an_inaccessible_one_is_recognised_and_keys_are_removed() -> None:
-    packages = (*target.PACKAGES, "udev", "libsystemd-shared")
-    with stock(emulated("NVMe", nodes=1, packages=packages, fencing='kind = "manual"'), WithoutDaemons) as cluster:
+    rig = emulated("NVMe", nodes=1, storage=Nvme(), packages=("udev", "libsystemd-shared"), fencing='kind = "manual"')
+    with stock(rig, WithoutDaemons) as cluster:
 
         def run(script: str) -> list[str]:
             return cluster.run(1, script).check().split()

@@ -1,15 +1,16 @@
-"""A cluster whose volumes are LUNs of an iSCSI target (lio.py), in User-Mode Linux guests."""
+"""Storage whose volumes are LUNs of an iSCSI target (lio.py)."""
 
 import shlex
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
-from functools import partial
+from pathlib import Path
 from typing import Final
 
 from tests.real.fence.storage import PYTHON_PACKAGES, storage_agents
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.machine import Hardware
+from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scsi import lio
@@ -37,8 +38,8 @@ setsid multipathd -d >/out/multipathd.output 2>&1 </dev/null &
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Storage:
+@dataclass(frozen=True)
+class Storage(Disks):
     """How the guests reach and fence their LUNs.
 
     Attributes:
@@ -47,6 +48,7 @@ class Storage:
         gateways: each path leads to a gateway that keeps reservations of its own.
         controllers: each path leads to a controller with an ALUA state of its own.
         disguised: the target does not show that it is LIO, like many NAS boxes. So its abort is trusted.
+        covered: how many of the LUNs `ocfs2_ctl fence setup scsi` gets whenever a node is configured.
     """
 
     release: int | None = None
@@ -54,6 +56,9 @@ class Storage:
     gateways: bool = False
     controllers: bool = False
     disguised: bool = False
+    covered: int = 0
+
+    needs_switch = True
 
     def device(self, volume: int) -> str:
         """A volume's stable name in the guests."""
@@ -64,6 +69,23 @@ class Storage:
     def packages(self) -> tuple[str, ...]:
         """What the guests need."""
         return (*PACKAGES, *(PYTHON_PACKAGES if self.release else ()), *(MULTIPATH_PACKAGES if self.paths > 1 else ()))
+
+    def serve(self, lab: VmLab, images: Sequence[Path]) -> lio.Lio:
+        options = {name: getattr(self, name) for name in ("gateways", "controllers", "disguised")}
+        return lio.Lio(lab, images, self.paths, **options)
+
+    def equip(self, cluster: StockCluster, hardware: Hardware) -> Hardware:
+        assert hardware.cards == 1, "the paths take the cards after the first"
+        return cluster.target.attach(hardware)
+
+    def prepare(self, cluster: StockCluster, number: int) -> None:
+        cluster.run(number, self.connect(cluster.target, number, len(cluster.disks))).check()
+
+    def configure(self, cluster: StockCluster, number: int) -> None:
+        """Set a node up as its operator would."""
+        if disks := " ".join(disk.device for disk in cluster.disks[: self.covered]):
+            _install, setup, _restart = typed("scsi")
+            cluster.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").check()
 
     def connect(self, target: lio.Lio, number: int, luns: int) -> str:
         """The script with which a guest gets its agents and the stable names of its LUNs."""
@@ -81,49 +103,16 @@ class Storage:
         )
 
     def rig(self, nodes: int, volumes: int, delay: float) -> Rig:
-        """A rig without a fence device: `ocfs2_ctl fence setup scsi` adds it."""
+        """A rig whose LUNs are its fence device: all of them, unless `covered` says otherwise."""
         fencing = f'kind = "manual"\ndelay = {delay}\ntimeout = 300\nretry = 1'
         timeouts = "grace = 600\njoin_delay = 600\njoin = 280"
         why = "these tests stop daemons and cut paths, and a pcmk volume waits for the registration inside the kernel"
-        return Rig(nodes, volumes, packages=self.packages, fencing=fencing, timeouts=timeouts, why_patient=why)
+        storage = replace(self, covered=self.covered or volumes)
+        return Rig(nodes, volumes, storage=storage, fencing=fencing, timeouts=timeouts, why_patient=why)
 
 
-class ScsiCluster(StockCluster):
-    """The cluster. Made by `cluster_on`."""
-
-    covered: int | None = None
-    """How many of the LUNs are set up for fencing; None for all."""
-
-    def __init__(self, storage: Storage, lab: VmLab, rig: Rig) -> None:
-        super().__init__(lab, rig)
-        self.storage = storage
-        self.disks = [replace(disk, device=storage.device(volume)) for volume, disk in enumerate(self.disks)]
-        options = {name: getattr(storage, name) for name in ("gateways", "controllers", "disguised")}
-        self.target = lio.Lio(lab, [disk.image for disk in self.disks], storage.paths, **options)
-
-    def _hardware(self, number: int) -> Hardware:
-        return self.target.attach(super()._hardware(number))
-
-    def _prepare(self, number: int) -> None:
-        super()._prepare(number)
-        self.run(number, self.storage.connect(self.target, number, len(self.disks))).check()
-
-    def configure(self, number: int) -> None:
-        """Set a node up as its operator would."""
-        super().configure(number)
-        disks = " ".join(disk.device for disk in self.disks[: self.covered])
-        _install, setup, _restart = typed("scsi")
-        self.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").check()
-
-    def close(self) -> None:
-        """End the guests, and then the target."""
-        super().close()
-        self.target.close()
-
-
-@contextmanager
-def cluster_on(storage: Storage, nodes: int = 2, luns: int = 1, delay: float = 0) -> Iterator[ScsiCluster]:
+def cluster_on(
+    storage: Storage, nodes: int = 2, luns: int = 1, delay: float = 0
+) -> AbstractContextManager[StockCluster]:
     """A cluster that has formed. Nobody has unfenced it by hand."""
-    with stock(storage.rig(nodes, luns, delay), partial(ScsiCluster, storage)) as cluster:
-        assert isinstance(cluster, ScsiCluster)
-        yield cluster
+    return stock(storage.rig(nodes, luns, delay))

@@ -1,4 +1,4 @@
-"""The kernel's own iSCSI target, LIO, in a User-Mode Linux guest. Its reservations are real, PREEMPT AND ABORT too.
+"""The kernel's own iSCSI target, LIO, in a guest. Its reservations are real, PREEMPT AND ABORT too.
 
     target = Lio(lab, images, paths=2)
     hardware = target.attach(hardware)      needs PACKAGES
@@ -54,7 +54,12 @@ class Lio:
         self._paths = range(1, paths + 1)
         tools = cache.layer("dmsetup", "libdevmapper1.02.1")
         self._hardware = replace(
-            lab.hardware(_NUMBER), name="lio", memory=192, disks=images, cards=1 + paths, tree=tools
+            lab.hardware(_NUMBER),
+            name="lio",
+            memory=192 if lab.kind == "uml" else 384,
+            disks=images,
+            cards=1 + paths,
+            tree=tools,
         )
         self.guest = Guest(self._hardware, lab.home)
         self._serve()

@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
+from tests.real.vm.lab.stock import StockCluster
+from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.real.vm.scsi.lio_setup import DATABASE
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
@@ -12,7 +13,7 @@ pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 STATUS = "ours ocfs2_ctl status"
 
 
-def log_in_again(cluster: ScsiCluster, number: int) -> None:
+def log_in_again(cluster: StockCluster, number: int) -> None:
     link = cluster.disks[0].device
     cluster.run(
         number,
@@ -22,7 +23,7 @@ def log_in_again(cluster: ScsiCluster, number: int) -> None:
     ).check()
 
 
-def writes(cluster: ScsiCluster, number: int) -> None:
+def writes(cluster: StockCluster, number: int) -> None:
     cluster.mount(number).check()
     cluster.run(number, f"dd if=/dev/zero of=/mnt/0/n{number} bs=4k count=4 conv=fsync").check()
 

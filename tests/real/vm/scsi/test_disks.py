@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import replace
-from functools import partial
 
 import pytest
 
@@ -11,7 +10,7 @@ from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import stock
 from tests.real.vm.scsi import lio
-from tests.real.vm.scsi.lab import ScsiCluster, Storage
+from tests.real.vm.scsi.lab import Storage
 from tests.real.vm.scsi.lio_setup import TARGET
 from tests.support.manual import DOCS
 from tests.support.stock_guests import everywhere, typed
@@ -93,7 +92,7 @@ def test_the_steps_for_iscsi_and_multipath():
 
     storage = Storage(paths=2)
     rig = replace(storage.rig(1, 0, 0), blank=1, control="nobody")
-    with stock(rig, partial(ScsiCluster, storage)) as cluster:
+    with stock(rig) as cluster:
         forget = "multipath -F; iscsiadm -m node --logout; iscsiadm -m node -o delete; rm -f /etc/multipath/wwids"
         typed(cluster, 1, f"rm /etc/multipath.conf; multipathd reconfigure; {forget}")
         both_paths = f"test $(lsblk -dno WWN | grep -c {lio.wwn(0)}) = 2"

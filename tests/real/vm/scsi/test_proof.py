@@ -3,7 +3,8 @@
 import pytest
 
 from tests.real.vm.lab.corosync import OCFS2
-from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
+from tests.real.vm.lab.stock import StockCluster
+from tests.real.vm.scsi.lab import Storage, cluster_on
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 
@@ -11,18 +12,18 @@ SPARE_SECTOR = 5
 WRITE = f"dd if=/dev/urandom of={{}} seek={SPARE_SECTOR} count=1 oflag=direct status=none"
 
 
-def ctl(cluster: ScsiCluster, number: int, words: str) -> tuple[int, str]:
+def ctl(cluster: StockCluster, number: int, words: str) -> tuple[int, str]:
     done = cluster.run(number, f"ours ocfs2_ctl {words}")
     return done.code, " ".join(done.out.split())
 
 
-def refusal(cluster: ScsiCluster, why: str) -> bool:
+def refusal(cluster: StockCluster, why: str) -> bool:
     """Whether n1's fence of n2 fails for this reason."""
     code, output = ctl(cluster, 1, "fence now --yes-i-am-sure n2")
     return code != 0 and why in output
 
 
-def path_to(cluster: ScsiCluster, number: int, portal: int) -> str:
+def path_to(cluster: StockCluster, number: int, portal: int) -> str:
     """The device file of a path. The guests log in to the portals in order."""
     return (
         "/dev/"

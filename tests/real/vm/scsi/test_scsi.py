@@ -2,15 +2,14 @@
 
 import pytest
 
-from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
+from tests.real.vm.scsi.lab import Storage, cluster_on
 
 pytestmark = pytest.mark.usefixtures("uml")
 
 
 @pytest.mark.apart
-def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ScsiCluster, "covered", 1)
-    with cluster_on(Storage(), nodes=1, luns=2) as cluster:
+def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported() -> None:
+    with cluster_on(Storage(covered=1), nodes=1, luns=2) as cluster:
         cluster.mount(1, 0, ours=True).check()
         assert f"reservations do not cover {cluster.disks[1].device}" in cluster.mount(1, 1, ours=True).out
         cluster.mount(1, 1).check()  # Debian's mount.ocfs2 does not check the coverage

@@ -1,12 +1,12 @@
 """`ocfs2_ctl validate` on LIO and tgt: storage that fences, and storage that does not."""
 
 import hashlib
-from dataclasses import replace
 
 import pytest
 
+from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.rig import emulated
-from tests.real.vm.lab.stock import StockCluster, stock
+from tests.real.vm.lab.stock import stock
 from tests.real.vm.scsi import lab as scsi
 from tests.real.vm.scsi import lio
 from tests.real.vm.scsi.lab import Storage, cluster_on
@@ -127,30 +127,28 @@ def test_two_gateways_with_separate_keys_fail():
         ] * 2
 
 
-class OnTgt(StockCluster):
+class Tgt(Disks):
     """tgt has reservations, but neither PREEMPT AND ABORT nor COMPARE AND WRITE."""
 
-    def __init__(self, lab, rig):
-        super().__init__(lab, rig)
-        self.disks = [replace(self.disks[0], device="/dev/sda")]
-        self.target = Target(lab.home, [disk.image for disk in self.disks])
+    packages = scsi.PACKAGES
 
-    def _hardware(self, number):
-        return self.target.attach(super()._hardware(number))
+    def device(self, _volume):
+        return "/dev/sda"
 
-    def _prepare(self, number):
-        super()._prepare(number)
-        self.run(number, "modprobe -a virtio_scsi sd_mod; until [ -b /dev/sda ]; do sleep 0.2; done").check()
+    def serve(self, lab, images):
+        return Target(lab.home, images)
 
-    def close(self):
-        super().close()
-        self.target.close()
+    def equip(self, cluster, hardware):
+        return cluster.target.attach(hardware)
+
+    def prepare(self, cluster, number):
+        cluster.run(number, "modprobe -a virtio_scsi sd_mod; until [ -b /dev/sda ]; do sleep 0.2; done").check()
 
 
 def test_tgt_fails_and_no_node_is_left_fenced():
     table = 'agent = "fence_scsi"\noptions = { devices = "/dev/sda", key_value = "hash" }'
     fencing = f'kind = "agents"\ntimeout = 300\n[[fencing.device]]\n{table}'
-    with stock(emulated("QEMU is the initiator for tgt", packages=scsi.PACKAGES, fencing=fencing), OnTgt) as cluster:
+    with stock(emulated("QEMU is the initiator for tgt", storage=Tgt(), fencing=fencing)) as cluster:
         cluster.mount_all()
         cluster.umount_all()
         result = validate(cluster, 1)
