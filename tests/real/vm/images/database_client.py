@@ -1,4 +1,4 @@
-"""Runs on a node: `database_client.py postgres|mariadb|sqlite` lists the rows, and then commits more for ever."""
+"""Runs on a node: `database_client.py postgres|mariadb|sqlite [REST]` lists the rows, and then keeps committing."""
 # ruff: noqa: PLC0415, S608 (a node has only one of the drivers; all values are our own)
 
 import os
@@ -33,7 +33,7 @@ def connect(kind):
     return None
 
 
-def main(kind):
+def main(kind, rest="0"):
     while not (connection := connect(kind)):
         time.sleep(0.5)
     cursor = connection.cursor()
@@ -44,7 +44,8 @@ def main(kind):
         number = time.time_ns()
         cursor.execute(f"insert into t values ({number}, '{os.urandom(ROW_BYTES // 2).hex()}')")
         print(f"SAVED {number}", flush=True)
+        time.sleep(float(rest))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

@@ -6,6 +6,7 @@
 SERVER is a command line of qemu-nbd, without a socket. The writer numbers its requests from FIRST, and keeps eight in
 flight beside a flush. It pauses for REST milliseconds after every sixteen.
 Its output is the ledger that expected.py describes. With DISCARDS=no in its environment, it sends only writes.
+With FORCES=yes, a quarter of its writes are forced, and half of its requests go into a cluster that has one in flight.
 """
 
 import os
@@ -19,13 +20,16 @@ from contextlib import contextmanager
 
 BLOCK = 4096
 SLOT = 16
-"""Blocks in a cluster of qcow2. No two requests in flight share one, because their order would be open."""
+"""Blocks in a cluster of qcow2. No two requests in flight share a block, because their order would be open."""
 GARBAGE = -1
 _IN_FLIGHT, _BURST = 8, 16
 _READ, _DISCONNECT, _FLUSH = 0, 2, 3
 _ZEROES = bytes(BLOCK)
 _DISCARDS = os.environ.get("DISCARDS") != "no"
+_FORCES = os.environ.get("FORCES") == "yes"
 _COMMANDS = {"W": 1, "D": 4, "Z": 6}
+_FUA = 1 << 16
+"""A flag, which precedes the command."""
 
 
 def content(number, block):
@@ -49,7 +53,7 @@ class Disk:
         return data
 
     def send(self, command, number=0, first=0, count=0, data=b""):
-        self._link.sendall(struct.pack(">IHHQQI", 0x25609513, 0, command, number, first * BLOCK, count * BLOCK) + data)
+        self._link.sendall(struct.pack(">IIQQI", 0x25609513, command, number, first * BLOCK, count * BLOCK) + data)
 
     def reply(self):
         """The number of the next request that has completed."""
@@ -82,36 +86,45 @@ def _say(*words):
     os.write(1, f"{' '.join(map(str, words))}\n".encode())
 
 
-def _choose(chance, slots, busy):
-    """The kind, first block and length of a request."""
-    while (slot := chance.randrange(slots)) in busy:
-        pass
-    [kind] = chance.choices("WDZ", (18, 1, 1) if _DISCARDS else (1, 0, 0))
-    count = SLOT if kind == "D" else chance.choice((1, 1, 4, SLOT))
-    return kind, slot * SLOT + chance.randrange(0, SLOT, count), count
+def _choose(chance, slots, flying):
+    """The kind, first block and length of a request, given the blocks of those in flight."""
+    busy = [blocks.start // SLOT for blocks in flying]
+    while True:
+        slot = chance.choice(busy) if _FORCES and busy and chance.random() < 0.5 else chance.randrange(slots)
+        [kind] = chance.choices("WDZ", (18, 1, 1) if _DISCARDS else (1, 0, 0))
+        count = SLOT if kind == "D" else chance.choice((1, 1, 4, SLOT))
+        first = slot * SLOT + chance.randrange(0, SLOT, count)
+        overlaps = any(first < blocks.stop and blocks.start < first + count for blocks in flying)
+        if slot not in busy or (_FORCES and not overlaps):
+            return kind, first, count
 
 
 def _send_all(disk, chance, numbers):
     """Return when all that was sent is flushed. A flush covers only what had completed before it was sent."""
-    flying, completed, covered = {}, [], []
+    flying, forced, completed, covered = {}, set(), [], []
     while True:
         while len(flying) < _IN_FLIGHT and (number := next(numbers, None)):
             kind, first, count = _choose(chance, disk.blocks // SLOT, flying.values())
-            flying[number] = first // SLOT
+            flying[number] = range(first, first + count)
+            if _FORCES and kind == "W" and chance.random() < 0.25:
+                forced.add(number)
             _say(kind, number, first, count)
             data = b"".join(content(number, first + at) for at in range(count)) if kind == "W" else b""
-            disk.send(_COMMANDS[kind], number, first, count, data)
+            disk.send(_COMMANDS[kind] | _FUA * (number in forced), number, first, count, data)
         if completed and not covered:
             covered, completed = completed, []
             disk.send(_FLUSH)
         if not (flying or covered):
             return
-        if number := disk.reply():
-            del flying[number]
-            completed.append(number)
-        else:
+        if not (number := disk.reply()):
             _say("F", *covered)
             covered = []
+            continue
+        del flying[number]
+        if number in forced:
+            _say("F", number)
+        else:
+            completed.append(number)
 
 
 def write(first, count, rest, stop, server):

@@ -33,11 +33,13 @@ class Qemu:
 
     Attributes:
         suite: the release of Debian that it is from; "" for this machine's.
+        forces: its guest also sends forced writes (FUA), and several requests into one cluster at once.
     """
 
     cache: str = "writeback"
     aio: str = "io_uring"
     suite: str = ""
+    forces: bool = False
 
     def program(self, name: str) -> str:
         """The command for a program of qemu-utils."""
@@ -116,7 +118,8 @@ class Image:
         self.add_ledger(guest.out / f"ledger{session}")
         server = self._server(f"--cache={self.qemu.cache} --aio={self.qemu.aio} --discard=unmap")
         writer = f"{_USER} write {session * _MOST_REQUESTS} {requests} {rest} /run/{self.ledger.name}.stop {server}"
-        script, self._commands = " && ".join((*self._commands, "DISCARDS=no " * (not discards) + writer)), []
+        writer = "DISCARDS=no " * (not discards) + "FORCES=yes " * self.qemu.forces + writer
+        script, self._commands = " && ".join((*self._commands, writer)), []
         guest.run(f"{{ {script} || echo E exit $?; }} >>/out/{self.ledger.name} 2>&1 </dev/null &").check()
 
     def stop(self, guest: Guest) -> None:

@@ -16,6 +16,8 @@ BEFORE, ANY = 7, {0, 1, 2, 7, 9, GARBAGE}
         ("W 1 4 2, F 1, END", {1}),
         ("W 1 5 1, W 2 5 1, F 1", {1, 2}),
         ("W 1 5 1, W 2 5 1, F 2 1, E request 3: Input/output error", {2}),
+        ("W 1 5 1, W 2 5 1, F 2", {2}),
+        ("W 1 5 1, W 2 5 1, F 2, F 1", {2}),
         ("Z 1 5 1, F 1", {0}),
         ("D 1 5 1, F 1", {BEFORE, 0}),
         ("D 1 5 1", ANY),
