@@ -1,4 +1,7 @@
-"""The five commands of docs/o2cb.md on a running classic cluster of two Debians with systemd; then a reboot."""
+"""The five commands of docs/o2cb.md on a running classic cluster of two Debians with systemd; then a reboot.
+
+They run in QEMU, because the engine reads debugfs.
+"""
 
 import os
 import re

@@ -36,7 +36,7 @@ _EVERY_BOOT: Final = f"""
     cd /lib/systemd/system; mkdir {{sysinit,multi-user}}.target.wants
     ln -s ../systemd-{{journald,udevd,udev-trigger}}.service sysinit.target.wants
     ln -s ../remote-fs.target multi-user.target.wants
-    ln -sf /dev/null iscsid.service  # one is running already
+    ln -s /dev/null /etc/systemd/system/iscsid.service  # the lab runs one
     : >/etc/fstab; hostname >/etc/hostname
     {shlex.quote(sys.executable)} -m libo2cb.system / >/dev/null
     echo 'global {{ use_lvmlockd = 1 }} activation {{ monitoring = 0 }}' >/etc/lvm/lvm.conf

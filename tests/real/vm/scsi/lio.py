@@ -28,6 +28,8 @@ PACKAGES: Final = ("open-iscsi", "libopeniscsiusr", "libisns0")
 STANDBY, UNAVAILABLE = 2, 3
 """ALUA states."""
 _NUMBER: Final = 100
+PORTAL: Final = f"10.8.1.{_NUMBER}"
+"""The target's address on the first path."""
 _FIRST_LUN: Final = "/sys/kernel/config/target/core/iblock_0/lun0"
 
 
@@ -51,6 +53,7 @@ class Lio:
     def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1, **options: bool) -> None:
         self._lab = lab
         self._option = "".join(f"--{name} " for name, wanted in options.items() if wanted)
+        self._delay = 0
         self._paths = range(1, paths + 1)
         tools = cache.layer("dmsetup", "libdevmapper1.02.1")
         self._hardware = replace(
@@ -68,9 +71,10 @@ class Lio:
         self.guest.ready()
         portals = " ".join(_address(path, _NUMBER) for path in self._paths)
         setup = f"{sys.executable} -IS {lio_setup.__file__} {self._option}{portals}"
-        self.guest.run(f"{self._connect(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
+        self.guest.run(f"{self.plug_in(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
 
-    def _connect(self, number: int) -> str:
+    def plug_in(self, number: int) -> str:
+        """The script that gives a guest its address on each path."""
         cards = (f"ip address add {_address(it, number)}/24 dev eth{it}; ip link set eth{it} up" for it in self._paths)
         return f"set -e; {'; '.join(cards)}"
 
@@ -81,7 +85,7 @@ class Lio:
     def login(self, number: int) -> str:
         """The script with which a guest gets the LUNs. It waits for a target that is away."""
         return f"""
-            {self._connect(number)}
+            {self.plug_in(number)}
             modprobe -a iscsi_tcp sd_mod
             mkdir -p /etc/iscsi; echo InitiatorName={IQN}:n{number} >/etc/iscsi/initiatorname.iscsi
             setsid iscsid -f >/out/iscsid.output 2>&1 </dev/null &
@@ -112,6 +116,7 @@ class Lio:
 
     def slow_down(self, milliseconds: int) -> None:
         """From now on each write to the first LUN takes this long. Reads stay fast."""
+        self._delay = milliseconds
         table = f"0 $(blockdev --getsz /dev/vda) delay /dev/vda 0 0 /dev/vda 0 {milliseconds}"
         load = f'modprobe dm_delay && dmsetup load lun0 --table "{table}"'
         self.guest.run(f"{load} && dmsetup resume --nolockfs --noudevsync lun0").check()
@@ -135,6 +140,8 @@ class Lio:
                 shutil.copytree(old.out / DATABASE.name, self.guest.out / DATABASE.name)
         old.close()
         self._serve()
+        if self._delay:
+            self.slow_down(self._delay)
 
     def close(self) -> None:
         self.guest.close()

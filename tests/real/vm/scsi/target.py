@@ -1,8 +1,4 @@
-"""An iSCSI target for QEMU guests: tgt on 127.0.0.1, with each QEMU as an initiator. lio.py serves the other kind.
-
-One part is not real. tgt lacks PREEMPT AND ABORT, so in the guests sg_persist is a script that turns it
-into PREEMPT.
-"""
+"""An iSCSI target for QEMU guests: tgt on 127.0.0.1, with each QEMU as an initiator. lio.py serves the other kind."""
 
 import os
 import socket
@@ -18,13 +14,6 @@ from tests.real.vm.scsi.lio_setup import IQN
 from tests.support.waiting import until
 
 QEMU_PACKAGES: Final = ("qemu-block-extra", "libiscsi7")
-
-SG_PERSIST_SHIM: Final = """
-mv /usr/bin/sg_persist /usr/bin/sg_persist.real
-printf '%s\\n' '#!/bin/sh' 'for a; do shift; [ "$a" = -A ] && a=-P; set -- "$@" "$a"; done' \\
-  'exec /usr/bin/sg_persist.real "$@"' >/usr/bin/sg_persist
-chmod +x /usr/bin/sg_persist
-"""
 
 
 class Target:

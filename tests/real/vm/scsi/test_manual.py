@@ -1,62 +1,26 @@
-"""The three commands of docs/install.md, on two machines with systemd and our package.
+"""The three commands of docs/install.md, on two machines with systemd. The tests share one boot and run in order."""
 
-The tests share one boot and run in order. The first command runs in a chroot, whose result both machines boot with:
-an emulated processor would take minutes for it.
-"""
-
-import os
-from contextlib import closing, suppress
+from contextlib import suppress
 
 import pytest
 
-from tests.real.vm.lab import pair as machines
 from tests.real.vm.lab.guest import GuestDied
-from tests.real.vm.lab.pair import DISK, EQUIPMENT, both, run
-from tests.real.vm.lab.system import PATIENCE, System
-from tests.real.vm.scsi.target import SG_PERSIST_SHIM, Target
-from tests.support.manual import corosync_key, snippets, typed
+from tests.real.vm.lab.own_disks import machines
+from tests.real.vm.lab.pair import both, run
+from tests.real.vm.lab.system import PATIENCE
+from tests.support.manual import typed
 from tests.support.systemd_guests import POINT, stays_mounted, write
 
-pytestmark = pytest.mark.apart
-PACKAGES = (*machines.PACKAGES["bookworm"], "sg3-utils", "gfs2-utils")
+pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SECOND_DISK = "/dev/disk/by-id/wwn-0x5001"
-LINKS = "".join(
-    f'KERNEL=="sd?", KERNELS=="*:0:{lun}:0", SYMLINK+="{name.removeprefix("/dev/")}"\n'
-    for lun, name in enumerate((DISK, SECOND_DISK))
-)
 
 
 @pytest.fixture(scope="module")
-def pair(vms):
-    """Both machines, with corosync running and the package installed."""
-    [command] = typed("install")
-    tree = machines.installed(
-        "bookworm", packages=PACKAGES, install=f"{command} -y -o Dpkg::Options::=--force-unsafe-io"
-    )
-    # An emulated machine on a busy host can take longer than the default time-outs to start a daemon.
-    patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart", "join"))
-    given = {
-        **EQUIPMENT,
-        "/etc/ocfs2/controld.toml": f"{(tree / 'etc/ocfs2/controld.toml').read_text()}[timeouts]\n{patient}",
-        "/etc/udev/rules.d/70-shared.rules": LINKS,
-        "/etc/corosync/authkey": corosync_key(),
-        "/etc/corosync/corosync.conf": snippets("text corosync.conf")[0].replace("totem {", "totem {\ntoken: 10000"),
-    }
-    luns = [vms.home / "lun1", vms.home / "lun2"]
-    for lun in luns:
-        lun.touch()
-        os.truncate(lun, 128 << 20)
-    with (
-        closing(Target(vms.home, luns)) as target,
-        System(vms, 1, packages=PACKAGES, attach=target.attach) as n1,
-        System(vms, 2, packages=PACKAGES, attach=target.attach) as n2,
-    ):
-        for machine in (n1, n2):
-            machine.boot(given, tree)
-        for machine in (n1, n2):
-            machine.until("sleep 5; systemctl is-active ocfs2_controld")
-            run(machine, f"{SG_PERSIST_SHIM}systemctl enable --no-reload writer")
-        yield n1, n2
+def pair():
+    """Both machines, with corosync and the daemons running."""
+    with machines(2, luns=2) as nodes:
+        both(nodes, lambda machine: run(machine, "systemctl enable --no-reload writer"))
+        yield nodes
 
 
 def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
@@ -100,7 +64,7 @@ def test_the_commands_can_be_repeated_and_the_volume_returns_at_boot(pair):
 def test_gfs2_is_set_up_on_a_shared_logical_volume(pair):
     n1, n2 = pair
     for machine in pair:
-        run(machine, "sed -i 's/# use_lvmlockd = 0/use_lvmlockd = 1/' /etc/lvm/lvm.conf; systemctl start lvmlocks")
+        run(machine, "systemctl start lvmlocks")
     assert "do not cover" in n1.run(f"ocfs2_ctl setup volume --format --yes {SECOND_DISK} /srv/web", PATIENCE).out
     for machine in pair:
         run(machine, f"ocfs2_ctl fence setup scsi --yes {SECOND_DISK}")
