@@ -7,6 +7,7 @@
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
 # make release-check  the tests outside CI that have not passed on this source; takes hours, and can be resumed: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
+# make series  two more series of failures, which take 40 minutes: on NVMe, and on corosync alone; needs root
 # make bench   timings beside their floor, as JSON: more than an hour
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
@@ -17,7 +18,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: help release-check demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures clean venv lint system
+.PHONY: help release-check demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures series clean venv lint system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -112,6 +113,9 @@ release-check: system kernel
 
 failures: system $(STAMP)
 	@$(BIN)/python -m tests.failures $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
+
+series: system kernel
+	$(BIN)/pytest -s -m series
 
 bench: $(STAMP)
 	@$(BIN)/python -m tests.bench

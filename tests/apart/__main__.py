@@ -20,7 +20,7 @@ from typing import Final
 from tests.apart import record, source
 from tests.apart.record import LastRun
 
-_PYTEST: Final = (sys.executable, "-m", "pytest", "-m", "apart")
+_PYTEST: Final = (sys.executable, "-m", "pytest", "-m", "apart and not series")
 LOGS: Final = Path("build/release-check")
 
 

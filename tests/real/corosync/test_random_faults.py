@@ -45,7 +45,7 @@ def test_rounds_cover_every_action_and_every_fault() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("transport", "turns"),
-    [("udpu", 1), *(pytest.param(each, 2, marks=pytest.mark.apart) for each in ("udpu", "knet"))],
+    [("udpu", 1), *(pytest.param(each, 2, marks=(pytest.mark.apart, pytest.mark.series)) for each in ("udpu", "knet"))],
 )
 def test_invariants_hold_under_every_fault(transport: str, turns: int) -> None:
     settings, rounds = random_faults.settings_of(transport), turns * len(random_faults.FAULTS)

@@ -8,7 +8,7 @@ from tests.real.vm.lab.writers import Writers
 from tests.real.vm.nvme.lab import NvmeCluster, cluster_on_nvme
 from tests.real.vm.nvme.target import ADDRESSES
 
-pytestmark = pytest.mark.apart
+pytestmark = [pytest.mark.apart, pytest.mark.series]
 
 
 def power_loss(cluster: NvmeCluster, victim: int) -> int:
