@@ -61,8 +61,8 @@ def _options() -> argparse.Namespace:
 def _repeat_command(plan: Plan, names: list[str]) -> str:
     words = ["--repeat", plan.seed, "--suite", plan.suite, "--nodes", plan.nodes, "--methods", plan.method]
     words += ["--unsafe-images"] * plan.unsafe_images
-    words += ["--barriers"] * (plan.paths > 1 and plan.barriers)
-    words += [*["--no-panic"] * (plan.reservations and not plan.panics), "--play", *names]
+    words += ["--barriers"] * (plan.method == "mpath" and plan.barriers)
+    words += [*["--no-panic"] * (plan.reservations and not plan.panics and not plan.is_site), "--play", *names]
     return f"python -m tests.failures {shlex.join(map(str, words))}"
 
 
@@ -96,7 +96,8 @@ def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tu
     records = ledger.present(options.ledger)
     quotas = coverage.quotas(records)
     suite = uml.STABLE if options.quotas and not quotas[coverage.STABLE_KERNEL].met else options.suite
-    plan = draw(seed, suite, options.nodes, options.methods)
+    methods = [coverage.least_played_method(records, options.methods)] if options.quotas else options.methods
+    plan = draw(seed, suite, options.nodes, methods)
     plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=plan.barriers or options.barriers)
     plan = replace(plan, unsafe_images=options.unsafe_images)
     if options.play:

@@ -5,7 +5,7 @@ from tests.real.vm.lab.corosync import OCFS2
 
 
 @_round(
-    lambda plan: plan.reservations and plan.nodes == 3,
+    lambda plan: plan.reservations and plan.nodes == 3 and not plan.is_site,
     family=Family.NETWORK,
     prolonged="No node keeps its mounts through the round.",
 )

@@ -18,7 +18,7 @@ STATUS_SECONDS: Final = 15
 """How long after corosync's detection status may still say OK while I/O hangs."""
 TIMING: Final = frozenset({"healthy node lost", "no recovery", "status OK"})
 """The findings that a fault of the lab can cause. It excuses no other."""
-_DAMAGE: Final = frozenset({"files lost", "increments lost", "images damaged", "fsck"})
+_DAMAGE: Final = frozenset({"files lost", "increments lost", "images damaged", "commits lost", "fsck"})
 _STATUS_PAUSE: Final = 15
 _STARVED: Final = 0.75
 _WINDOW: Final = 10
@@ -53,6 +53,7 @@ class Checker:
         findings: all so far.
         lost_files: the fsynced files that were not whole.
         lost_increments: how many.
+        lost_commits: likewise, of the database.
         starved: why the present round may have been too slow; empty if the host has kept up.
     """
 
@@ -60,7 +61,7 @@ class Checker:
         self._cluster = cluster
         self.findings: list[Finding] = []
         self.lost_files: set[str] = set()
-        self.lost_increments = 0
+        self.lost_increments = self.lost_commits = 0
         self.starved = ""
         self._checked_boots: list[Boot] = []
         self._pauses = Pauses(cluster.workload.rest / 1000)
@@ -145,7 +146,7 @@ class Checker:
     def _ask_status(self, boot: Boot, job: Job, progress: int, since: float) -> None:
         seconds = time.monotonic() - since
         with suppress(GuestDied, OSError):
-            status = boot.guest.run("ours ocfs2_ctl status")
+            status = boot.guest.run(f"{self._cluster.ctl} status")
             with (boot.guest.out / "status").open("a") as kept:
                 kept.write(f"{time.strftime('%T')}: {job.point} hangs for {seconds:.0f} s\n{status.out}\n")
             # A recovery that has just ended needs a moment to reach the writer.
@@ -175,7 +176,7 @@ class Checker:
         return self._pauses.take(job for job in self._cluster.workload.jobs if job.guest in healthy)
 
     def check_data(self, reader: Boot, *, again: bool = False) -> None:
-        """Every fsynced file is whole, no increment is lost, and each closed image has all that was flushed."""
+        """Every fsynced file is whole, no increment or commit is lost, and each closed image has all its flushes."""
         workload = self._cluster.workload
         if damaged := set(workload.damaged_files(reader.guest, PATIENCE, again=again)) - self.lost_files:
             self.lost_files |= damaged
@@ -183,6 +184,9 @@ class Checker:
         self._count_increments(workload.lost_increments(reader.guest, PATIENCE))
         for text in workload.images.damage(reader.guest):
             self.find("images damaged", text)
+        if lost := workload.lost_commits(reader.guest, PATIENCE, again=again):
+            self.lost_commits += lost
+            self.find("commits lost", str(lost))
 
     def stop_at_damage(self) -> None:
         """A cluster with two writers of one counter may never settle, so do not wait for it.

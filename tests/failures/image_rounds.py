@@ -3,7 +3,7 @@
 from tests.failures.rounds import Family, RoundContext, _round
 
 
-@_round(family=Family.POWER)
+@_round(lambda plan: not plan.is_site, family=Family.POWER)
 def failure_while_filling_images(context: RoundContext) -> None:
     """Another node first fills a qcow2 image to the end. What that lacks was lost without any failure."""
     cluster, (victim, other, *_) = context.cluster, context.nodes

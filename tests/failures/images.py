@@ -35,8 +35,9 @@ class Images:
             self._templates[point] = template(guest, f"{point}/template", _MEGABYTES, self._qemu)
 
     def begin(self, guest: Guest, point: str, rest: int) -> list[Path]:
-        """Start to write to a raw image and to one of the other kinds, and return the ledgers."""
-        paths = {kind: f"{point}/image{next(self._numbers)}.{kind}" for kind in ("raw", next(self._qcow2_kinds))}
+        """Start to write to two images, and return the ledgers. One is raw, unless forced writes make that unsafe."""
+        kinds = next(self._qcow2_kinds) if self._qemu.forces else "raw", next(self._qcow2_kinds)
+        paths = {kind: f"{point}/image{next(self._numbers)}.{kind}" for kind in kinds}
         images = [of_kind(kind, path, self._templates[point], _MEGABYTES) for kind, path in paths.items()]
         return [self._begin(guest, image, rest=rest) for image in images]
 

@@ -41,7 +41,8 @@ class RoundRecord(NamedTuple):
 
     @property
     def lost_data(self) -> bool:
-        return any(text.startswith(("files lost", "increments lost", "images damaged")) for text in self.findings)
+        kinds = ("files lost", "increments lost", "images damaged", "commits lost")
+        return any(text.startswith(kinds) for text in self.findings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,7 @@ class SeriesRecord:
         release: the product's version; empty before 0.3.0, and with `.dev` if fencing changed again before the release.
         fence: the seconds that a fence is configured to wait: sbd's msgwait, and with two nodes the delay.
         image_writes: those that were flushed, and then looked for; 0 before 0.4.0.
+        commits: those that PostgreSQL acknowledged on the busy site.
     """
 
     seed: int
@@ -75,6 +77,8 @@ class SeriesRecord:
     barriers: bool = True
     image_writes: int = 0
     lost_image_writes: int = 0
+    commits: int = 0
+    lost_commits: int = 0
 
     @property
     def played(self) -> list[RoundRecord]:

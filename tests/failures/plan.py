@@ -6,16 +6,20 @@ from dataclasses import dataclass
 from typing import Final
 
 NODES: Final = (2, 3, 5, 8)
+SITE: Final = "site"
 METHODS: Final = {
     "power": "Power agent",
     "sbd": "sbd, one disk",
     "sbd3": "sbd, three disks",
     "scsi": "fence_scsi",
     "mpath": "fence_mpath, two paths",
+    SITE: "Busy site, two paths",
 }
 LIAR: Final = "liar"
 """A power agent that reports success and does nothing. It tests the checks, and is never chosen at random."""
 FILESYSTEMS: Final = ("ocfs2", "gfs2")
+SITE_NODES: Final = 3
+"""At most: each keeps a processor half busy."""
 ROUNDS: Final = 8
 TOKEN: Final = 3000
 """Milliseconds; corosync's default."""
@@ -64,7 +68,12 @@ class Plan:
     @property
     def reservations(self) -> bool:
         """Whether a fenced node only loses the disks."""
-        return self.method in ("scsi", "mpath")
+        return self.method in ("scsi", "mpath", SITE)
+
+    @property
+    def is_site(self) -> bool:
+        """Whether it is the busy site (site.py), where systemd runs the daemons."""
+        return self.method == SITE
 
     @property
     def two_links(self) -> bool:
@@ -92,14 +101,17 @@ class Plan:
 
 
 def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[str] = tuple(METHODS)) -> Plan:
-    """Consecutive seeds take the sizes and the methods in turn, so any twenty cover all pairs of them."""
+    """Consecutive seeds take the sizes and the methods in turn, so any 24 cover all pairs of them."""
     chance = random.Random(seed)  # noqa: S311 (no secret)
     method = methods[seed % len(methods)]
+    size = nodes[seed // len(methods) % len(nodes)]
+    if method == SITE:
+        return Plan(seed, suite, min(size, SITE_NODES), method, ("ocfs2",), paths=2)
     paths = chance.choice((0, 1))
     return Plan(
         seed,
         suite,
-        nodes[seed // len(methods) % len(nodes)],
+        size,
         method,
         tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 1, 2)))),
         lvm=chance.random() < 0.3,

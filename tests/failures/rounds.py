@@ -158,6 +158,23 @@ def power_loss_of_most(context: RoundContext) -> None:
     context.power_off(*context.nodes[: context.chance.randint(context.plan.spare + 1, context.plan.nodes)])
 
 
+@_round(lambda plan: plan.reservations, weight=2, family=Family.POWER)
+def loss_of_the_holder(context: RoundContext) -> None:
+    """LIO files the commands of all nodes under the key that holds the reservation."""
+    context.power_off(context.cluster.node(context.cluster.target.holder()))
+
+
+@_round(lambda plan: plan.is_site, weight=2, family=Family.SEVERAL, prolonged=_REBOOT)
+def power_cut_of_the_site(context: RoundContext) -> None:
+    """The array returns last, when systemd has given the disk up, and open-iscsi its login."""
+    cluster = context.cluster
+    context.power_off(*context.nodes)
+    cluster.target.guest.power_off()
+    cluster.revive()
+    context.nap(130, 150)
+    cluster.target.restart()
+
+
 @_round(family=Family.POWER)
 def quick_reboot(context: RoundContext) -> None:
     """The fence of its last boot may hit the new one."""
@@ -232,7 +249,7 @@ def failure_during_recovery(context: RoundContext) -> None:
 # Nodes that fail and keep running.
 
 
-@_round(family=Family.HANG)
+@_round(lambda plan: not plan.is_site, family=Family.HANG)  # there its unit starts a killed one again
 def loss_of_corosync(context: RoundContext) -> None:
     context.harm(context.nodes[:1])
     with suppress(GuestDied):
@@ -429,7 +446,10 @@ def crash_of_the_daemons_during_a_failure(context: RoundContext) -> None:
     _replace_daemons(context, _during_a_failure(context)[0], "KILL")
 
 
-@_round(lambda plan: plan.nodes > 2, prolonged="A daemon runs under strace, and is restarted during the recovery.")
+@_round(
+    lambda plan: plan.nodes > 2 and not plan.is_site,
+    prolonged="A daemon runs under strace, and is restarted during the recovery.",
+)
 def crash_of_a_daemon_after_its_rmdir(context: RoundContext) -> None:
     """It has removed the failed node from a lockspace or from the kernel, and has not told anybody yet."""
     cluster, boot, daemon = context.cluster, context.nodes[1], context.chance.choice((O2CB, OCFS2))
@@ -464,7 +484,7 @@ def reboot_during_a_failure(context: RoundContext) -> None:
     context.cluster.shut_down(_during_a_failure(context)[0])
 
 
-@_round(lambda plan: plan.nodes > 2)
+@_round(lambda plan: plan.nodes > 2 and not plan.is_site)
 def removal_and_addition_of_a_node(context: RoundContext) -> None:
     """It is shut down or fails. In the second case it leaves the nodelist at some moment of its recovery."""
     cluster, number = context.cluster, context.nodes[0].number
@@ -482,7 +502,7 @@ def removal_and_addition_of_a_node(context: RoundContext) -> None:
     cluster.in_background(boot, cluster.join)
 
 
-@_round(prolonged="The recovery waits until both daemons of a survivor have restarted.")
+@_round(lambda plan: not plan.is_site, prolonged="The recovery waits until both daemons of a survivor have restarted.")
 def update_from_the_last_release(context: RoundContext) -> None:
     """A node comes back with the last release, and is updated under its mounts, possibly during a failure."""
     cluster, old = context.cluster, context.nodes.pop()

@@ -15,6 +15,7 @@ from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
+from tests.failures.site import BusySite
 from tests.failures.volumes import DAMAGED
 from tests.failures.workload import FILES, LOCKS
 from tests.real.vm.lab import uml
@@ -23,7 +24,7 @@ from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pool import VmLab
 
 _STATE = """
-timeout 20 ours ocfs2_ctl status; grep . /sys/kernel/dlm/*/recover_*; ss -tn; ps -eo pid,stat,wchan:30,args
+timeout 20 {ctl} status; grep . /sys/kernel/dlm/*/recover_*; ss -tn; ps -eo pid,stat,wchan:30,args
 """
 
 
@@ -104,11 +105,10 @@ class Series:
         """The seconds of each that a running node has made."""
         return [round(line.get("seconds", 0.0), 1) for line in self.cluster.lines(boot.number, OCFS2, "fence_answered")]
 
-    @staticmethod
-    def _save_state(boot: Boot) -> None:
+    def _save_state(self, boot: Boot) -> None:
         with suppress(GuestDied):
             boot.guest.machine.resume()
-            (boot.guest.out / "state").write_text(boot.guest.run(_STATE, seconds=40).out)
+            (boot.guest.out / "state").write_text(boot.guest.run(_STATE.format(ctl=self.cluster.ctl), seconds=40).out)
 
     def _start(self) -> None:
         self.cluster.create()
@@ -213,7 +213,7 @@ def run(
     source = commit()
     with (
         VmLab.up("uml", plan.suite) as lab,
-        closing(Cluster(lab, plan)) as cluster,
+        closing((BusySite if plan.is_site else Cluster)(lab, plan)) as cluster,
         closing(Series(cluster, logs, log)) as series,
     ):
         series.run(names, go_on)
@@ -239,4 +239,6 @@ def run(
             barriers=plan.barriers,
             image_writes=cluster.workload.images.flushed,
             lost_image_writes=cluster.workload.images.lost,
+            commits=cluster.workload.commits,
+            lost_commits=series.checker.lost_commits,
         )

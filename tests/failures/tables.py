@@ -10,7 +10,7 @@ from typing import Final
 from libo2cb.daemon.cli import VERSION
 from tests.failures import coverage
 from tests.failures.ledger import RoundRecord, SeriesRecord, deaths
-from tests.failures.plan import METHODS
+from tests.failures.plan import METHODS, SITE
 from tests.failures.rounds import ROUNDS, Family
 from tests.real.vm.lab.machine import SOURCE
 
@@ -71,7 +71,7 @@ def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
     if played.name in ROUNDS and ROUNDS[played.name].prolonged:
         return ROUNDS[played.name].prolonged
     # sbd's msgwait, and the wait after a plain PREEMPT, pass within the call.
-    configured = 0 if record.method.startswith(("sbd", "scsi", "mpath")) else record.fence
+    configured = 0 if record.method.startswith(("sbd", "scsi", "mpath", SITE)) else record.fence
     if played.pause - record.detection - configured - played.agent <= MARGIN:
         return SLOW_AGENT
     return UNEXPLAINED
@@ -98,6 +98,8 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     played = f"Release {VERSION} went through {rounds:,} rounds with {deaths(records):,} node deaths"
     if writes := sum(it.image_writes for it in records):
         files = f"{sum(it.lost_image_writes for it in records):,} of {writes:,} flushed writes to images, {files}"
+    if commits := sum(it.commits for it in records):
+        files = f"{sum(it.lost_commits for it in records):,} of {commits:,} database commits, {files}"
     text = f"{played}: {sum(it.is_round for it in failed):,} failed, and {files} and {increments} were lost."
     for name, what in (("start", "did not start"), ("fsck", "failed their closing fsck")):
         if count := sum(it.name == name for it in failed):

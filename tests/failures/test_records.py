@@ -6,10 +6,11 @@ import pytest
 
 from libo2cb.daemon.cli import VERSION
 from tests.failures import coverage, ledger, rounds, series, tables  # noqa: F401 (series loads all rounds)
+from tests.failures.busy_workload import lost_commits
 from tests.failures.checker import Finding, known_causes
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.pauses import Pauses
-from tests.failures.plan import METHODS, NODES, draw
+from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, draw
 from tests.failures.volumes import Volume
 from tests.failures.workload import lost_increments
 
@@ -19,14 +20,15 @@ ROUNDS = [
     RoundRecord("pause", 1, "failed", ["files lost: 3"], 44.0),
     RoundRecord("power-loss", 4, "spoiled", ["healthy node lost: n2"], 200.0),
 ]
+DRAWN = ("nodes", "method", "filesystems")
 SERIES = SeriesRecord(
     7, "2026-01-01", "abc", "sid", "7.2", 8, "sbd", ["gfs2"], False, 1000, 20, 3, 0, ROUNDS, VERSION, 6.6, 35
 )
 
 
-def test_any_twenty_seeds_cover_each_size_with_each_method():
-    plans = [draw(seed, "") for seed in range(13, 33)]
-    assert {(plan.nodes, plan.method) for plan in plans} == {(nodes, method) for nodes in NODES for method in METHODS}
+def test_any_24_seeds_cover_each_size_with_each_method():
+    pairs = {(nodes, method) for nodes in NODES for method in METHODS if method != SITE or nodes <= SITE_NODES}
+    assert {(plan.nodes, plan.method) for plan in (draw(seed, "") for seed in range(13, 37))} == pairs
 
 
 def test_the_printed_command_repeats_a_series():
@@ -36,18 +38,19 @@ def test_the_printed_command_repeats_a_series():
 
 
 def test_the_least_played_kinds_come_first():
-    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 0, "pause": 2}
-    chosen = coverage.choose(draw(3, ""), 4, before)
-    assert (chosen[:2], set(chosen[2:])) == (["reboot", "reboot"], {"reboot", "pause"})
+    before = dict.fromkeys(rounds.ROUNDS, 9) | {"reboot": 0, "pause": 1}
+    chosen = coverage.choose(draw(3, ""), 3, before)
+    assert (chosen[0], set(chosen[1:])) == ("reboot", {"reboot", "pause"})
 
 
 def test_consecutive_seeds_meet_the_quotas_without_many_further_rounds():
     records, running = [], {rounds.Family.NETWORK, rounds.Family.HANG, rounds.Family.IN_FLIGHT}
     for seed in range(32):
-        plan, lacking = draw(seed, "", (2, 3, 5)), not coverage.quotas(records)[coverage.RUNNING].met
+        plan = draw(seed, "", (2, 3, 5), [coverage.least_played_method(records, tuple(METHODS))])
+        lacking = not coverage.quotas(records)[coverage.RUNNING].met
         names = coverage.choose(plan, 8, coverage.played(records), running_first=lacking)
         played = [RoundRecord(it, 1, "passed", [], victim_ran=rounds.ROUNDS[it].family in running) for it in names]
-        records.append(replace(SERIES, suite="", nodes=plan.nodes, filesystems=plan.filesystems, rounds=played))
+        records.append(replace(SERIES, suite="", rounds=played, **{name: getattr(plan, name) for name in DRAWN}))
     assert {name: quota for name, quota in coverage.quotas(records).items() if not quota.met} == {}
     assert coverage.played(records)["write-held-in-the-target"]
 
@@ -83,6 +86,13 @@ def test_a_dirty_journal_is_damage_although_fsck_exits_with_0(filesystem, output
 )
 def test_lost_increments_are_counted_from_duplicates_and_the_disk_value(fsynced, on_disk, lost):
     assert lost_increments(fsynced, on_disk) == lost
+
+
+def test_a_commit_is_lost_if_a_later_server_does_not_list_it(tmp_path):
+    texts = ("BEGUN 30,HAS a,HAS c,LISTED,SAVED d,", "", "BEGUN 9,LISTED,SAVED a,SAVED b,", "BEGUN 20,HAS a,")
+    for index, text in enumerate(texts):
+        (tmp_path / str(index)).write_text(text.replace(",", "\n"))
+    assert lost_commits(list(tmp_path.iterdir())) == {"b"}
 
 
 def test_a_second_replay_of_a_gfs2_journal_is_named():

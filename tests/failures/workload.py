@@ -28,7 +28,7 @@ class Job:
     Attributes:
         guest: where it runs.
         point: its volume's mount point.
-        kind: FILES, IMAGE, or one of LOCKS.
+        kind: such as FILES, IMAGE, or one of LOCKS.
         log: its output.
         file: the path of its counter; empty for the other kinds.
     """
@@ -147,6 +147,15 @@ class Workload:
             damaged += [f"{point}/{line.removeprefix('E ')}" for line in done.out.splitlines()]
             self._checked |= due
         return damaged
+
+    @property
+    def commits(self) -> int:
+        """How many a database has acknowledged. Only the busy site has one."""
+        return 0
+
+    def lost_commits(self, _reader: Guest, _seconds: float, *, again: bool = False) -> int:  # noqa: ARG002
+        """How many of those are newly missing."""
+        return 0
 
     def doubled_increments(self) -> int:
         """How many were lost for certain. This needs no node."""
