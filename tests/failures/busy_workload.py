@@ -19,8 +19,8 @@ _DD: Final = "dd if=/dev/zero of=$file bs=1M status=none conv=notrunc"
 _LOADS: Final = {
     "direct1": f"{_DD} count=8 oflag=direct",
     "direct2": f"{_DD} count=8 oflag=direct",
-    # The file is larger than the dirty limit, so the writer is always held back by it.
-    "buffered": f"{_DD} count=16 seek=$((step % 16 * 16))",
+    # The file is twice the dirty limit. A flush can follow its writer to its end, so a larger one would seem to hang.
+    "buffered": f"{_DD} count=16 seek=$((step % 4 * 16))",
 }
 _POSTGRES: Final = "setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/*/bin"
 _SERVE: Final = f"""
