@@ -198,13 +198,13 @@ class Cluster(StockCluster):
             set_up_volume(self, number, volume.device, volume.point, "--format", "--type", volume.filesystem)
         self.run(number, f"set -e; {self.volumes.unmount()}; : >/etc/fstab\n{self.volumes.adjust()}").check()
 
-    def boot_up(self, numbers: Iterable[int]) -> list[Boot]:
+    def boot_up(self, numbers: Iterable[int], *, harmed: bool = False) -> list[Boot]:
         """Boot nodes as far as they get without the cluster. A fence of their last boot may end them meanwhile."""
         boots = []
         for number in numbers:
             self.strip.on(number)
             self._new_life(number)
-            boots.append(Boot(number, self.guests[number]))
+            boots.append(Boot(number, self.guests[number], harmed=harmed))
         self.boots += boots
         for boot in boots:
             self.in_background(boot, lambda it: (it.guest.ready(), self._prepare(it.number)))

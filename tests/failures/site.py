@@ -180,8 +180,7 @@ class BusySite(Cluster):
                 self._standing.append(old)
                 return
             time.sleep(max(seconds, 0))
-        (new,) = self.boot_up([old.number])
-        new.harmed = old.harmed
+        (new,) = self.boot_up([old.number], harmed=old.harmed)
         self._by_themselves.append(new)
         self.in_background(new, self.join)
 
