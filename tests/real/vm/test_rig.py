@@ -4,6 +4,9 @@ import pytest
 
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.rig import Rig
+from tests.real.vm.lab.site import Systemd
+from tests.real.vm.scsi.lab import Storage
+from tests.real.vm.scsi.lio import PORTAL
 from tests.support.manual import ROOT, blocks
 
 
@@ -23,3 +26,14 @@ def test_the_example_passes_even_where_user_mode_linux_does_not_boot(boot, monke
     exec(dict(blocks(ROOT / "tests/README.md"))["python"], names)  # noqa: S102 (our own page)
     names["test_a_synced_file_survives_its_node"](boot)
     assert trouble in capsys.readouterr().err
+
+
+@pytest.mark.apart
+def test_iscsi_and_systemd_fall_back_to_qemu_too(boot, monkeypatch):
+    monkeypatch.setattr(uml, "_try_to_boot", lambda _: "ptrace is denied")
+    cluster = boot(Rig(nodes=1, control="nobody", storage=Storage(), init=Systemd()))
+    assert cluster.rig.kind == "qemu"
+    assert "ocfs2" in cluster.run(1, f"blkid -p {cluster.disks[0].device}").check()
+    cluster.run(1, "systemctl is-active corosync ocfs2_controld").check()
+    cluster.target.cut([1])
+    assert cluster.run(1, f"timeout 5 bash -c '</dev/tcp/{PORTAL}/3260'").code
