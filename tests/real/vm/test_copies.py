@@ -9,7 +9,7 @@ from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import everywhere, typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 SETUP = "ocfs2_ctl setup volume --yes"
 UNTIL_READY = "until ocfs2_ctl status >/dev/null; do sleep 2; done"
 FORGET = "systemctl stop /srv/vm; : >/etc/fstab; systemctl daemon-reload"

@@ -8,7 +8,7 @@ from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 SETUP = "ocfs2_ctl setup volume --yes"
 
 

@@ -7,7 +7,7 @@ from tests.real.vm.lab.stock import stock
 from tests.real.vm.lab.two_switches import cut_first_link, longest_pause, rig
 from tests.real.vm.lab.writers import Writers
 
-pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
+pytestmark = pytest.mark.apart
 
 TIMEOUTS = "stuck = 30"
 

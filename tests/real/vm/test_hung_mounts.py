@@ -8,7 +8,7 @@ from ocfs2_controld.plugins.health.problems import MOUNT_SECONDS
 from tests.real.vm.lab.corosync import NAME, OCFS2
 from tests.real.vm.lab.stock import Rig, stock
 
-pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
+pytestmark = pytest.mark.apart
 
 MAP = """set -e; modprobe dm_delay; size=$(blockdev --getsz /dev/vda)
 printf "{}" | dmsetup --noudevsync create vol; dmsetup mknodes"""

@@ -8,7 +8,6 @@ from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import everywhere, typed
 
-pytestmark = pytest.mark.usefixtures("uml")
 MKFS = "mkfs.ocfs2 -F -q -J size=4M --cluster-stack=cman --cluster-name=demo"
 POINTS = ("/srv/my-vm", "/srv/cancelled", "/srv/unmounted")
 # It lets the test choose the moment between the cluster's admission and two of the mounts.

@@ -9,7 +9,7 @@ from tests.real.vm.lab.site import site
 from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 ARRAY_DELAY = 300
 SERVICE = "[Unit]\nRequiresMountsFor=/srv/%i\n[Service]\nExecStart=touch /srv/%i/%H /run/served-%i\n"
 

@@ -18,7 +18,7 @@ from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.support.recipes import steps
 from tests.support.stock_guests import SlowWriter, everywhere, typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 SETUP = "ocfs2_ctl setup volume --yes"
 APPEND_DIO = Path(__file__).with_name("images") / "append_dio.c"
 

@@ -8,7 +8,6 @@ from tests.real.vm.lab.site import site
 from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
-pytestmark = pytest.mark.usefixtures("uml")
 MKFS = {
     "ocfs2": "mkfs.ocfs2 -F -q -L vm -b 4096 -N 3 -J size=4M --cluster-stack=cman --cluster-name=demo",
     "gfs2": "mkfs.gfs2 -O -q -t demo:vm -j 2 -J 8",

@@ -5,8 +5,6 @@ import pytest
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import typed
 
-pytestmark = pytest.mark.usefixtures("uml")
-
 
 @pytest.mark.apart
 def test_replace_waits_for_the_successors_but_not_for_quorum_and_says_why_they_do_not_come():

@@ -12,7 +12,7 @@ from tests.real.vm.lab.sbd import SYSTEMCTL
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import STABLE
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 DISK = "/dev/vdb"
 SET_UP = "ours ocfs2_ctl fence setup sbd --yes --watchdog-timeout 10"

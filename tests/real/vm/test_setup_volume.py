@@ -10,7 +10,7 @@ import pytest
 from tests.real.vm.lab.stock import Rig, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES, everywhere, typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 SETUP = "ours ocfs2_ctl setup volume --yes"
 PROGRAMS = {
     "systemctl": """case $1 in

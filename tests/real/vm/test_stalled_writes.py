@@ -14,7 +14,7 @@ from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage
 
-pytestmark = [pytest.mark.apart, pytest.mark.usefixtures("uml")]
+pytestmark = pytest.mark.apart
 
 STUCK = 30
 SECTORS = 256 << 11

@@ -8,7 +8,6 @@ from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import typed
 
-pytestmark = pytest.mark.usefixtures("uml")
 CTL = "ocfs2_ctl"
 SETUP = f"{CTL} setup volume --yes"
 CLEAN = """

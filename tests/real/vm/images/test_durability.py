@@ -18,7 +18,7 @@ from tests.real.vm.images.durability import DISK_BYTES
 from tests.real.vm.lab import cache, uml
 from tests.real.vm.lab.stock import Rig, stock
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("uml")]
+pytestmark = pytest.mark.slow
 
 CACHED = ("buffered", "io_uring", "two-buffered", "mmap")
 DIRECT = ("direct", "io_uring-direct", "two-direct")

@@ -13,7 +13,7 @@ from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.support.stock_guests import typed
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("uml")]
+pytestmark = pytest.mark.slow
 POOL = "--table '0 {} thin-pool /dev/vdb /dev/vda 128 0 1 error_if_no_space'"
 CREATE = f"""modprobe -a dm_thin_pool loop; export DM_DISABLE_UDEV=1; dmsetup create pool {POOL.format(256 << 11)}
 for n in 0 1; do

@@ -11,7 +11,7 @@ import pytest
 from tests.real.vm.images.failover import entries, failover
 from tests.real.vm.lab import cache, kernel
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 IMAGE, LOSSES = "/srv/vm/disk", 10
 START = kernel.Start(
     Path(__file__).with_name("linux_guest.sh"), ("virtio_pci", "virtio_scsi", "sd_mod", "crc32c_generic", "ext4")

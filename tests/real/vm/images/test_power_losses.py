@@ -14,7 +14,7 @@ from tests.real.vm.lab.site import site
 from tests.support import manual
 from tests.support.stock_guests import typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 LOSSES, WRITES = 10, 100_000
 
 

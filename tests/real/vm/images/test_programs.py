@@ -10,7 +10,7 @@ from tests.real.vm.images.failover import entries, failover
 from tests.real.vm.lab import cache
 from tests.support.manual import DOCS
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 CLIENT = f"/usr/bin/python3 -B {Path(__file__).with_name('database_client.py')}"
 PREPARE = "cd /; chmod 1777 /dev/shm; install -d -o nobody -m 700 /run/db /srv/vm/db"
 POSTGRES = "setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/*/bin"

@@ -11,7 +11,7 @@ from tests.real.vm.lab.stock import Rig, stock
 from tests.support.manual import DOCS
 from tests.support.stock_guests import typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 MKFS = "mkfs.ocfs2 -qF -M local -b 4096 -C 64K -J size=4M"
 SHARED_FILES = """cd /srv/vm; head -c 3000000 /dev/urandom >plain; truncate -s 40M sparse
 for at in 3 9 30; do dd if=plain of=sparse bs=1M count=1 seek=$at conv=notrunc; done

@@ -8,7 +8,7 @@ from tests.real.vm.lab.stock import StockCluster
 from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.real.vm.scsi.lio_setup import DATABASE
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 STATUS = "ours ocfs2_ctl status"
 

@@ -15,7 +15,7 @@ from tests.real.vm.scsi.lio_setup import TARGET
 from tests.support.manual import DOCS
 from tests.support.stock_guests import everywhere, typed
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 SETUP, DROP = "ocfs2_ctl setup volume --yes", "ocfs2_ctl fence drop --yes"
 
 

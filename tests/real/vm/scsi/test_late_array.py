@@ -7,7 +7,7 @@ import pytest
 from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.support.manual import DOCS
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 
 def test_a_node_logs_in_after_open_iscsi_has_given_up_and_then_keeps_its_one_session():

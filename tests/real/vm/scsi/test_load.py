@@ -7,7 +7,7 @@ from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.real.vm.scsi.load import Load
 from tests.real.vm.validation.lab import validate
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 
 @pytest.mark.parametrize("paths", [1, 2])

@@ -6,7 +6,7 @@ from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import StockCluster
 from tests.real.vm.scsi.lab import Storage, cluster_on
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 SPARE_SECTOR = 5
 WRITE = f"dd if=/dev/urandom of={{}} seek={SPARE_SECTOR} count=1 oflag=direct status=none"

@@ -4,8 +4,6 @@ import pytest
 
 from tests.real.vm.scsi.lab import Storage, cluster_on
 
-pytestmark = pytest.mark.usefixtures("uml")
-
 
 @pytest.mark.apart
 def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported() -> None:

@@ -9,7 +9,7 @@ from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.scsi.lab import Storage, cluster_on
 from tests.real.vm.validation.lab import settled
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 COMPARISON = """
 from libo2cb.fence.scsi import sg, sg_io, tools

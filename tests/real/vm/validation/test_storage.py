@@ -21,7 +21,6 @@ def content(cluster):
         return hashlib.file_digest(image, "sha256").digest()
 
 
-@pytest.mark.usefixtures("uml")
 @pytest.mark.parametrize("paths", [1, 2])
 def test_every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(paths):
     with cluster_on(Storage(paths=paths), nodes=3) as cluster:
@@ -36,7 +35,6 @@ def test_every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(paths)
         print(cluster.run(2, VALIDATE).check())
 
 
-@pytest.mark.usefixtures("uml")
 def test_nodes_that_use_the_disk_are_left_out_and_undisturbed_and_a_real_fence_works_afterwards():
     with cluster_on(Storage(), nodes=3) as cluster:
         settled(cluster)
@@ -60,7 +58,6 @@ def test_nodes_that_use_the_disk_are_left_out_and_undisturbed_and_a_real_fence_w
         cluster.fsck()
 
 
-@pytest.mark.usefixtures("uml")
 def test_a_wrong_clock_and_a_dead_path_are_named():
     with cluster_on(Storage(paths=2), nodes=2) as cluster:
         settled(cluster)
@@ -73,7 +70,6 @@ def test_a_wrong_clock_and_a_dead_path_are_named():
         assert ["could not be tried" in line for line in result.having("skipped")] == [True]
 
 
-@pytest.mark.usefixtures("uml")
 def test_a_path_on_standby_is_named_and_left_out_but_one_that_is_unavailable_is_not():
     with cluster_on(Storage(paths=2, controllers=True)) as cluster:
         settled(cluster)
@@ -88,7 +84,6 @@ def test_a_path_on_standby_is_named_and_left_out_but_one_that_is_unavailable_is_
         assert "unavailable state" in validate(cluster, 1).having("skipped", "storage")[0]
 
 
-@pytest.mark.usefixtures("uml")
 def test_the_check_finds_what_keeps_a_node_or_a_path_from_coming_back_and_its_remedy_works():
     with cluster_on(Storage(paths=2), nodes=1) as cluster:
         cluster.mount_all()
@@ -104,7 +99,6 @@ def test_the_check_finds_what_keeps_a_node_or_a_path_from_coming_back_and_its_re
         cluster.run(1, f"{remedy} && ours ocfs2_ctl check").check()
 
 
-@pytest.mark.usefixtures("uml")
 def test_the_drill_is_allowed_on_an_array_without_the_command_for_the_test():
     with cluster_on(Storage()) as cluster:
         settled(cluster)
@@ -114,7 +108,6 @@ def test_the_drill_is_allowed_on_an_array_without_the_command_for_the_test():
         assert "--yes-i-am-sure" in refusal(cluster, 2, f"{VALIDATE} --crash {POINT}")
 
 
-@pytest.mark.usefixtures("uml")
 def test_two_gateways_with_separate_keys_fail():
     with cluster_on(Storage(paths=2, gateways=True), nodes=2) as cluster:
         for number in cluster.on:
