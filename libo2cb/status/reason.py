@@ -1,6 +1,6 @@
 """Why something waits or has failed, as data. Decisions use its code and `needs_operator`, never its sentences.
 
-A reason is made by `waiting` or `action`, with a literal code. docs/troubleshooting.md has a row for each code, and a
+A reason is made by `waiting` or `action`, with a literal code. docs/status.md has a row for each code, and a
 test compares the two. A code is an interface: once released, it keeps its meaning.
 """
 

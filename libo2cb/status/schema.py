@@ -9,7 +9,7 @@ daemon knows; `ocfs2_ctl status` asks both and merges them. Rules of the schema:
   UTC text beside it (`utc_text`).
 - Nodes are named by number and, where known, by name; filesystems by UUID;
   one boot of a node (a "life") as "NUMBER/BOOTID".
-- A "code" names a reason, as listed in docs/troubleshooting.md. Later releases may add codes. It is None from a
+- A "code" names a reason, as listed in docs/status.md. Later releases may add codes. It is None from a
   daemon of release 0.2 or older, and so are "needs_operator" and "summary".
 - Bytes of a name that are not UTF-8 are written as backslash escapes: JSON cannot represent them.
 """

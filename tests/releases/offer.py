@@ -160,8 +160,9 @@ def status_fields():
 def status_codes(tree):
     """From the manual, which another test keeps equal to the codes in the source."""
     if (tree / "libo2cb/status/reason.py").exists():
-        text = (tree / "docs/troubleshooting.md").read_text().partition("\n## The log")[0]
-        for cell in re.findall(r"(?m)^\| (`\w+`.*?) \|", text):
+        text = (tree / "docs/status.md").read_text().partition("\n## Codes\n")[2]
+        text = text or (tree / "docs/troubleshooting.md").read_text()  # up to release 0.4.0
+        for cell in re.findall(r"(?m)^\| (`\w+`.*?) \|", text.partition("\n## The log")[0]):
             yield from (f"code {code}" for code in re.findall(r"`(\w+)`", cell))
 
 

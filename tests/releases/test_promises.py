@@ -25,7 +25,7 @@ BREAKS = (
     ("libo2cb/config/model.py", "    join_delay: ", "    delay: ", "key timeouts.join_delay"),
     ("libo2cb/status/schema_health.py", "    ago: ", "    since: ", "field Ocfs2Report.journal_replays[].ago"),
     ("libo2cb/status/schema_groups.py", '"leaving"', '"leaving", "new"', "field Ocfs2Report.groups[].state"),
-    ("docs/troubleshooting.md", "`journal_replay`", "`replay`", "code journal_replay"),
+    ("docs/status.md", "`journal_replay`", "`replay`", "code journal_replay"),
     ("libo2cb/status/metrics.py", '"node kind"', '"node code"', "metric ocfs2_kernel_problems"),
 )
 

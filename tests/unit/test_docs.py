@@ -123,7 +123,7 @@ def logged() -> dict[str, set[str]]:
 
 
 def listed() -> list[list[str]]:
-    text = section((DOCS / "troubleshooting.md").read_text(), "## The log")
+    text = section((DOCS / "status.md").read_text(), "## The log")
     return [cells for cells in rows(text) if len(cells) == 4 and cells[0].startswith("`")]
 
 
@@ -152,7 +152,7 @@ def test_every_status_code_of_the_code_is_documented() -> None:
                     used |= {name.name for name in names if name.name.isupper()}
                 case ast.Attribute(ast.Name("errno"), name) if name.isupper():
                     used.add(name)
-    text = section((DOCS / "troubleshooting.md").read_text(), "## Answers to clients")
+    text = section((DOCS / "status.md").read_text(), "## Answers to clients")
     table = {cells[1]: cells[0] for cells in rows(text) if len(cells) == 4}
     assert used
     assert used - set(table) == set()
