@@ -1,15 +1,14 @@
 """The entry point of `ocfs2_ctl`."""
 
-import os
 import re
 import sys
 from collections.abc import Sequence
-from contextlib import nullcontext, redirect_stdout
+from contextlib import nullcontext
 from functools import partial
 from importlib import import_module
-from io import StringIO
 from typing import Final
 
+from libo2cb.command_line import parse_arguments
 from libo2cb.ctl.parser import COMMAND, SUBCOMMANDS, build
 from libo2cb.daemon.imports import permanent
 
@@ -26,10 +25,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
         return hb_ctl.main(arguments, COMMAND)
     try:
-        with redirect_stdout(StringIO()) as printed:
-            options = build(arguments).parse_args(arguments)
+        options = parse_arguments(build(arguments), arguments)
     except SystemExit as done:  # --help, --version or a usage error
-        return _print(printed.getvalue()) or int(done.code or 0)
+        return int(done.code or 0)
     with permanent() if argv is None else nullcontext():
         from libo2cb.tools import helper  # noqa: PLC0415 (the same)
 
@@ -37,18 +35,6 @@ def main(argv: Sequence[str] | None = None) -> int:
     action = partial(helper.traced, module.run, options)
     interrupted = getattr(module, "INTERRUPTED", "interrupted")
     return helper.guarded(COMMAND, options.usage(), action, failed=1, interrupted=(interrupted, 1))
-
-
-def _print(text: str) -> int:
-    """Print what the parser has written, and return an exit code. argparse would end in a traceback on a full disk."""
-    try:
-        print(text, end="", flush=True)  # noqa: T201 (the modules of the other commands are not loaded yet)
-    except OSError as error:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or the flush at exit fails again
-        if not isinstance(error, BrokenPipeError):
-            sys.stderr.write(f"{COMMAND}: cannot write to stdout: {error.strerror}\n")
-        return 1
-    return 0
 
 
 def _is_hb_ctl_form(arguments: Sequence[str]) -> bool:

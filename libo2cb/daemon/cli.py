@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
+from libo2cb.command_line import parse_arguments
 from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, model
 from libo2cb.config.reading import read_text
 from libo2cb.interpreter import why_unsuitable
@@ -58,7 +59,7 @@ def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> 
         "--config", type=Path, metavar="FILE", help=f"configuration file (default: ${ENVIRONMENT}, or {DEFAULT_PATH})"
     )
     parser.add_argument("--port", type=_port, metavar="PORT", help="TCP port of the cluster, overriding cluster.port")
-    found = parser.parse_args(arguments)
+    found = parse_arguments(parser, arguments)
     if why := why_unsuitable():
         fail(daemon, why)
     return Options(found.config, found.port, found.debug)

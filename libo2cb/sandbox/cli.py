@@ -16,6 +16,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, TextIO
 
+from libo2cb.command_line import parse_arguments
 from libo2cb.errors import O2cbError
 from libo2cb.interpreter import why_unsuitable
 from libo2cb.kernel.processes import Process
@@ -50,7 +51,7 @@ _LOG_TAIL: Final = 1 << 16
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command. Exit codes: 0 success, 1 refused or failed (the message says what to do), 2 usage error."""
-    options = _parser().parse_args(argv)
+    options = parse_arguments(_parser(), argv)
     if why := why_unsuitable():
         return _fail(why)
     try:

@@ -161,10 +161,3 @@ def test_no_message_advises_ocfs2_hb_ctl():
     packages = ("libo2cb", "o2cb_controld", "ocfs2_controld")
     files = [file for name in packages for file in (ROOT / name).rglob("*.py") if file.name != "hb_ctl.py"]
     assert [file.name for file in files if re.search(r"ocfs2_hb_ctl (--|-I(?! -u))", file.read_text())] == []
-
-
-@pytest.mark.parametrize("unbuffered", ["", "1"])
-def test_a_version_that_cannot_be_written_fails_in_one_line(unbuffered):
-    command = f"PYTHONUNBUFFERED={unbuffered} {sys.executable} -m libo2cb.ctl --version >/dev/full"
-    done = subprocess.run(("sh", "-c", command), check=False, capture_output=True, text=True)
-    assert (done.returncode, done.stderr) == (1, "ocfs2_ctl: cannot write to stdout: No space left on device\n")
