@@ -24,6 +24,7 @@ from protocol.frozen import frozen
 
 __all__ = [
     "MOUNT_SERVICE",
+    "NO_VOLUME",
     "ClientMessage",
     "Dump",
     "Fence",
@@ -46,6 +47,8 @@ __all__ = [
 
 MOUNT_SERVICE: Final = "ocfs2"
 """The service name that mount.ocfs2, and ocfs2_hb_ctl when the kernel runs it, use for a mount."""
+NO_VOLUME: Final = "0" * 32
+"""The UUID in the request with which a boot waits until the cluster admits mounts."""
 
 _INT_MIN: Final = -(2**31)
 _INT_MAX: Final = 2**31 - 1

@@ -161,7 +161,7 @@ def joining(facts: Facts, fs: str, elapsed: float) -> list[str]:
         elapsed: seconds since MOUNT was sent.
     """
     why, gives_up = _joiner(facts, fs)
-    lines = [f"  waiting {since(elapsed)} for {why}"]
+    lines = [f"  waiting {since(elapsed)}: {why}"]
     end = "" if gives_up is None else f"gives up in {until(gives_up)}; "
     return [*lines, f"  {end}Ctrl-C leaves nothing behind"]
 
@@ -181,7 +181,7 @@ def _joiner(facts: Facts, fs: str) -> tuple[str, float | None]:
     report, group = facts.ocfs2, facts.group(fs)
     if report is None:
         why = next((silent.why for silent in facts.silent if silent.daemon == "ocfs2_controld"), "reason unknown")
-        return f"ocfs2_controld, which gives no report: {clean(why)}", None
+        return f"ocfs2_controld gives no report: {clean(why)}", None
     if admission := next((each for each in report.admissions if each.fs == fs), None):
         return clean(admission.why), admission.gives_up
     if group:
@@ -194,8 +194,8 @@ def _joiner(facts: Facts, fs: str) -> tuple[str, float | None]:
     if wait:
         return clean(wait.why), None
     if not report.ready:
-        return f"ocfs2_controld to become ready: {clean(report.reason or 'reason unknown')}", None
-    return "the members of its group to stop, start and finish", None
+        return f"ocfs2_controld is not ready: {clean(report.reason or 'reason unknown')}", None
+    return "the members of its group have to stop, start and finish", None
 
 
 def _holder(service: str, pid: int | None, program: str | None) -> str:

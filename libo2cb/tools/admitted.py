@@ -19,10 +19,10 @@ from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.tools import common, helper
 from libo2cb.tools.waiting import WaitDisplay
+from protocol.client import NO_VOLUME
 
 COMMAND: Final = "ocfs2-cluster"
 USAGE: Final = f"usage: python -m libo2cb.tools.admitted [--config FILE]\n{helper.VERBOSE}"
-NO_VOLUME: Final = "0" * common.UUID_DIGITS
 PAUSE: Final = 1.0
 """Seconds between a refusal and the next request."""
 

@@ -432,7 +432,7 @@ def test_without_a_terminal_a_line_is_printed_every_ten_seconds() -> None:
     display.done()
     lines = stream.getvalue().splitlines()
     assert lines[0] == "mount.ocfs2: joining demo in cluster demo"
-    assert [line.split(" for ")[0] for line in lines[1:]] == ["waiting 1 s", "waiting 11 s", "waiting 21 s"]
+    assert [line.split(":")[0] for line in lines[1:]] == ["waiting 1 s", "waiting 11 s", "waiting 21 s"]
     assert "\x1b" not in stream.getvalue()
 
 

@@ -6,6 +6,8 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.screens import joining, status
 from ocfs2_controld.core.events import FencingReadiness, SelfFenced
 from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.status.reasons import title
+from protocol.client import NO_VOLUME
 from tests.cluster.dlm.simulated import DlmSimulatedCluster
 from tests.cluster.simulated import uuid
 from tests.support.manual import DOCS, blocks
@@ -95,6 +97,10 @@ def test_a_fencing_method_that_is_not_ready_asks_for_action():
     shown = screen(cluster)
     assert shown.startswith("ACTION"), shown
     assert "run ocfs2_ctl fence unfence" in shown
+
+
+def test_the_wait_of_a_boot_is_named_after_its_unit():
+    assert title(running().nodes[1].ocfs2, NO_VOLUME) == "ocfs2-cluster.service"
 
 
 def test_a_waiting_mount_shows_what_the_manual_says():
