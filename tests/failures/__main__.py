@@ -1,7 +1,7 @@
 """Inject failures into real clusters, and check their data. Needs root on Debian.
 
-A seed determines the cluster of a series, in User-Mode Linux guests. It gets the kinds of rounds that this release has
-played least. Each series that ends is added to the ledger, and the next run goes on with the seeds that are not in it.
+A seed determines the cluster of a series. It gets the kinds of rounds that this release has played least.
+Each series that ends is added to the ledger, and the next run goes on with the seeds that are not in it.
 Ctrl-C lets each series finish its round and its fsck; a second one ends them at once, unrecorded. The exit code is 1 if
 a round has failed.
 """
@@ -26,6 +26,7 @@ from tests.failures import coverage, ledger, rounds, series, tables
 from tests.failures.plan import LIAR, METHODS, NODES, ROUNDS, Plan, draw
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.pool import VmLab
 
 _STAGGER = 20
 """Seconds between the starts of two clusters, whose boots take all the processor time that they can get."""
@@ -149,7 +150,8 @@ def main() -> int:
         return 0
     try:
         for suite in {options.suite, *[uml.STABLE] * options.quotas}:
-            uml.refuse(suite)
+            with VmLab.up("uml", suite):
+                pass
     except Unavailable as why:
         print(f"The lab is not available here: {why}", file=sys.stderr)
         return 2

@@ -6,6 +6,7 @@ from typing import Final
 
 from tests.failures.workload import Job, Workload
 from tests.real.vm.images import database_client
+from tests.real.vm.images.database_client import POSTGRES
 from tests.real.vm.images.failover import entries
 from tests.real.vm.images.image import Qemu, whole_lines
 from tests.real.vm.lab import cache
@@ -22,11 +23,10 @@ _LOADS: Final = {
     # The file is twice the dirty limit. A flush can follow its writer to its end, so a larger one would seem to hang.
     "buffered": f"{_DD} count=16 seek=$((step % 4 * 16))",
 }
-_POSTGRES: Final = "setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/*/bin"
 _SERVE: Final = f"""
     echo BEGUN $(date +%s%N); cd /; chmod 1777 /dev/shm; install -d -o nobody /run/db; rm -f $0/db/postmaster.pid
     # After a crash it would fsync a thousand files, and under this load each takes seconds.
-    {_POSTGRES}/postgres -D $0/db -k /run/db -h '' -c recovery_init_sync_method=syncfs &>>/out/postgres.output &
+    {POSTGRES}/postgres -D $0/db -k /run/db -h '' -c recovery_init_sync_method=syncfs &>>/out/postgres.output &
     /usr/bin/python3 -B {database_client.__file__} postgres 1
     kill -INT $!; wait
 """
@@ -66,7 +66,7 @@ class BusyWorkload(Workload):
         super().prepare(guest)
         folder = f"{self._point}/db"
         script = f"touch {folder}.lock; install -d -o nobody -m 700 {folder}; chmod 1777 /dev/shm; cd /"
-        guest.run(f"set -e; {script}; {_POSTGRES}/initdb -kN --no-locale {folder}; sync", seconds=600).check()
+        guest.run(f"set -e; {script}; {POSTGRES}/initdb -kN --no-locale {folder}; sync", seconds=600).check()
 
     def begin(self, guest: Guest) -> list[Job]:
         jobs = super().begin(guest)

@@ -21,6 +21,7 @@ from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.guest import Done, Guest, GuestDied
+from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster
@@ -284,6 +285,9 @@ class Cluster(StockCluster):
         self._configure(number)
         self.begin(number, f"env LD_PRELOAD={library} corosync -f", "corosync")
 
+    def _hardware(self, number: int) -> Hardware:
+        return replace(super()._hardware(number), kept=self._kept)
+
     def _prepare_machine(self, number: int) -> None:
         super()._prepare_machine(number)
         self._restore_files(number)
@@ -291,8 +295,7 @@ class Cluster(StockCluster):
     def _restore_files(self, number: int) -> None:
         script = f"""
             set -e; modprobe gfs2
-            mkdir -p /kept /var/lib/ocfs2-controld; mount -t hostfs -o {self._kept} none /kept
-            mkdir -p /kept/n{number}; mount --bind /kept/n{number} /var/lib/ocfs2-controld
+            mkdir -p /kept/n{number} /var/lib/ocfs2-controld; mount --bind /kept/n{number} /var/lib/ocfs2-controld
             [ ! -e /kept/n{number}.tar ] || tar -C / -xmf /kept/n{number}.tar
         """
         self.run(number, script).check()

@@ -18,7 +18,6 @@ from tests.failures.plan import Plan
 from tests.failures.site import BusySite
 from tests.failures.volumes import DAMAGED
 from tests.failures.workload import FILES, LOCKS
-from tests.real.vm.lab import uml
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pool import VmLab
@@ -222,7 +221,7 @@ def run(
             date=time.strftime("%F"),
             commit=source,
             suite=plan.suite,
-            kernel=".".join(map(str, uml.fetch(plan.suite).version)),
+            kernel=".".join(map(str, lab.version)),
             nodes=plan.nodes,
             method=plan.method,
             filesystems=list(plan.filesystems),

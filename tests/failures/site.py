@@ -9,10 +9,8 @@ Three things differ from a real site. The packages are unpacked and their units 
 taken from the checkout. The daemons log JSON into a file of the host. The storage network is as slow as the guests.
 """
 
-import re
 import threading
 import time
-from contextlib import suppress
 from typing import Final
 
 from tests.failures.busy_workload import BusyWorkload, packages
@@ -20,14 +18,14 @@ from tests.failures.cluster import PATIENCE, Boot, Cluster
 from tests.failures.plan import Plan
 from tests.failures.volumes import Volume, Volumes
 from tests.real.vm.lab.corosync import O2CB, OCFS2
-from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.own_disks import OwnDisk, install_as_in_the_manual
 from tests.real.vm.lab.pool import VmLab
+from tests.real.vm.lab.site import ask_systemd
 from tests.real.vm.lab.stock import Rig, StockCluster
 from tests.real.vm.scsi import lio
-from tests.real.vm.scsi.lab import Storage
-from tests.real.vm.scsi.lio_setup import IQN, TARGET
-from tests.support.manual import DOCS, typed
+from tests.real.vm.scsi.lab import Storage, of_storage_page
+from tests.real.vm.scsi.lio_setup import IQN
+from tests.support.manual import typed
 
 POINT: Final = "/srv/vm"
 MEGABYTES: Final = 4000
@@ -47,10 +45,6 @@ _PACKAGE_SCRIPTS: Final = f"""
       printf '[Service]\\nStandardError=append:/out/%s.jsonl\\n' $unit >$unit.service.d/lab.conf
     done
 """
-
-
-def _of_storage_page(name: str) -> str:
-    return re.search(rf"(?s)```text {name}\n(.*?) *```", (DOCS / "storage.md").read_text())[1]
 
 
 class WithIscsi(OwnDisk):
@@ -134,12 +128,10 @@ class BusySite(Cluster):
 
     def _set_up_storage(self, number: int) -> None:
         self.wait(number, "systemctl is-active multi-user.target")
-        self.run(
-            number, "set -e\n" + _of_storage_page("iscsi").replace("ADDRESS", lio.PORTAL).replace("TARGET", TARGET)
-        ).check()
+        self.run(number, "set -e\n" + of_storage_page("iscsi")).check()
         self.wait(number, "test -b /dev/sdb && udevadm settle")
-        self.run(number, "set -e\n" + _of_storage_page("multipath")).check()
-        self._put(number, "/etc/systemd/system/san-login.service", _of_storage_page("san-login"))
+        self.run(number, "set -e\n" + of_storage_page("multipath")).check()
+        self._put(number, "/etc/systemd/system/san-login.service", of_storage_page("san-login"))
         self.run(number, "systemctl enable --now san-login").check()
         self.wait(number, f"test -b {self.disks[0].device}")
 
@@ -241,8 +233,7 @@ class BusySite(Cluster):
     def shut_down(self, boot: Boot) -> None:
         self.end_jobs(boot)
         boot.shut_down = True
-        with suppress(GuestDied):
-            self.run(boot.number, "systemctl --no-block start poweroff.target --job-mode=replace-irreversibly")
+        ask_systemd(boot.guest, "poweroff")
         self.until(f"n{boot.number} is off", lambda: not boot.lives)
 
     def close(self) -> None:

@@ -10,7 +10,6 @@ from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.guest import Cost
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
-from tests.real.vm.lab.uml import STABLE, refuse
 
 _COSTS: list[Cost] = []
 
@@ -22,15 +21,6 @@ def vms() -> Iterator[VmLab]:
         with VmLab.up() as lab:
             yield lab
             _COSTS.extend(lab.costs())
-    except Unavailable as why:
-        pytest.skip(str(why))
-
-
-@pytest.fixture(scope="session")
-def uml() -> None:
-    """Skips where the User-Mode Linux of Debian's stable release does not boot."""
-    try:
-        refuse(STABLE)
     except Unavailable as why:
         pytest.skip(str(why))
 

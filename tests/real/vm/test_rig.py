@@ -3,6 +3,7 @@
 import pytest
 
 from tests.real.vm.lab import uml
+from tests.real.vm.lab.own_disks import OwnDisk
 from tests.real.vm.lab.rig import Rig
 from tests.real.vm.lab.site import Systemd
 from tests.real.vm.scsi.lab import Storage
@@ -37,3 +38,13 @@ def test_iscsi_and_systemd_fall_back_to_qemu_too(boot, monkeypatch):
     cluster.run(1, "systemctl is-active corosync ocfs2_controld").check()
     cluster.target.cut([1])
     assert cluster.run(1, f"timeout 5 bash -c '</dev/tcp/{PORTAL}/3260'").code
+
+
+@pytest.mark.apart
+def test_a_disk_of_its_own_outlasts_a_power_loss_in_qemu_too(boot, monkeypatch):
+    monkeypatch.setattr(uml, "_try_to_boot", lambda _: "ptrace is denied")
+    cluster = boot(Rig(nodes=1, volumes=0, control="nobody", init=OwnDisk()))
+    cluster.run(1, "echo kept >/var/file; sync").check()
+    cluster.power_off(1)
+    cluster.boot(1)
+    assert cluster.run(1, "cat /var/file").check() == "kept\n"

@@ -11,7 +11,7 @@ from tests.real.vm.lab.system import PATIENCE
 from tests.support.manual import typed
 from tests.support.systemd_guests import MKFS, MOUNT, OCFS2, POINT, in_order, stays_mounted
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 FSTAB = f"{DISK} {POINT} ocfs2 _netdev,nofail,x-systemd.requires=ocfs2-cluster.service 0 0"
 
 

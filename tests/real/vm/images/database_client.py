@@ -6,6 +6,8 @@ import sys
 import time
 from contextlib import suppress
 
+POSTGRES = "setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/*/bin"
+"""What precedes the name of one of its programs."""
 ROW_BYTES = 60_000
 """So large that the files keep growing."""
 

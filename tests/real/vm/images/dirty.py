@@ -43,7 +43,7 @@ class Node(StockCluster):
         self.run(1, f"sed -i '/^driver/a dirty_limit_mib = {limit}' /etc/ocfs2/controld.toml").check()
         self.stop(1, O2CB)
         self.start(1, O2CB)
-        throttle = f"echo $(cat /sys/block/ubda/dev) {speed << 20} >/run/blkio/blkio.throttle.write_bps_device"
+        throttle = f"echo $(cat /sys/block/*da/dev) {speed << 20} >/run/blkio/blkio.throttle.write_bps_device"
         load = f"/usr/bin/python3 -IS {Path(__file__).with_name('dirty_load.py')} {IMAGE_MIB} {pattern}"
         return Result(*map(float, self.run(1, f"{throttle} && {load}", SECONDS).check().split()))
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 
 def written():
-    return int(Path("/sys/block/ubda/stat").read_text().split()[6]) >> 11
+    return int(next(Path("/sys/block").glob("*da/stat")).read_text().split()[6]) >> 11
 
 
 def flush(done, waits):

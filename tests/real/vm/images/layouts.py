@@ -24,7 +24,7 @@ BETWEEN_FLUSHES: Final = 8
 IMAGE_BYTES: Final = 2 << 30
 DISK_MEGABYTES: Final = 4096
 CLUSTERS: Final = ("64K", "128K", "256K", "512K", "1M")
-_STAT: Final = "cat /sys/block/ubda/stat"
+_STAT: Final = "cat /sys/block/*da/stat"
 _LVM: Final = "--config 'activation { udev_sync = 0 udev_rules = 0 } devices { obtain_device_list_from_udev = 0 }'"
 
 

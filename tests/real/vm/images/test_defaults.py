@@ -14,10 +14,10 @@ from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import NEWEST, Rig, stock
 from tests.support.stock_guests import typed
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("uml")]
+pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
 DIRECT = Qemu("none", "native")
-FLUSHES = """flushes() { read -a field </sys/block/ubda/stat; echo ${field[15]}; }; before=$(flushes)
+FLUSHES = """flushes() { read -a field < <(cat /sys/block/*da/stat); echo ${field[15]}; }; before=$(flushes)
 for i in {1..10}; do dd if=/bin/dash of=/srv/vm/$i conv=fsync status=none; done; echo $(($(flushes) - before))"""
 
 
@@ -46,7 +46,7 @@ def test_a_new_volume_keeps_a_growing_image_even_with_direct_writes_and_flushes_
         typed(cluster, 1, append_dio("/srv/vm/grown"))
         assert int(typed(cluster, 1, FLUSHES)) >= 10
 
-        limit = "cat /sys/block/ubda/bdi/strict_limit"
+        limit = "cat /sys/block/*da/bdi/strict_limit"
         cluster.until("dirty data is limited", lambda: int(cluster.run(1, limit).out))
         typed(cluster, 1, "(cd /srv/vm; head -c 1M /dev/urandom >a; cat a a >b); umount /srv/vm")
         cluster.until("the limit is removed", lambda: not int(cluster.run(1, limit).out))

@@ -5,7 +5,7 @@ import pytest
 from libo2cb.config import Kernel
 from tests.real.vm.images.dirty import node
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 
 
 def test_a_flush_waits_for_less_and_the_throughput_stays():

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.vm.images.database_client import POSTGRES
 from tests.real.vm.images.failover import entries, failover
 from tests.real.vm.lab import cache
 from tests.support.manual import DOCS
@@ -13,7 +14,6 @@ from tests.support.manual import DOCS
 pytestmark = pytest.mark.apart
 CLIENT = f"/usr/bin/python3 -B {Path(__file__).with_name('database_client.py')}"
 PREPARE = "cd /; chmod 1777 /dev/shm; install -d -o nobody -m 700 /run/db /srv/vm/db"
-POSTGRES = "setpriv --reuid nobody --regid nogroup --clear-groups /usr/lib/postgresql/*/bin"
 CONTAINER = """modprobe loop; mount --mkdir -o loop /srv/vm/ct.raw /run/ct; cd /run/ct
     md5sum file-* | sed 's/^/HAS /'; echo LISTED
     while name=file-$(date +%s%N); head -c $((RANDOM * 9)) /dev/urandom | tee scratch >$name && sync $name .; do

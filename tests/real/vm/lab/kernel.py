@@ -35,6 +35,8 @@ class Start:
 
 OF_HOST: Final = Start(Path(__file__).with_name("init.sh"), ("virtio_pci", "9pnet_virtio", "9p", "overlay"))
 """The root file system of this machine, under a layer of memory."""
+WITH_OWN_DISK: Final = Start(OF_HOST.program, (*OF_HOST.modules, "virtio_blk", "crc32c_generic", "ext4"))
+"""The same, under the ext4 disk that OWN names on the kernel's command line."""
 
 
 _XZ: Final = b"\xfd7zXZ\0"

@@ -47,7 +47,8 @@ class Hardware:
         cards: on a `Switch`: how many network cards. eth1 is on another network than eth0, and so on.
         tree: files that it has in addition to this machine's.
         systemd: its first process becomes systemd when it gets SIGUSR1.
-        own_disk: User-Mode Linux: an ext4 image that takes all changes to its root, which are otherwise in memory.
+        own_disk: an ext4 image that takes all changes to its root, which are otherwise in memory.
+        kept: a directory of this machine that it has as /kept. Several guests may have the same.
         processors: QEMU: how many.
     """
 
@@ -66,6 +67,7 @@ class Hardware:
     tree: Path | None = None
     systemd: bool = False
     own_disk: Path | None = None
+    kept: Path | None = None
     processors: int = 1
 
 
@@ -150,6 +152,10 @@ class Machine(ABC):
     @abstractmethod
     def resume(self) -> None:
         """Resume it."""
+
+    @abstractmethod
+    def waited(self) -> float:
+        """Seconds for which it could have run, but had no processor."""
 
     @abstractmethod
     def usage(self) -> tuple[float, float]:

@@ -1,4 +1,4 @@
-"""Machines with systemd in User-Mode Linux, whose files outlast a boot as far as they have reached their own disk.
+"""Machines with systemd, whose files outlast a boot as far as they have reached their own disk.
 
     with machines(2, luns=1) as (n1, n2):     as after step 3 of docs/install.md; the LUNs have the manual's names
         n2.crash()
@@ -9,19 +9,19 @@ They offer what a `System` does, in a fraction of its time. The product is insta
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from tests.real.vm.lab import cache, uml
-from tests.real.vm.lab.guest import SECONDS, Done, GuestDied
+from tests.real.vm.lab.guest import SECONDS, Done
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.pair import EQUIPMENT
 from tests.real.vm.lab.pool import VmLab
-from tests.real.vm.lab.site import INSTALL, Site, Systemd
+from tests.real.vm.lab.site import INSTALL, Site, Systemd, ask_systemd
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
-from tests.real.vm.lab.system import PATIENCE
+from tests.real.vm.lab.system import PATIENCE, repeated
 from tests.real.vm.scsi.lab import Storage
 from tests.support.manual import corosync_key, snippets, typed
 
@@ -95,7 +95,7 @@ class Node:
 
     def until(self, command: str) -> str:
         """Repeat a command until it exits with 0, and return its output."""
-        return self.run(f'until output=$({command}); do sleep 0.2; done; echo "$output"', PATIENCE).check().strip()
+        return self.run(repeated(command, PATIENCE), PATIENCE + 10).check().strip()
 
     def boot(self) -> None:
         self._cluster.power_on(self._number)
@@ -111,8 +111,7 @@ class Node:
     def reboot(self) -> str:
         """Have systemd reboot it, and return the console's output until it was off."""
         before = len(self.console)
-        with suppress(GuestDied):
-            self.run("systemctl --no-block start reboot.target --job-mode=replace-irreversibly")
+        ask_systemd(self._cluster.guests[self._number], "reboot")
         self._cluster.until(f"{self.name} is off", lambda: self._number not in self._cluster.on)
         output = self.console[before:]
         assert "reboot: Restarting system" in output, f"{self.name} was reset"

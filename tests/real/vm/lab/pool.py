@@ -11,7 +11,9 @@ below its own. Kernel state carries over from one scenario to the next, but proc
 empty tree.
 """
 
+import re
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,6 +22,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from tests.real.vm.lab import kernel, module, qemu, uml
+from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.guest import Cost, Guest, GuestDied
 from tests.real.vm.lab.machine import Hardware, Kind
 from tests.real.vm.lab.network import Multicast, Switch
@@ -58,14 +61,16 @@ class VmLab:
     Attributes:
         home: a directory that is removed with the lab.
         kind: of its guests.
+        why_qemu: why User-Mode Linux does not boot here, if that was asked for.
         suite: the release of Debian whose kernel they boot; "" for this machine's.
         network: between them.
         disk: the image of the disk that guests share.
     """
 
-    def __init__(self, home: Path, kind: Kind, suite: str, *, switch: bool = False) -> None:
+    def __init__(self, home: Path, kind: Kind, suite: str, *, switch: bool = False, why_qemu: str = "") -> None:
         self.home = home
         self.kind = kind
+        self.why_qemu = why_qemu
         self.suite = suite
         self._guests: dict[int, Guest] = {}
         self._costs: list[Cost] = []
@@ -77,14 +82,21 @@ class VmLab:
     def up(cls, kind: Kind = "qemu", suite: str = "", *, switch: bool = False) -> Iterator[Self]:
         """A lab without guests; all of them are ended at the end. With `switch`, QEMU's too are on a `Switch`.
 
+        Where User-Mode Linux does not boot, the guests run in QEMU instead.
+
         Raises:
             Unavailable: this machine cannot run guests.
         """
+        why_qemu = ""
         if kind == "uml":
-            uml.refuse(suite)
-        else:
+            try:
+                uml.refuse(suite)
+            except Unavailable as why:
+                print(f"Using QEMU: {why}", file=sys.stderr)
+                kind, switch, why_qemu = "qemu", True, str(why)
+        if kind == "qemu":
             qemu.refuse()
-        lab = cls(Path(tempfile.mkdtemp(prefix="vm")), kind, suite, switch=switch)
+        lab = cls(Path(tempfile.mkdtemp(prefix="vm")), kind, suite, switch=switch, why_qemu=why_qemu)
         # If this process is killed, its guests die with it, and the keeper cleans up when its input ends.
         keeper = subprocess.Popen(
             ("/bin/sh", "-c", 'read -r done || sleep 1; rm -rf "$1"', "keeper", str(lab.home)),
@@ -99,6 +111,12 @@ class VmLab:
                 lab.end(number)
             lab.network.close()
             keeper.communicate(b"done\n")
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        """Of its guests' kernel, such as (6, 12)."""
+        release = uml.fetch(self.suite).modules.name if self.kind == "uml" else kernel.fetch(self.suite).release
+        return tuple(map(int, re.findall(r"\d+", release)[:2]))
 
     def empty_disk(self) -> None:
         """Make the shared disk new: mkfs.ocfs2 asks before it overwrites a volume, also with -F."""

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -34,6 +35,7 @@ ACCELERATION: Final = {"kvm": "kvm", "tcg": "tcg,tb-size=256"}
 """Unless told otherwise TCG keeps up to a gigabyte of translated code."""
 PROCESSOR: Final = Path("/proc/cpuinfo")
 _WRITE: Final = "virtio_blk_handle_write"
+_MOUNT_KEPT: Final = "mkdir -p /kept; mount -t 9p -o trans=virtio,version=9p2000.L,cache=none kept /kept"
 MODULES: Final = ("virtio_console", "configfs", "virtio_blk", "virtio_net", "virtio_rng")
 
 
@@ -61,6 +63,11 @@ def host(hardware: Hardware, home: Path) -> Boot:
         *("-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"),
         *("-virtfs", f"local,path={home},mount_tag=out,security_model=none"),
     )
+    if hardware.kept:
+        shares += ("-virtfs", f"local,path={hardware.kept},mount_tag=kept,security_model=none")
+    if hardware.own_disk:
+        own = f"OWN=/dev/vd{chr(ord('a') + len(hardware.disks))}"
+        return Boot(kernel.initrd(linux, kernel.WITH_OWN_DISK), f"{own} {hardware.kernel_options}", shares)
     return Boot(kernel.initrd(linux), hardware.kernel_options, shares)
 
 
@@ -92,7 +99,7 @@ class QemuMachine(Machine):
             *("-chardev", f"socket,id=monitor,path={home / 'monitor.sock'},server=on,wait=off"),
             *("-mon", "chardev=monitor,mode=control"),
         ]
-        for number, disk in enumerate(hardware.disks):
+        for number, disk in enumerate(filter(None, (*hardware.disks, hardware.own_disk))):
             # What a guest has written outlives its QEMU without a flush of the host's own disk.
             drive = f"file={disk},format=raw,if=none,id=disk{number},cache=none,cache.no-flush=on,file.locking=off"
             command += ["-drive", drive, "-device", f"virtio-blk-pci,drive=disk{number},share-rw=on"]
@@ -149,6 +156,15 @@ class QemuMachine(Machine):
         """The number of traced writes."""
         return (self.home / "qemu").read_text(errors="replace").count(_WRITE)
 
+    def waited(self) -> float:
+        """Of the thread that has waited longest."""
+        waits = [0]
+        with suppress(OSError):
+            for thread in Path(f"/proc/{self.process.pid}/task").iterdir():
+                with suppress(OSError):
+                    waits.append(int((thread / "schedstat").read_text().split()[1]))
+        return max(waits) / 1e9
+
     def usage(self) -> tuple[float, float]:
         times, memory = self._seen.cpu_times(), self._seen.memory_info()
         return times.user + times.system, memory.rss / (1 << 20)
@@ -184,6 +200,7 @@ def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:
             f"modprobe -a {' '.join(MODULES)}",
             "mount -t configfs none /sys/kernel/config",
             "mount -t debugfs none /sys/kernel/debug",
+            _MOUNT_KEPT if hardware.kept else "",
             copy_into_root(hardware.tree) if hardware.tree else "",
             f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))} {THEN_SYSTEMD * hardware.systemd}",
             "echo o >/proc/sysrq-trigger",

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.real.vm.lab import cache, uml
-from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.guest import Guest, GuestDied
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.parts import Disks, Init
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
@@ -49,6 +49,12 @@ _START: Final = """
     set -e; rm /dev/misc; mkdir -p /run/lvm /run/lock/lvm
     kill -USR1 1; until [ -S /run/systemd/private ]; do sleep 0.2; done
 """
+
+
+def ask_systemd(guest: Guest, target: str) -> None:
+    """Begin a shutdown. `target` is "poweroff" or "reboot"."""
+    with suppress(GuestDied):
+        guest.run(f"systemctl --no-block start {target}.target --job-mode=replace-irreversibly")
 
 
 class Systemd(Init):
@@ -120,8 +126,7 @@ class Site(StockCluster):
         """Have systemd power them off."""
         for number in numbers:
             self.save(number)
-            with suppress(GuestDied):
-                self.run(number, "systemctl --no-block start poweroff.target --job-mode=replace-irreversibly")
+            ask_systemd(self.guests[number], "poweroff")
             self.until(f"n{number} is off", lambda number=number: number not in self.on)
 
     def reboot(self, *numbers: int) -> None:

@@ -30,7 +30,7 @@ from typing import Final
 from uuid import uuid4
 
 from tests.real.corosync.cluster import Settings, configuration
-from tests.real.vm.lab import cache, uml, warm
+from tests.real.vm.lab import cache, warm
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import FENCE, NAME, O2CB, OCFS2, Cluster, Driver, SharedDisk
 from tests.real.vm.lab.guest import Done, Guest, GuestDied, KernelComplained, complaints
@@ -67,6 +67,9 @@ class StockCluster(Cluster):
 
     def __init__(self, lab: VmLab, rig: Rig) -> None:
         super().__init__(lab, DLM, ExitStack(), "")
+        if lab.why_qemu:
+            slower = {"timeouts": rig.timeouts or PATIENT, "why_patient": rig.why_patient or EMULATION}
+            rig = replace(rig, kind="qemu", why_qemu=lab.why_qemu, **slower)
         self.rig = rig
         self.lives: list[Guest] = []
         self._saved: Path | None = None
@@ -398,17 +401,6 @@ class StockCluster(Cluster):
             self.target.close()
 
 
-def _or_emulated(rig: Rig) -> Rig:
-    """The same in QEMU, if User-Mode Linux does not boot on this machine."""
-    try:
-        uml.refuse(rig.suite)
-    except Unavailable as why:
-        print(f"Using QEMU: {why}", file=sys.stderr)
-        slower = {"timeouts": rig.timeouts or PATIENT, "why_patient": rig.why_patient or EMULATION}
-        return replace(rig, kind="qemu", why_qemu=str(why), **slower)
-    return rig
-
-
 @contextmanager
 def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] | None = None) -> Iterator[StockCluster]:
     """A cluster that has formed, with nothing mounted. `make` may be a subclass for one kind of test.
@@ -419,8 +411,6 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] | None = None) ->
     for program in ("corosync", "mkfs.ocfs2", "strace"):
         if shutil.which(program) is None:
             raise Unavailable(f"there is no {program}")
-    if rig.kind == "uml":
-        rig = _or_emulated(rig)
     with VmLab.up(rig.kind, rig.suite, switch=any(part.needs_switch for part in rig.parts)) as lab:
         cluster, keeps = (make or rig.init.cluster_type() or StockCluster)(lab, rig), True
         try:

@@ -71,6 +71,12 @@ ExecStart=-udevadm trigger --action=add --subsystem-match=tty --sysname-match=tt
 """
 
 
+def repeated(command: str, seconds: float) -> str:
+    """A script that repeats a command until it exits with 0, and prints its output. It fails after these seconds."""
+    end = f"end=$((SECONDS + {seconds:.0f}))"
+    return f'{end}; until output=$({command}); do [ $SECONDS -lt $end ] || exit 1; sleep 0.2; done; echo "$output"'
+
+
 class System:
     """A machine. It is off until it is booted.
 
@@ -245,8 +251,4 @@ class System:
         Raises:
             AssertionError: it never does.
         """
-        end = f"end=$((SECONDS + {seconds:.0f}))"
-        script = (
-            f'{end}; until output=$({command}); do [ $SECONDS -lt $end ] || exit 1; sleep 0.2; done; echo "$output"'
-        )
-        return self.run(script, seconds + 10).check().strip()
+        return self.run(repeated(command, seconds), seconds + 10).check().strip()

@@ -198,7 +198,7 @@ class UmlMachine(Machine):
                 kernel.resume()
 
     def waited(self) -> float:
-        """Seconds for which it could have run, but had no processor; as far as its processes still exist."""
+        """As far as its processes still exist."""
         seconds = 0.0
         with suppress(OSError):
             for kernel in self._descendants()[1:]:
@@ -226,6 +226,7 @@ def _begin(hardware: Hardware, kernel: Kernel, cards: range) -> str:
     """The guest's second program. It gives the devices the names that they have under QEMU."""
     disks = (f"mknod /dev/vd{chr(ord('a') + it)} b {_UBD_MAJOR} {16 * it}" for it in range(len(hardware.disks)))
     links = "".join(f"link set vec{card} name eth{card}\\n" for card in cards)
+    kept = f"mkdir -p /kept; mount -t hostfs -o {shlex.quote(str(hardware.kept))} none /kept" if hardware.kept else ""
     return f"""
         export {ENVIRONMENT}
         mkdir -p /run/tmp /run/lock /lib/modules
@@ -233,6 +234,7 @@ def _begin(hardware: Hardware, kernel: Kernel, cards: range) -> str:
         hostname {shlex.quote(hardware.name)}
         printf 'link set lo up\\n{links}' | ip -batch -
         {"; ".join(disks)}
+        {kept}
         modprobe configfs
         mount -t configfs none /sys/kernel/config
         {shlex.quote(sys.executable)} -IS {shlex.quote(str(AGENT))} /dev/ttyS0 {THEN_SYSTEMD * hardware.systemd}

@@ -1,5 +1,6 @@
 """Storage whose volumes are LUNs of an iSCSI target (lio.py)."""
 
+import re
 import shlex
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
@@ -14,7 +15,8 @@ from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scsi import lio
-from tests.support.manual import typed
+from tests.real.vm.scsi.lio_setup import TARGET
+from tests.support.manual import DOCS, typed
 
 PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *lio.PACKAGES)
 MULTIPATH_PACKAGES: Final = (
@@ -36,6 +38,12 @@ modprobe -a dm_multipath dm_service_time
 udevadm trigger --action=add --subsystem-match=block --sysname-match='sd*' --settle
 setsid multipathd -d >/out/multipathd.output 2>&1 </dev/null &
 """
+
+
+def of_storage_page(name: str) -> str:
+    """A block of docs/storage.md, with the address and the name of the lab's target."""
+    block = re.search(rf"(?s)```text {name}\n(.*?) *```", (DOCS / "storage.md").read_text())[1]
+    return block.replace("ADDRESS", lio.PORTAL).replace("TARGET", TARGET)
 
 
 @dataclass(frozen=True)

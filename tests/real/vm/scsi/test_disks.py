@@ -10,9 +10,8 @@ from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import stock
 from tests.real.vm.scsi import lio
-from tests.real.vm.scsi.lab import Storage
+from tests.real.vm.scsi.lab import Storage, of_storage_page
 from tests.real.vm.scsi.lio_setup import TARGET
-from tests.support.manual import DOCS
 from tests.support.stock_guests import everywhere, typed
 
 pytestmark = pytest.mark.apart
@@ -86,21 +85,17 @@ def test_a_lun_is_replaced_under_ocfs2_and_under_gfs2():
 
 
 def test_the_steps_for_iscsi_and_multipath():
-    def steps(name):
-        block = re.search(rf"(?s)```text {name}\n(.*?) *```", (DOCS / "storage.md").read_text())[1]
-        return block.replace("ADDRESS", "10.8.1.100").replace("TARGET", TARGET)
-
     storage = Storage(paths=2)
     rig = replace(storage.rig(1, 0, 0), blank=1, control="nobody")
     with stock(rig) as cluster:
         forget = "multipath -F; iscsiadm -m node --logout; iscsiadm -m node -o delete; rm -f /etc/multipath/wwids"
         typed(cluster, 1, f"rm /etc/multipath.conf; multipathd reconfigure; {forget}")
         both_paths = f"test $(lsblk -dno WWN | grep -c {lio.wwn(0)}) = 2"
-        assert TARGET in typed(cluster, 1, steps("iscsi"))
+        assert TARGET in typed(cluster, 1, of_storage_page("iscsi"))
         cluster.until("both paths", lambda: cluster.run(1, both_paths).code == 0)
         typed(cluster, 1, "iscsiadm -m node --logout; iscsiadm -m node --loginall=automatic")  # as a boot does
         cluster.until("both paths", lambda: cluster.run(1, both_paths).code == 0)
         typed(cluster, 1, f"test ! -e {storage.device(0)}")
-        typed(cluster, 1, steps("multipath").replace("/dev/sdb", "$(ls /dev/sd? | head -n 1)"))
+        typed(cluster, 1, of_storage_page("multipath").replace("/dev/sdb", "$(ls /dev/sd? | head -n 1)"))
         cluster.until("the device", lambda: cluster.run(1, "multipath -ll").out.count("active ready") == 2)
         typed(cluster, 1, f"test -b /dev/mapper/3{lio.wwn(0)} -a -b {storage.device(0)}")

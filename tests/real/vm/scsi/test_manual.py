@@ -11,7 +11,7 @@ from tests.real.vm.lab.system import PATIENCE
 from tests.support.manual import typed
 from tests.support.systemd_guests import POINT, stays_mounted, write
 
-pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+pytestmark = pytest.mark.apart
 SECOND_DISK = "/dev/disk/by-id/wwn-0x5001"
 
 

@@ -24,7 +24,6 @@ from tests.real.vm.validation.lab import (
 )
 from tests.support.manual import DOCS
 
-pytestmark = pytest.mark.usefixtures("uml")
 UNBUFFERED = CRASH.replace("ours ocfs2_ctl", f"{sys.executable} -m libo2cb.ctl")
 """`ours` prints the output only at the end, which a drill does not reach."""
 JOURNAL = "/var/lib/ocfs2-controld/drill.jsonl"
