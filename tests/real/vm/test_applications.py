@@ -29,9 +29,9 @@ def cluster():
         pytest.skip(str(why))
 
 
-@pytest.mark.parametrize("mode", ["-rw", "-rwm"])
-def test_ping_pong_loses_no_update(cluster, mode):
-    ping_pong.check_coherence(cluster, mode)
+def test_ping_pong_loses_no_update_through_mmap(cluster):
+    """test_plocks.py runs it with read and write."""
+    ping_pong.check_coherence(cluster, "-rwm")
 
 
 class Vm:

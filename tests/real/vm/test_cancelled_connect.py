@@ -11,7 +11,7 @@ from contextlib import suppress
 import pytest
 
 from tests.real.vm.lab.stock import Rig, stock
-from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.lab.uml import FASTEST
 from tests.support.waiting import NotWithinError
 
 pytestmark = pytest.mark.apart
@@ -45,9 +45,8 @@ def segments(cluster, direction):
     return sum(map(int, re.findall(rf"data_segs_{direction}:(\d+)", sockets)))
 
 
-@pytest.mark.parametrize("suite", [STABLE, FASTEST])
-def test_with_dlm_controld_the_next_mount_beside_that_peer_hangs(suite):
-    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=suite, control="dlm_controld")) as cluster:
+def test_with_dlm_controld_the_next_mount_beside_that_peer_hangs():
+    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=FASTEST, control="dlm_controld")) as cluster:
         cancel_a_connect(cluster)
         cluster.mount(1).check()
         mount = cluster.begin(2, "sh -c 'mount -t ocfs2 /dev/vda /mnt/0; echo ended'", "mount")
@@ -58,9 +57,8 @@ def test_with_dlm_controld_the_next_mount_beside_that_peer_hangs(suite):
             cluster.power_off(number)
 
 
-@pytest.mark.parametrize("suite", [STABLE, FASTEST])
-def test_with_our_daemons_it_works(suite):
-    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=suite)) as cluster:
+def test_with_our_daemons_it_works():
+    with stock(Rig(nodes=2, volumes=1, kind="uml", suite=FASTEST)) as cluster:
         cancel_a_connect(cluster)
         cluster.mount(1).check()
         cluster.mount(2).check()

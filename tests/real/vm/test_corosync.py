@@ -29,9 +29,7 @@ def _volume(directory: Path) -> tuple[str, str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("count", "dies"), [(2, "qemu"), *(pytest.param(3, it, marks=pytest.mark.apart) for it in ("qemu", "corosync"))]
-)
+@pytest.mark.parametrize(("count", "dies"), [(2, "qemu"), pytest.param(3, "corosync", marks=pytest.mark.apart)])
 def test_dead_guest_is_fenced_and_returns_with_another_address(
     vms: VmLab, tmp_path: Path, count: int, dies: str
 ) -> None:

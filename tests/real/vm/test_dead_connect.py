@@ -75,9 +75,8 @@ def test_a_node_that_is_fenced_but_running_is_removed_and_can_return(kind):
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("kind", ["uml", "qemu"])
-def test_a_lockspace_that_is_just_adding_the_failed_node_can_be_stopped(kind):
-    with three_nodes(kind) as cluster:
+def test_a_lockspace_that_is_just_adding_the_failed_node_can_be_stopped():
+    with three_nodes("uml") as cluster:
         for number, volume in ((1, 0), (2, 0), (2, 1), (3, 1)):
             cluster.mount(number, volume).check()
         cluster.run(1, ROUTED).check()

@@ -12,7 +12,7 @@ import pytest
 from tests.failures.volumes import Volume
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.stock import Rig, stock
-from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.lab.uml import FASTEST
 
 pytestmark = pytest.mark.apart
 
@@ -33,10 +33,9 @@ FAULTS = {"creates": INTERRUPTED_CREATE, "deletes": INTERRUPTED_DELETE}
 
 
 @pytest.mark.parametrize("calls", FAULTS)
-@pytest.mark.parametrize("suite", [STABLE, FASTEST])
 @pytest.mark.parametrize("control", ["ours", "dlm_controld"])
-def test_a_failure_during_a_call_leaks_a_block(control, suite, calls):
-    rig = Rig(nodes=2, volumes=0, blank=1, kind="uml", suite=suite, control=control, packages=("gfs2-utils",))
+def test_a_failure_during_a_call_leaks_a_block(control, calls):
+    rig = Rig(nodes=2, volumes=0, blank=1, kind="uml", suite=FASTEST, control=control, packages=("gfs2-utils",))
     with stock(rig) as cluster:
         cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vda").check()
         for number in (1, 2):

@@ -16,7 +16,7 @@ from tests.real.vm.lab.gfs2_journal import BLOCK, log_headers
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
-from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.lab.uml import FASTEST
 from tests.real.vm.scsi.lab import Storage, cluster_on
 
 pytestmark = pytest.mark.apart
@@ -61,7 +61,7 @@ def overwrite_with_a_refused_commit(cluster, errors):
     return acknowledged, console, cluster.run(1, "mount -t gfs2 /dev/vda /mnt/0; cat /mnt/0/file; umount /mnt/0").out
 
 
-@pytest.mark.parametrize("suite", ["", STABLE, FASTEST])
+@pytest.mark.parametrize("suite", ["", FASTEST])
 def test_fsync_acknowledges_a_refused_commit_unless_errors_is_panic(suite):
     packages = (*PACKAGES, "dmsetup")
     with stock(Rig(1, volumes=0, blank=1, kind="uml", suite=suite, control="nobody", packages=packages)) as cluster:

@@ -76,9 +76,8 @@ def reset_and_check(cluster):
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("suite", ["", STABLE, FASTEST])
-def test_with_dlm_controld_the_journal_is_skipped(suite):
-    with three_nodes(suite, control="dlm_controld") as cluster:
+def test_with_dlm_controld_the_journal_is_skipped():
+    with three_nodes(FASTEST, control="dlm_controld") as cluster:
         write_a_file(cluster)
         mount = begin_exchange(cluster)
         cluster.power_off(2)

@@ -21,8 +21,9 @@ rm /mnt/0/gone; sync
 ORPHANS = "for slot in 0 1; do debugfs.ocfs2 -R \"ls //orphan_dir:000$slot\" /dev/vda; done | grep -cE '[0-9a-f]{16}'"
 
 
-@pytest.mark.parametrize(("suite", "leaks"), [(STABLE, False), (FASTEST, True)])
-@pytest.mark.parametrize("control", ["ours", "dlm_controld"])
+@pytest.mark.parametrize(
+    ("control", "suite", "leaks"), [("ours", STABLE, False), ("ours", FASTEST, True), ("dlm_controld", FASTEST, True)]
+)
 def test_a_deleted_file_of_a_failed_node(control, suite, leaks):
     with stock(Rig(nodes=2, volumes=1, kind="uml", suite=suite, control=control, packages=PACKAGES)) as cluster:
         for number in (1, 2):

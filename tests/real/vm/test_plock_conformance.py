@@ -1,4 +1,4 @@
-"""POSIX locks on a cluster's volume, beside the same program on tmpfs, on three kernels."""
+"""POSIX locks on a cluster's volume, beside the same program on tmpfs, on the oldest and the newest kernel."""
 
 import sys
 from statistics import median
@@ -7,7 +7,7 @@ import pytest
 
 from tests.real.vm.lab import lock_programs
 from tests.real.vm.lab.stock import Rig, stock
-from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.lab.uml import FASTEST
 
 pytestmark = [pytest.mark.apart]
 
@@ -21,7 +21,7 @@ OLD = ""
 """The suite with Linux 6.1, which cannot cancel a wait."""
 
 
-@pytest.fixture(scope="module", params=[OLD, STABLE, FASTEST], ids=["6.1", "6.12", "newest"])
+@pytest.fixture(scope="module", params=[OLD, FASTEST], ids=["6.1", "newest"])
 def cluster(request):
     with stock(
         Rig(

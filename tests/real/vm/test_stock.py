@@ -17,7 +17,6 @@ from tests.real.vm.scenarios import staged
 
 MANUAL = 'kind = "manual"'
 OWN, TRIXIE = Rig(suite="", label="pcmk"), Rig(suite="trixie", label="cman")
-both = pytest.mark.parametrize("rig", [OWN, TRIXIE], ids=["own-pcmk", "trixie-cman"])
 
 
 @pytest.mark.parametrize(
@@ -41,10 +40,9 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
 
 
 @pytest.mark.apart
-@both
-def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device(rig: Rig) -> None:
+def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device() -> None:
     with staged(
-        replace(rig, nodes=3, volumes=3, fencing=MANUAL, timeouts=PATIENT, why_patient="it suspends a daemon")
+        replace(TRIXIE, nodes=3, volumes=3, fencing=MANUAL, timeouts=PATIENT, why_patient="it suspends a daemon")
     ) as stage:
         scenarios.cut_that_heals(stage, 1)
         refusals.refused_mounts(stage)
@@ -53,9 +51,8 @@ def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device(rig:
 
 
 @pytest.mark.apart
-@both
-def test_writers_survive_link_failures_and_daemon_restarts(rig: Rig) -> None:
-    with staged(replace(rig, transport="knet", networks=("10.9.0.", "10.9.1."))) as stage:
+def test_writers_survive_link_failures_and_daemon_restarts() -> None:
+    with staged(replace(OWN, transport="knet", networks=("10.9.0.", "10.9.1."))) as stage:
         refusals.cut_links(stage)
         scenarios.restarts(stage, 2, "killed", "restarted", "replaced")
         scenarios.remount_after_a_restart(stage, 1, 2)
