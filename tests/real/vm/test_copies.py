@@ -7,6 +7,7 @@ import pytest
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
+from tests.support.manual import DOCS, section
 from tests.support.stock_guests import everywhere, typed
 
 pytestmark = pytest.mark.apart
@@ -57,7 +58,9 @@ def test_a_snapshot_is_refused_until_it_is_treated_as_the_check_or_the_recipe_sa
         typed(cluster, 2, f"mount {copy} /mnt/restore; echo restored >>/mnt/restore/ledger; umount /mnt/restore")
         typed(cluster, 2, f"{bare} {original} /srv/vm; seq 90000 | cmp - /srv/vm/ledger")
 
-        typed(cluster, 2, "echo lost | dd of=/srv/vm/file conv=fsync")
+        typed(cluster, 2, "echo lost >/srv/vm/file")
+        backup = section((DOCS / "copies.md").read_text(), "## Making a backup")
+        everywhere(cluster, re.search(r"On every node\*\*, run `(.*?)`", backup)[1])
         snapshot(cluster)
         prose = {1: "rm /srv/vm/file", 3: "cp /mnt/restore/file /srv/vm; ocfs2_ctl status"}
         checked = follow(cluster, "Restoring files from a snapshot", prose, names={"COPY": copy}, fstype=fstype)

@@ -15,6 +15,7 @@ from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.support.manual import DOCS, section
 from tests.support.recipes import steps
 from tests.support.stock_guests import SlowWriter, everywhere, typed
 
@@ -114,6 +115,29 @@ def test_a_dead_node_is_replaced():
             2: lambda node: new_machine(cluster, node),
         }
         follow(cluster, "Replacing a dead node", prose, subject=2)
+        all_share_the_volume(cluster, 1, 2)
+
+
+def test_one_of_two_nodes_goes_on_alone_after_a_power_cut_and_the_other_joins_later():
+    with site(nodes=2) as cluster:
+        install(cluster)
+        everywhere(cluster, "sed -i /wait_for_all/d /etc/corosync/corosync.conf")  # as in the manual
+        cluster.each(cluster.save, cluster.on)
+        cluster.each(cluster.power_off, cluster.on)
+        cluster.power_on(1)
+        cluster.wait(1, "ocfs2_ctl status | grep UNMOUNTED")
+        page = section((DOCS / "troubleshooting.md").read_text(), "### Going on without quorum")
+        lower = re.search(r"corosync-quorumtool .*", page)[0]
+        cluster.wait(1, f"ocfs2_ctl status | grep -F '{lower}'")
+        typed(cluster, 1, lower)
+        cluster.wait(1, "ocfs2_ctl status | grep 'is absent but still registered'")
+        unfence, ack = re.findall(r"(?m)^\d.*`(ocfs2_ctl fence .*?)`", page)
+        typed(cluster, 1, f"{unfence}; {ack.replace('NODE', 'n2')} --yes-i-am-sure")
+        cluster.wait(1, "systemctl start /srv/vm")
+        all_share_the_volume(cluster, 1)
+
+        cluster.power_on(2)
+        follow(cluster, "After a power cut", {3: lambda node: cluster.wait(node, "mountpoint /srv/vm")})
         all_share_the_volume(cluster, 1, 2)
 
 
