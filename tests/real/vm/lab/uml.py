@@ -45,7 +45,7 @@ _TRIAL_SECONDS: Final = 300
 # no signal for which it has no handler.
 _START: Final = """
 ulimit -c 0; mkdir "$TMPDIR" && mount -t tmpfs tmpfs "$TMPDIR" &&
-LD_LIBRARY_PATH=$PWD/usr/lib/x86_64-linux-gnu ./linux "$@"; exit $?
+LD_LIBRARY_PATH=$PWD/usr/lib/x86_64-linux-gnu LD_PRELOAD=$PRELOAD ./linux "$@"; exit $?
 """
 
 
@@ -91,7 +91,7 @@ def fetch(suite: str = "") -> Kernel:
 
 
 def refuse(suite: str = "") -> None:
-    """See whether this kernel boots here. Older ones do not on some processors, and none does where ptrace is denied.
+    """See whether this kernel boots here. None does where ptrace is denied.
 
     Raises:
         Unavailable: it does not, and why.
@@ -147,6 +147,7 @@ class UmlMachine(Machine):
             *hardware.kernel_options.split(),
         ]
         apart = (*(switch.enter if switch else ("unshare", "--net")), "unshare", "--mount", "--pid", "--kill-child")
+        environ = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR": str(home / "memory"), "HOME": str(home)}
         with theirs, self.serial.open("ab") as console:
             self.process = subprocess.Popen(
                 ("setpriv", "--pdeathsig", "KILL", *apart, "sh", "-c", _START, "uml", *words),
@@ -154,7 +155,7 @@ class UmlMachine(Machine):
                 stdout=console,
                 stderr=console,
                 cwd=kernel.root,
-                env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR": str(home / "memory"), "HOME": str(home)},
+                env={**environ, "PRELOAD": _preload(kernel)},
                 pass_fds=(theirs.fileno(),),
                 start_new_session=True,
             )
@@ -215,6 +216,13 @@ class UmlMachine(Machine):
                     seconds += sum(each.cpu_times()[:4])
                     memory = max(memory, each.memory_info().rss / (1 << 20))  # the kernel maps all of it
         return seconds, memory
+
+
+def _preload(kernel: Kernel) -> str:
+    """The library without which this kernel does not boot on recent processors; empty if it needs none."""
+    if kernel.version >= (6, 13):
+        return ""
+    return str(cache.program(Path(__file__).with_name("xstate.c"), "-shared", "-fPIC", "-Wl,-z,now"))
 
 
 def _card(switch: Switch, number: int, card: int) -> str:
