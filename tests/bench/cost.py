@@ -3,7 +3,8 @@
 It counts calls of Python and C functions, which hardly depend on the machine or its load. They leave out the work
 within a C function, and that of the kernel, corosync and other programs. Run it as root, for corosync. The rows:
 
-    mount and unmount   both daemons of one of two sandbox nodes, with the sandbox's model of the kernel
+    mount and unmount   both daemons of one of two sandbox nodes, with the sandbox's model of the kernel. It is that
+                        node's last lockspace, after which the entries of its peers are renewed
     local lock          the lock service of one node, for a lock and an unlock
     hand-over           the same in ping_pong on two nodes with real corosync, so the lock comes and goes
     idle minute         the health monitor with 20 volumes; and the processes that it starts

@@ -68,7 +68,7 @@ def sandbox():
         n1, n2 = lab["n1"], lab["n2"]
         volume = lab.volume("cost")
         n1.mount(volume, "/mnt/cost")
-        return {"mount and unmount": _mounts(lab, n1, n2), **_commands(n1, volume)}
+        return {**_mounts(lab, n1, n2), **_commands(n1, volume)}
 
 
 def _mounts(lab, n1, n2):
@@ -81,6 +81,13 @@ def _mounts(lab, n1, n2):
         pids.append(process.pid)
     n2.ready()
     programs.join(n1.home.root, "cost")
+    alone = _join_and_leave(n2, pids)
+    for node in (n1, n2):
+        programs.join(node.home.root, "other")
+    return {"mount and unmount": alone, "the same beside another lockspace": _join_and_leave(n2, pids)}
+
+
+def _join_and_leave(n2, pids):
     totals = []
     for _ in range(7):
         programs.join(n2.home.root, "cost")
