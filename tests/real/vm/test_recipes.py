@@ -166,6 +166,7 @@ def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
     with site(nodes=2) as cluster:
         disk = cluster.disks[0].device
         everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {disk}")
+        cluster.wait(1, f"sg_persist -n -k {disk} | grep '2 registered'")  # unlike `setup volume`, mkfs does not wait
         typed(
             cluster, 1, f"mkfs.ocfs2 -b 4096 -C 128K -N 2 -J size=4M --cluster-stack=cman --cluster-name={NAME} {disk}"
         )
