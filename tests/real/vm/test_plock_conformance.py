@@ -113,4 +113,5 @@ def test_a_deadlock_between_nodes_is_shown_and_ends_no_wait(cluster):
 
 def test_stress_ng_ends(cluster):
     """Its processes deadlock and rely on EDEADLK. At the end, one waits for the other until it gets SIGALRM."""
-    cluster.run(1, "stress-ng --lockf 2 --timeout 10 --verify --temp-path /mnt/0", 120).check()
+    # It maps a buffer as large as the host's last cache, which can exceed the guest's memory.
+    cluster.run(1, "stress-ng --cache-level 1 --lockf 2 --timeout 10 --verify --temp-path /mnt/0", 120).check()
