@@ -40,13 +40,19 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
 
 
 @pytest.mark.apart
-def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device() -> None:
+def test_partitions_and_refusals_are_handled_without_a_fence_device() -> None:
     with staged(
         replace(TRIXIE, nodes=3, volumes=3, fencing=MANUAL, timeouts=PATIENT, why_patient="it suspends a daemon")
     ) as stage:
         scenarios.cut_that_heals(stage, 1)
         refusals.refused_mounts(stage)
         scenarios.long_cut_that_heals(stage, 2)
+
+
+@pytest.mark.apart
+def test_a_paused_node_that_was_acknowledged_as_off_resets_without_a_write() -> None:
+    rig = emulated("it counts the writes of a guest", nodes=3, suite="trixie", label="cman", fencing=MANUAL)
+    with staged(rig) as stage:
         scenarios.pause(stage, 3)
 
 
