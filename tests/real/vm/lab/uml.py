@@ -219,10 +219,10 @@ class UmlMachine(Machine):
 
 
 def _preload(kernel: Kernel) -> str:
-    """The library without which this kernel does not boot on recent processors; empty if it needs none."""
+    """The library that works around the faults of older kernels; empty if this one needs none."""
     if kernel.version >= (6, 13):
         return ""
-    return str(cache.program(Path(__file__).with_name("xstate.c"), "-shared", "-fPIC", "-Wl,-z,now"))
+    return str(cache.program(Path(__file__).with_name("uml_preload.c"), "-shared", "-fPIC", "-Wl,-z,now"))
 
 
 def _card(switch: Switch, number: int, card: int) -> str:
