@@ -263,7 +263,7 @@ def test_waiting_mount_shows_its_reason_and_then_the_outcome(node: Node) -> None
     assert code == 32
     lines = output.splitlines()
     assert lines[0] == "mount.ocfs2: joining demo in cluster demo"
-    assert "for n2, which joins first" in lines[1]
+    assert "s: n2, which joins first" in lines[1]
     assert "gives up in 293 s; Ctrl-C leaves nothing behind" in lines[1]
     assert lines[-1].endswith("n2 still links n4's old address (ETIMEDOUT (Connection timed out))")
 
