@@ -271,7 +271,9 @@ def test_an_empty_answer_is_forgiven_once_the_key_passes_the_test_of_its_connect
             until_action(n1, "keeps failing")
             lun.set(fails={})
         until("status is OK", lambda: n1.tool("hb_ctl", "-I").wait() == 0)
-        assert (lun["log"], lab.is_on("n1")) == (log, True)
+        # Keys and reservation are read by two commands. If only the latter looks empty, the holder reserves again.
+        assert [line for line in lun["log"][len(log) :] if line != "n1 reserve"] == []
+        assert lab.is_on("n1")
 
 
 @pytest.mark.long
