@@ -93,6 +93,7 @@ def test_idle_ports_do_not_wake_up() -> None:
     asyncio.run(run())
 
 
+@pytest.mark.long
 def test_hung_corosync_blocks_neither_the_loop_nor_close() -> None:
     async def run() -> None:
         async with (

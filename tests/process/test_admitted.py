@@ -10,6 +10,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.long
 def test_wait_survives_absent_daemons_and_refusals_until_an_unseen_node_is_fenced(up: Up) -> None:
     lab = up(3, NodeSettings(driver="dlm", fencing="manual", mount=1, join_delay=0), daemons=False)
     lab.power_off("n3")

@@ -20,6 +20,7 @@ def handed_over(node, text):
     node.until_ocfs2("the handover is written", lambda _: text in (node.home.run / FILE).read_text())
 
 
+@pytest.mark.long
 def test_a_removed_node_keeps_its_name_and_its_fence_is_remembered():
     with Lab.up(3, NodeSettings(driver="dlm", fencing="manual")) as lab:
         n1, n2, volume = lab["n1"], lab["n2"], lab.volume("vm")

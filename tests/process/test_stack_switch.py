@@ -23,6 +23,7 @@ def ctl(node, *arguments):
     return tool.wait(), tool.printed()
 
 
+@pytest.mark.long
 def test_another_driver_is_refused_under_a_mount_and_the_way_back_works():
     with Lab.up(1, NodeSettings(driver="dlm")) as lab:
         n1 = lab["n1"]

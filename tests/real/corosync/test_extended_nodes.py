@@ -47,6 +47,7 @@ def entries(node):
     return {entry.number: entry.address for entry in node.o2cb().nodes if entry.tree == "ok"}
 
 
+@pytest.mark.long
 def test_ipv6_large_ids_and_dlm_addr_work_together():
     def member(n):
         return Member(65533 + n, f"n{n}", (f"fd00::{n}",), f"FD01:0::{n}")

@@ -266,6 +266,7 @@ def test_the_node_list_changes_and_the_tree_follows(shared: Shared) -> None:
     assert pids == {(name, daemon): lab[name].process(daemon).pid for name in ALL for daemon in DAEMONS}
 
 
+@pytest.mark.long
 def test_corosync_shutdown_is_vetoed_while_a_group_is_live(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "asks")

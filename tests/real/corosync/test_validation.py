@@ -67,6 +67,7 @@ def without_its_key(lab, storage):
 
 
 @pytest.mark.parametrize("agent", [SCSI, pytest.param(NVME, marks=pytest.mark.apart)])
+@pytest.mark.long
 def test_a_disk_that_refuses_passes_and_one_that_does_not_fails_on_every_node_s_check(tmp_path, agent):
     storage = Storage(tmp_path, agent, luns=2)
     good, bad = storage.luns

@@ -23,6 +23,7 @@ def start_build(lab: RealLab, name: str, kind: str) -> None:
     lab.keep(power.spawn((*lab.prefix(name), *build), node.log(OCFS2), record, config=node.home.config))
 
 
+@pytest.mark.long
 def test_the_next_minor_version_runs_with_this_one() -> None:
     with RealLab.of(3, Settings()) as lab:
         start_build(lab, "n3", "minor")

@@ -96,6 +96,7 @@ def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk,
 
 
 @pytest.mark.usefixtures("program")
+@pytest.mark.long
 def test_a_disk_that_was_taken_while_the_question_was_open_is_not_overwritten(tmp_path, disk):
     plan = creations(tmp_path, disk)
     apply(plan, yes=True)

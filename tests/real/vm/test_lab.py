@@ -96,6 +96,7 @@ def test_reused_guest_gets_a_working_network(vms):
     assert "netem" not in vms.guest().run("tc qdisc show dev eth0").check()
 
 
+@pytest.mark.long
 def test_commands_return_code_and_output_and_time_out(vms: VmLab) -> None:
     guest = vms.guest()
     with guest.scenario("commands"):

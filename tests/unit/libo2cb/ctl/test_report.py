@@ -55,6 +55,7 @@ def test_the_archive_has_the_state_of_a_stopped_volume_and_no_password(node, tmp
     assert [name for name, text in files.items() if "s3cr3t" in text] == []
 
 
+@pytest.mark.long
 def test_a_report_is_written_although_the_daemons_are_dead_and_a_program_hangs(tmp_path, monkeypatch):
     """The system's programs are scripts here: the real ones would report on the machine that runs the tests."""
     programs = {
