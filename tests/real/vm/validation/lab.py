@@ -55,7 +55,7 @@ def refusal(cluster: StockCluster, number: int, command: str = CRASH) -> str:
 
 
 def settled(cluster: StockCluster) -> None:
-    """Wait until every node has registered, and status is OK."""
+    """Wait until status is OK on every node. In its first seconds, a daemon may not have registered yet."""
     for number in cluster.on:
         cluster.until(f"n{number} is OK", lambda number=number: cluster.run(number, "ours ocfs2_ctl status").code == 0)
 
