@@ -42,6 +42,11 @@ WITH_OWN_DISK: Final = Start(OF_HOST.program, (*OF_HOST.modules, "virtio_blk", "
 _XZ: Final = b"\xfd7zXZ\0"
 
 
+def version_of(release: str) -> tuple[int, ...]:
+    """The first two numbers of what `uname -r` says."""
+    return tuple(map(int, re.findall(r"\d+", release)[:2]))
+
+
 @dataclass(frozen=True, slots=True)
 class Kernel:
     """An unpacked kernel package.
@@ -55,6 +60,11 @@ class Kernel:
     package: cache.Package
     release: str
     root: Path
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        """Such as (6, 12)."""
+        return version_of(self.release)
 
     @property
     def packed(self) -> Path:

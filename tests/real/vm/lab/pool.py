@@ -11,7 +11,6 @@ below its own. Kernel state carries over from one scenario to the next, but proc
 empty tree.
 """
 
-import re
 import subprocess
 import sys
 import tempfile
@@ -115,8 +114,7 @@ class VmLab:
     @property
     def version(self) -> tuple[int, ...]:
         """Of its guests' kernel, such as (6, 12)."""
-        release = uml.fetch(self.suite).modules.name if self.kind == "uml" else kernel.fetch(self.suite).release
-        return tuple(map(int, re.findall(r"\d+", release)[:2]))
+        return (uml if self.kind == "uml" else kernel).fetch(self.suite).version
 
     def empty_disk(self) -> None:
         """Make the shared disk new: mkfs.ocfs2 asks before it overwrites a volume, also with -F."""

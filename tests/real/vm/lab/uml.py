@@ -22,6 +22,7 @@ import psutil
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.agent import REQUESTS
 from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.kernel import version_of
 from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, PROJECT, SOURCE, THEN_SYSTEMD, Hardware, Machine, require
 from tests.real.vm.lab.network import Switch
 
@@ -64,7 +65,7 @@ class Kernel:
     @property
     def version(self) -> tuple[int, ...]:
         """Such as (6, 12)."""
-        return tuple(map(int, self.modules.name.split(".")[:2]))
+        return version_of(self.modules.name)
 
 
 @functools.cache
