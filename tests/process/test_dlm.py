@@ -136,7 +136,9 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
     assert f"join of {late.uuid[:8]} refused" in output
 
     waiting = n1.begin_mount(late, "/late")
-    until("the mount reports what it waits for", lambda: "quorum (1/3 nodes present); gives up" in waiting.printed())
+    until(
+        "the mount reports what it waits for", lambda: " s: quorum (1/3 nodes present); gives up" in waiting.printed()
+    )
     n1.umount("/vm")
     assert not n1.dlm.spaces
     lab.hub("heal")
