@@ -81,11 +81,6 @@ def _died(fact: Fact, _: Names) -> tuple[str, str] | None:
     return None if "cause" in fact.fields else ("OFF", f"{fact.node} is verified to be powered off")
 
 
-def _listeners(fact: Fact, _: Names) -> tuple[str, str] | None:
-    order = fact.texts("listeners")
-    return ("ORDER", f"on {fact.node}: {', then '.join(order)}") if order else None
-
-
 def _membership_line(fact: Fact, names: Names) -> tuple[str, str] | None:
     if fact.source is not Source.DAEMON:  # the hub's record of the same
         return None
@@ -132,7 +127,6 @@ _HUB: Final[Mapping[str, Narrator]] = {
     "hub_power_off": lambda f, _: ("POWER", f"{f.node} loses power"),
     Engine.DIED: _died,
     "hub_engine": lambda f, _: ("HANG", f"{f.node} stops responding") if f.text("state") == "hung" else None,
-    "hub_order": _listeners,
     "hub_hold": lambda f, _: ("HOLD", f"on {f.node}: events for {f.text('what')} are delayed"),
     "hub_release": lambda f, _: ("RELEASE", f"on {f.node}: events for {f.text('what')} are delivered"),
     "hub_asked": lambda f, _: ("ASK", f"corosync on {f.node} asks whether it may shut down"),

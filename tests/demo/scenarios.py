@@ -1,6 +1,6 @@
 """The scenarios of the demo, in order.
 
-No order is forced by sleeping. The hub controls the order of delivery (`order`, `hold`, `release`), the fence command
+No order is forced by sleeping. The hub controls the order of delivery (`hold`, `release`), the fence command
 waits at a gate, and a client is stopped where it is to die. Each step is awaited by REPORT or by a logged event.
 """
 
@@ -26,7 +26,7 @@ def _words(text: str) -> frozenset[str]:
 
 
 _DEATH: Final = _words(
-    "POWER HANG OFF ORDER HOLD RELEASE SEES STOP QUEUED FENCE FENCED START UNLINK STARTED UNLOCK RMDIR FINISH"
+    "POWER HANG OFF HOLD RELEASE SEES STOP QUEUED FENCE FENCED START UNLINK STARTED UNLOCK RMDIR FINISH"
 )
 _FOLLOWS: Final = _words("STOP QUEUED UNLINK STARTED RMDIR")
 """What is shown of a node that only does the same as the other."""
@@ -126,11 +126,12 @@ class Play:
     def _lose_n3(self, wanted: Mapping[str, Collection[str]], *, status: bool = True) -> None:
         self._mark()
         for name in SURVIVORS:
-            self._lab.order(name, OCFS2, O2CB)
+            self._lab.hold(name, f"{O2CB}.membership")
         with self._stage.slow_fence():
             self._lab.power_off("n3")
             for name in SURVIVORS:
                 self._stage[name].event(OCFS2, "group_stopped")
+                self._lab.release(name, f"{O2CB}.membership")
                 self._stage[name].event(O2CB, "change_queued", name="n3")
             self._stage["n1"].event(OCFS2, "fence_begun")
             self._show(wanted)
@@ -138,8 +139,6 @@ class Play:
                 assert self._status("n1") == 2
         self._recovered()
         self._show(wanted)
-        for name in SURVIVORS:
-            self._lab.order(name)
 
     def _o2cb_first(self) -> None:
         self._scenario(
