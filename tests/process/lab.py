@@ -329,7 +329,8 @@ class Lab:
         _reap([*ours, *left])
         if KEEP not in os.environ:
             shutil.rmtree(self.sandbox.root, ignore_errors=True)
-        assert not left, f"left behind: {'; '.join(named)}"
+        # An interrupt can fall between the start of a command and our note of it.
+        assert not left or isinstance(sys.exception(), KeyboardInterrupt), f"left behind: {'; '.join(named)}"
 
     def _processes(self) -> list[Process]:
         """The live descendants of this process with the lab's directory in their command line or environment.

@@ -65,6 +65,19 @@ def test_process_that_escaped_its_power_off_is_killed_and_reported() -> None:
     assert not known[0].alive()
 
 
+def test_an_interrupt_in_the_start_of_a_command_ends_it_and_stays_an_interrupt() -> None:
+    known: list[subprocess.Popen[bytes]] = []
+
+    def interrupted() -> None:
+        with Lab.up(1, daemons=False) as lab:
+            known.append(subprocess.Popen(("sleep", "600"), env={**os.environ, "HOME": str(lab.sandbox.root)}))
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        interrupted()
+    assert known[0].poll() is not None
+
+
 def test_command_with_which_a_node_resets_itself_may_finish() -> None:
     with Lab.up(1, daemons=False) as lab:
         command = (sys.executable, "-m", "libo2cb.sandbox.cli", "--home", lab.sandbox.root, "kill", "n1")
