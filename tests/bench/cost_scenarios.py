@@ -41,6 +41,7 @@ from tests.unit.ocfs2_controld.plugin_support import state_of
 
 COUNTER = Path(__file__).with_name("counter")
 VOLUMES = 20
+GFS2_STATUS = "Other flag: 0\n" * 40 + "FS Freeze Initiator: 0\nFS Frozen: 0\n"
 WARM_UP, ROUNDS = 30, 300
 SLOWED = (("service", "LINGER_MS"), ("service", "MAX_STAY"), ("lane", "CHECK_INTERVAL"), ("device", "CHECK_SECONDS"))
 """Times of the lock service that are stretched, so that counting and load do not make its timers fire more often."""
@@ -194,6 +195,7 @@ def _kernel_files(root):
         gfs2, disk = f"sys/fs/gfs2/demo:{name}", f"sys/block/disk{number}"
         files |= {f"sys/kernel/dlm/{name}/recover_status": "ff", f"sys/kernel/dlm/{name}/recover_nodeid": "0"}
         files |= {f"{gfs2}/id": f"8:{number}", f"{gfs2}/lock_module/block": "0", f"{gfs2}/withdraw": "0"}
+        files |= {f"{gfs2}/lock_module/first": "0", f"{gfs2}/status": GFS2_STATUS}
         files |= {f"{disk}/stat": "0 " * 17, f"{disk}/inflight": "0 0", f"disk{number}": " " * 4096}
     mounts = (f"{40 + n} 1 8:{n} / /srv/{name} rw - gfs2 /dev/disk{n} rw\n" for n, name in enumerate(names))
     files["proc/self/mountinfo"] = "".join(mounts)

@@ -1,5 +1,6 @@
 """One reading of the kernel's state, and the parsers of its files. Pure."""
 
+import re
 import struct
 from collections.abc import Mapping
 from ipaddress import IPv6Address, ip_address
@@ -11,6 +12,8 @@ from protocol.health import Problem
 _DLM_RS_DONE: Final = 0x40
 """In recover_status: this node has been through all steps of lock recovery."""
 _TCP_ESTABLISHED, _TCP_SYN_SENT = "01", "02"
+_FREEZE_INITIATOR: Final = re.compile(r"^FS Freeze Initiator: *(\d)", re.MULTILINE)
+_FROZEN: Final = re.compile(r"^FS Frozen: *(\d)", re.MULTILINE)
 
 
 @frozen
@@ -143,8 +146,8 @@ def parse_frozen_here(status: str) -> bool:
 
     Linux 6.1 has only the flag "FS Frozen", and sets it only on the node that has frozen the filesystem.
     """
-    flags = dict(line.partition(":")[::2] for line in status.splitlines())
-    return flags.get("FS Freeze Initiator", flags.get("FS Frozen", "")).strip() == "1"
+    flag = _FREEZE_INITIATOR.search(status) or _FROZEN.search(status)
+    return flag is not None and flag[1] == "1"
 
 
 def parse_addr_list(text: str) -> str:
