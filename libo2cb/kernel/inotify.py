@@ -9,6 +9,7 @@ import errno as errnos
 import os
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 
 IN_MOVED_TO = 0x00000080
 IN_DELETE = 0x00000200
@@ -60,6 +61,12 @@ class DirectoryWatch:
             elif name:
                 names.add(os.fsdecode(name))
         return names if whole else None
+
+    def drain(self) -> None:
+        """Discard the events, for a caller that only uses them to wake up. Never blocks."""
+        with suppress(BlockingIOError):
+            while os.read(self._fd, _READ_BYTES):
+                pass
 
     def _events(self) -> Iterator[tuple[int, bytes]]:
         while True:

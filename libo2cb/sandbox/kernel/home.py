@@ -125,6 +125,15 @@ def _default(path: str, text: bytes) -> None:
         os.close(fd)
 
 
+def read_short(path: str) -> bytes:
+    """Return the content of a file that is no longer than an attribute."""
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        return os.read(fd, _PAGE)
+    finally:
+        os.close(fd)
+
+
 def read_if_written(path: str) -> bytes | None:
     """Return an attribute's content, or None if it was never written."""
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

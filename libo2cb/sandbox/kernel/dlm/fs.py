@@ -99,11 +99,12 @@ class JournalMessages(Generic[T]):
 
     def read(self) -> tuple[list[T], bool]:
         """Return the new messages, and True if none were lost."""
-        self._watch.changed()
-        upto = self._home.load().number
-        entries, self._offset = read_from(self._home.journal, self._offset, upto)
-        new = [each for entry in effects(entries) if entry["seq"] > self._since for each in entry.get(self._what, ())]
-        self._since = max(self._since, upto)
+        self._watch.drain()
+        upto, new = self._home.load().number, []
+        if upto > self._since:
+            entries, self._offset = read_from(self._home.journal, self._offset, upto)
+            new = [it for entry in effects(entries) if entry["seq"] > self._since for it in entry.get(self._what, ())]
+            self._since = upto
         try:
             self._home.fault("read", self._what)
         except OSError:

@@ -14,6 +14,8 @@ The daemons read the state file. sys/ is updated right afterwards; if the caller
 NUMBER is the sequence number of the call's journal line. A newer line had no effect because its writer was killed; the
 next caller marks it as undone. The mtime of sys/, in seconds, is the NUMBER of the state that it shows.
 """
+# Every call of the daemons passes through here, and a Path costs more than the system call.
+# ruff: noqa: PTH105, PTH108, PTH115, PTH123, PTH208, PTH211
 
 import contextlib
 import errno
@@ -23,6 +25,7 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from io import FileIO
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +35,7 @@ from libo2cb.sandbox.kernel.dlm import lease, tree
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from libo2cb.sandbox.kernel.dlm.state import execute, from_text, kernel_output, to_text
-from libo2cb.sandbox.kernel.home import SandboxHome, read_faults, read_stops
+from libo2cb.sandbox.kernel.home import SandboxHome, read_faults, read_short, read_stops
 from libo2cb.sandbox.kernel.journal import Entry, Journal
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.rules import refuse
@@ -74,6 +77,8 @@ class DlmHome(SandboxHome):
         self.journal = home / "log" / "dlm.jsonl"
         self._aside, self._lock = self.kernel / "aside", self.kernel / "lock"
         self.root, self._beside = os.fspath(self.tree), os.fspath(self._aside)
+        # Strings, as in SandboxHome.
+        self._boot_id, self._state, self._faults = map(os.fspath, (self.boot_id, self.state, self.faults))
         self._known = StoredKernel("")
         self._mounts = SandboxMounts(home / "mounts")
 
@@ -91,10 +96,11 @@ class DlmHome(SandboxHome):
 
     def load(self) -> StoredKernel:
         """Return the stored state, or an empty one after a reboot."""
-        boot = self.boot_id.read_text().strip()
+        boot = read_short(self._boot_id).decode().strip()
         while (number := self.number()) not in {0, self._known.number}:
             with contextlib.suppress(FileNotFoundError):  # replaced by a newer state meanwhile
-                plain = json.loads((self.kernel / f"state.{number}").read_bytes())
+                with FileIO(f"{self._state}.{number}") as file:
+                    plain = json.loads(file.readall())
                 programs = tuple((name, Process(*who)) for name, *who in plain["programs"])
                 self._known = StoredKernel(plain["boot"], number, plain["begin"], from_text(plain["kernel"]), programs)
         return self._known if number and self._known.boot == boot else StoredKernel(boot)
@@ -102,7 +108,7 @@ class DlmHome(SandboxHome):
     def number(self) -> int:
         """Return the sequence number of the journal line that produced the state; 0 if there is no state."""
         try:
-            return int(os.readlink(self.state).rpartition(".")[2])  # noqa: PTH115 (a Path costs more than the call)
+            return int(os.readlink(self._state).rpartition(".")[2])
         except FileNotFoundError:
             return 0
 
@@ -121,7 +127,8 @@ class DlmHome(SandboxHome):
         Raises:
             OSError: the kernel's error; EDEADLK for a call that would never return on a real kernel.
         """
-        self.make()
+        if not os.path.lexists(self._state):
+            self.make()
         with self.locked() as journal:
             state = self._settle(journal, self.load())
             entry: Entry = {"call": call, "path": path, "errno": 0, **more}
@@ -139,7 +146,7 @@ class DlmHome(SandboxHome):
 
     def fault(self, call: str, path: str) -> None:
         """Raise the error that a test has injected for this call, if any."""
-        for of_call, pattern, code in read_faults(self.faults):
+        for of_call, pattern, code in read_faults(self._faults):
             if of_call == call and fnmatch.fnmatchcase(path, pattern):
                 raise refuse(code)
 
@@ -185,17 +192,19 @@ class DlmHome(SandboxHome):
             "programs": [[name, who.pid, who.started] for name, who in state.programs],
         }
         # Write a new file: replacing a regular file makes the filesystem wait until the new data is on disk.
-        new = f"state.{state.number}"
-        (self.kernel / new).write_bytes(json.dumps(plain, separators=(",", ":")).encode())
-        self.prepare_link(new).replace(self.state)
+        with open(f"{self._state}.{state.number}", "wb") as file:
+            file.write(json.dumps(plain, separators=(",", ":")).encode())
+        link = f"{self._beside}/new"
+        os.symlink(f"state.{state.number}", link)
+        os.replace(link, self._state)
         self._known = state
 
     def settle(self, journal: Journal) -> None:
         """Remove old state files, and mark the last journal line as undone if it had no effect."""
         last, number = journal.last, self.number()
-        for name in os.listdir(self.kernel):  # noqa: PTH208 (names are enough)
+        for name in os.listdir(self.kernel):
             if name.startswith("state.") and name != f"state.{number}":
-                (self.kernel / name).unlink()
+                os.unlink(f"{self.kernel}/{name}")
         if not last or last["errno"] or last["call"] in {"boot", "undone"}:
             return
         if number != (0 if last["call"] == "clear" else last["seq"]):
@@ -230,7 +239,7 @@ class DlmHome(SandboxHome):
 
     def _show(self, old: StoredKernel, new: StoredKernel) -> None:
         """Update the files under sys/ to match the new state."""
-        shown = int(self.tree.stat().st_mtime) if self.tree.exists() else -1
+        shown = int(self.tree.stat().st_mtime) if os.path.lexists(self.root) else -1
         for path in _changed(old.kernel, new.kernel) if shown == old.number else [()]:
             self._show_path(new.kernel, path)
         os.utime(self.root, (new.number, new.number))
@@ -243,7 +252,7 @@ class DlmHome(SandboxHome):
             if os.path.lexists(full):
                 self.move_out(full)
             return
-        if not path or not Path(full).exists():
+        if not path or not os.path.lexists(full):
             new = self._aside / "new"
             _fill(new, kernel, path)
             if not path and self.tree.exists():
@@ -251,8 +260,8 @@ class DlmHome(SandboxHome):
             new.replace(full)
             return
         for name, content in files.items():
-            at = Path(full, name)
-            if content is not None and at.read_bytes() != content:
+            at = f"{full}/{name}"
+            if content is not None and read_short(at) != content:
                 self.prepare_file(content).replace(at)
 
 

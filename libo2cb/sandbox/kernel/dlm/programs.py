@@ -147,6 +147,6 @@ def _until(home: DlmHome, true: Callable[[DlmKernel], bool]) -> None:
         poll.register(watch.fileno(), select.POLLIN)
         while not true(home.current()):
             poll.poll(POLL_MILLISECONDS)
-            watch.changed()
+            watch.drain()
     finally:
         watch.close()
