@@ -1,10 +1,11 @@
 """Runs in a guest: makes each write of test_durability.py, and finds out whether a power loss would have kept it.
 
 The stable blocks are copied at each acknowledgement. Each copy is then mounted, which replays its journal.
-The input is a job in JSON, and the output lists the rows that were lost.
+The input is a job in JSON, and the output lists the rows that were lost, and those whose copy could not be mounted.
 """
 
 import ctypes
+import errno
 import fcntl
 import json
 import os
@@ -26,6 +27,10 @@ _FIRST, _SECOND = _CLUSTER, _CLUSTER + 8 * BLOCK
 _PUNCH_HOLE, _BLKFLSBUF = 3, 0x1261
 _IDLE_POLLS: Final = 10
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
+
+
+class UnmountableError(Exception):
+    """The kernel refuses the filesystem as damaged."""
 
 
 def _require(result: int) -> None:
@@ -109,7 +114,10 @@ class Trials:
         with Path(self._disk.path).open("rb") as device:
             fcntl.ioctl(device, _BLKFLSBUF)
         self._disk.stable, self._disk.cache = dict(blocks), {}
-        _require(_LIBC.mount(self._disk.path.encode(), bytes(_POINT), self._fstype.encode(), 0, self._options.encode()))
+        result = _LIBC.mount(self._disk.path.encode(), bytes(_POINT), self._fstype.encode(), 0, self._options.encode())
+        if result and ctypes.get_errno() == errno.EIO:
+            raise UnmountableError
+        _require(result)
         try:
             yield
         finally:
@@ -118,6 +126,11 @@ class Trials:
 
 if __name__ == "__main__":
     job = json.load(sys.stdin)
-    rows = job.pop("rows")
+    rows, lost, unmountable = job.pop("rows"), [], []
     trials = Trials(**job)
-    print(json.dumps([row for row in rows if not trials.keeps(*row)]))
+    for row in rows:
+        try:
+            lost += [] if trials.keeps(*row) else [row]
+        except UnmountableError:
+            unmountable.append(row)
+    print(json.dumps([lost, unmountable]))
