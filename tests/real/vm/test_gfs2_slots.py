@@ -157,7 +157,7 @@ def test_an_older_release_is_named_first_and_a_forced_start_asks_for_fsck():
         assert re.search(r"reset first n1 .* then n3", until_status(cluster, 3, "slot_lost"))
         cluster.run(3, f"echo 1 >{LOCKSPACE}/control; ls /mnt/0/d").check()
         cluster.run(3, "while ours ocfs2_ctl status | grep FROZEN; do sleep 1; done").check()
-        assert re.search(r"(?s)^ACTION .*fsck\.gfs2 /dev/", until_status(cluster, 3, "journal_skipped"))
+        assert re.search(r"(?s)^ACTION .*ocfs2_ctl fsck /dev/", until_status(cluster, 3, "journal_skipped"))
         assert "plugin_failed" not in cluster.run(1, "ours ocfs2_ctl status").out
 
 
