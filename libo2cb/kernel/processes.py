@@ -22,6 +22,8 @@ _START_TIME = 19
 _STAT_BYTES: Final = 4096  # about fifty numbers; one read returns them all
 _DEAD: Final = "ZXx"
 _SOCKET_LINE: Final = re.compile(rb"\S+: (?:\S+ ){5} *(?P<inode>\d+) (?P<name>.*)", re.DOTALL)
+_PENDING: Final = re.compile(rb"^ShdPnd:\s*(\w+)", re.MULTILINE)
+_INTERRUPTS: Final = 1 << signal.SIGINT - 1 | 1 << signal.SIGTERM - 1
 _UCRED: Final = struct.Struct("=iII")
 
 
@@ -75,6 +77,15 @@ class Process:
             return False
         state, started, _ = found
         return started == self.started and (state not in _DEAD or _has_other_threads(self.pid))
+
+    def is_interrupted(self) -> bool:
+        """Return whether this process has been sent a SIGINT or SIGTERM that it has yet to act on."""
+        try:
+            with open(f"/proc/{self.pid}/status", "rb") as file:  # noqa: PTH123 (each mount pays for it)
+                pending = _PENDING.search(file.read())
+        except OSError:
+            return False
+        return pending is not None and bool(int(pending[1], 16) & _INTERRUPTS) and self.alive()
 
     def kill(self, sig: signal.Signals = signal.SIGKILL) -> bool:
         """Send a signal to this process, never to a later one that reuses its pid.

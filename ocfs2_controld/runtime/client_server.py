@@ -10,7 +10,7 @@ import contextlib
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from errno import EBUSY, EPERM
+from errno import EALREADY, EBUSY, EINTR, EPERM
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -60,12 +60,14 @@ class _RequestQueue:
         requests: those not yet answered or passed on.
         posted: how many were passed to the state machine and are not handled yet.
         resolving: the first request's device is being identified.
+        mounting: the last request that was passed on is a MOUNT.
     """
 
     connection: Connection
     requests: deque[Request] = field(default_factory=deque)
     posted: int = 0
     resolving: bool = False
+    mounting: bool = False
 
 
 class ClientServer:
@@ -110,8 +112,20 @@ class ClientServer:
                     self._process(queue)
 
     def status(self, connection: int, code: int, text: str) -> None:
-        """Reply with STATUS. A failed delivery is reported as a closed connection."""
-        self._send(connection, [client.status(code, text)])
+        """Reply with STATUS. A failed delivery is reported as a closed connection.
+
+        So is an admission for a client that has been interrupted. Debian's mount.ocfs2 blocks signals while it waits,
+        and would go on to mount, long after Ctrl-C or after systemd has given it up.
+        """
+        queue = self._queues.get(connection)
+        admitted = queue.connection.process if queue and queue.mounting and code in {0, EALREADY} else None
+        if queue and admitted and admitted.is_interrupted():
+            why = f"{admitted} was interrupted while its MOUNT waited, so it may not mount"
+            self._log(log(Logged.NOTE, "warning", cause=why))
+            queue.connection.send(client.status(EINTR, why))
+            queue.connection.close_after_flush()
+        else:
+            self._send(connection, [client.status(code, text)])
 
     async def finish(self) -> None:
         """Stop reading, flush replies for at most FLUSH_SECONDS, and close the socket."""
@@ -186,6 +200,7 @@ class ClientServer:
     def _post_request(self, queue: "_RequestQueue", request: Request) -> None:
         queue.requests.popleft()
         queue.posted += 1
+        queue.mounting = isinstance(request, ev.ClientRequest) and isinstance(request.message, client.Mount)
         self._post(request)
 
     async def _resolve(self, queue: "_RequestQueue", mount: client.Mount) -> None:

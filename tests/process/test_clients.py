@@ -1,7 +1,10 @@
 """Clients that exit at a bad moment: between MOUNT and MRESULT, or while they wait."""
 
+import errno
 import os
 import signal
+import subprocess
+import sys
 from typing import Final
 
 import pytest
@@ -86,6 +89,31 @@ def test_an_interrupt_of_a_waiting_mount_leaves_nothing(up: Up) -> None:
     n1.fenced("n2")
     n1.mount(vm, "/vm")
     n1.group(vm, members=["n1"], links=[1])
+
+
+INTERRUPTED: Final = """
+import os, signal, socket, sys
+from protocol.client import Mount, encode
+name, uuid, device, number = sys.argv[1:]
+signal.pthread_sigmask(signal.SIG_BLOCK, [int(number)])
+os.kill(os.getpid(), int(number))
+with socket.socket(socket.AF_UNIX) as daemon:
+    daemon.connect(name)
+    daemon.sendall(encode(Mount("ocfs2", uuid, "demo", device, "ocfs2")))
+    print(daemon.recv(4096).decode())
+"""
+
+
+@pytest.mark.parametrize("driver", ["dlm", "links"])
+def test_a_client_that_blocks_its_interrupt_is_refused(up: Up, driver: str) -> None:
+    """Debian's mount.ocfs2 blocks signals while it waits. It would mount long after systemd had stopped its unit."""
+    lab = up(1, NodeSettings(driver=driver))
+    n1, vm = lab["n1"], lab.volume("vm")
+    for number, code in ((signal.SIGTERM, errno.EINTR), (signal.SIGINT, errno.EINTR), (signal.SIGCHLD, 0)):
+        command = (sys.executable, "-c", INTERRUPTED, n1.home.clients, vm.uuid, vm.path, str(number.value))
+        assert subprocess.check_output(command, text=True, timeout=60).startswith(f"STATUS {code} ")
+        n1.until_ocfs2("nothing is left", lambda r: not r.groups)
+    n1.mount(vm, "/vm")
 
 
 def test_direct_clients_can_join_after_a_failed_mount_and_beside_a_mount(up: Up) -> None:
