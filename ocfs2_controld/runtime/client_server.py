@@ -117,15 +117,16 @@ class ClientServer:
         So is an admission for a client that has been interrupted. Debian's mount.ocfs2 blocks signals while it waits,
         and would go on to mount, long after Ctrl-C or after systemd has given it up.
         """
-        queue = self._queues.get(connection)
-        admitted = queue.connection.process if queue and queue.mounting and code in {0, EALREADY} else None
-        if queue and admitted and admitted.is_interrupted():
-            why = f"{admitted} was interrupted while its MOUNT waited, so it may not mount"
+        if (queue := self._queues.get(connection)) is None:
+            return
+        to = queue.connection
+        if queue.mounting and code in {0, EALREADY} and to.process and to.process.is_interrupted():
+            why = f"{to.process} was interrupted while its MOUNT waited, so it may not mount"
             self._log(log(Logged.NOTE, "warning", cause=why))
-            queue.connection.send(client.status(EINTR, why))
-            queue.connection.close_after_flush()
+            to.send(client.status(EINTR, why))
+            to.close_after_flush()
         else:
-            self._send(connection, [client.status(code, text)])
+            to.send(client.status(code, text))
 
     async def finish(self) -> None:
         """Stop reading, flush replies for at most FLUSH_SECONDS, and close the socket."""
@@ -223,8 +224,3 @@ class ClientServer:
         if found.problem is not None and (other := _reparse_device(mount)) is not None:
             return other, resolve_device(other.device)
         return mount, found
-
-    def _send(self, connection: int, records: Iterable[bytes]) -> None:
-        to = self.server.connections.get(connection)
-        if to is not None:
-            to.send(b"".join(records))
