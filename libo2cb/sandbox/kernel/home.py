@@ -126,7 +126,7 @@ def _default(path: str, text: bytes) -> None:
 
 
 def read_short(path: str) -> bytes:
-    """Return the content of a file that is no longer than an attribute."""
+    """Return the content of a file of at most one page, such as an attribute."""
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         return os.read(fd, _PAGE)
