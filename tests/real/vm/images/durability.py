@@ -1,17 +1,17 @@
 """Runs in a guest: makes each write of test_durability.py, and finds out whether a power loss would have kept it.
 
 The stable blocks are copied at each acknowledgement. Each copy is then mounted, which replays its journal.
-The input is a job in JSON, and the output lists the rows that were lost, and those whose copy could not be mounted.
+The input is a job in JSON, and the output lists the rows that were lost.
 """
 
 import ctypes
-import errno
 import fcntl
 import json
 import os
 import select
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -24,13 +24,9 @@ _POINT: Final = Path("/mnt/durability")
 _FILE: Final = _POINT / "file"
 _CLUSTER: Final = 64 << 10
 _FIRST, _SECOND = _CLUSTER, _CLUSTER + 8 * BLOCK
-_PUNCH_HOLE, _BLKFLSBUF = 3, 0x1261
+_PUNCH_HOLE, _BLKFLSBUF, _MS_RDONLY = 3, 0x1261, 1
 _IDLE_POLLS: Final = 10
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
-
-
-class UnmountableError(Exception):
-    """The kernel refuses the filesystem as damaged."""
 
 
 def _require(result: int) -> None:
@@ -105,19 +101,20 @@ class Trials:
         return blocks
 
     def _has(self, blocks: dict[int, bytes], texts: dict[int, bytes]) -> bool:
-        with self._mounted(blocks):
+        # GFS2 does not wait for the last write of a replay, so a writable mount can fail: test_gfs2_replay.py.
+        with self._mounted(blocks, _MS_RDONLY):
             data = _FILE.read_bytes()
+            while self._disk.is_busy():
+                time.sleep(0.01)
         return all(data[at : at + BLOCK] == text.ljust(BLOCK, b"\0") for at, text in texts.items())
 
     @contextmanager
-    def _mounted(self, blocks: dict[int, bytes]) -> Iterator[None]:
+    def _mounted(self, blocks: dict[int, bytes], flags: int = 0) -> Iterator[None]:
         with Path(self._disk.path).open("rb") as device:
             fcntl.ioctl(device, _BLKFLSBUF)
         self._disk.stable, self._disk.cache = dict(blocks), {}
-        result = _LIBC.mount(self._disk.path.encode(), bytes(_POINT), self._fstype.encode(), 0, self._options.encode())
-        if result and ctypes.get_errno() == errno.EIO:
-            raise UnmountableError
-        _require(result)
+        source, fstype, options = (it.encode() for it in (self._disk.path, self._fstype, self._options))
+        _require(_LIBC.mount(source, bytes(_POINT), fstype, flags, options))
         try:
             yield
         finally:
@@ -126,11 +123,6 @@ class Trials:
 
 if __name__ == "__main__":
     job = json.load(sys.stdin)
-    rows, lost, unmountable = job.pop("rows"), [], []
+    rows = job.pop("rows")
     trials = Trials(**job)
-    for row in rows:
-        try:
-            lost += [] if trials.keeps(*row) else [row]
-        except UnmountableError:
-            unmountable.append(row)
-    print(json.dumps([lost, unmountable]))
+    print(json.dumps([row for row in rows if not trials.keeps(*row)]))

@@ -78,38 +78,34 @@ KNOWN_LOSSES = {
 }
 
 
-def try_rows(suite, filesystem, chosen):
-    """The rows that were lost, and those after which the volume could not be mounted."""
+def lost_rows(suite, filesystem, chosen):
     writer = cache.program(Path(__file__).with_name("durable_write.c"))
     job = {"writer": str(writer), "rows": sorted(chosen)} | filesystem
     with stock(Rig(1, 0, 0, kind="uml", suite=suite, control="nobody", packages=("gfs2-utils",))) as cluster:
         (cluster.guests[1].out / "job").write_text(json.dumps(job))
         program = f"{shlex.quote(sys.executable)} -m tests.real.vm.images.durability"
         said = cluster.run(1, f"modprobe -a nbd gfs2; uname -r; {program} </out/job", 120 + 10 * len(chosen)).check()
-    lost, unmountable = (set(map(tuple, each)) for each in json.loads(said.splitlines()[-1]))
-    print(f"Linux {said.split()[0]}: {len(lost)} of {len(chosen)} lost; unmountable: {sorted(unmountable)}")
-    return lost, unmountable
+    lost = set(map(tuple, json.loads(said.splitlines()[-1])))
+    print(f"Linux {said.split()[0]}: {len(lost)} of {len(chosen)} lost")
+    return lost
 
 
 @pytest.mark.long
 def test_the_writes_of_the_safe_profile_are_durable():
     """qcow2 and loop devices write through the page cache, and then flush. A raw image's write is the control."""
     control = {("io_uring", "RWF_DSYNC", "hole")}
-    assert try_rows(uml.FASTEST, FILESYSTEMS["ocfs2-images"], rows(CACHED, CALLS) | control) == (control, set())
+    assert lost_rows(uml.FASTEST, FILESYSTEMS["ocfs2-images"], rows(CACHED, CALLS) | control) == control
 
 
 @pytest.mark.apart
 @pytest.mark.parametrize("name", FILESYSTEMS)
 @pytest.mark.parametrize("suite", ["bookworm", uml.STABLE, uml.FASTEST])
 def test_exactly_the_known_writes_are_lost(suite, name):
-    (lost, unmountable), known = try_rows(suite, FILESYSTEMS[name], rows()), KNOWN_LOSSES[name]
+    lost, known = lost_rows(suite, FILESYSTEMS[name], rows()), KNOWN_LOSSES[name]
     if name == "gfs2" and suite != "bookworm":
         known = known | GFS2_LOSSES_AFTER_6_1
-    # On a busy host, a GFS2 journal can still get its gap, and a commit in the background can hide a loss. Such a row
-    # has no result yet. A loss is never tried again.
-    if name == "gfs2" and (undecided := unmountable | (known - lost)):
-        also_lost, unmountable = try_rows(suite, FILESYSTEMS[name], undecided)
-        lost |= also_lost
-    assert not unmountable
+    # A commit in the background can hide a loss, so such a row gets a second trial. A loss is never tried again.
+    if name == "gfs2" and known - lost:
+        lost |= lost_rows(suite, FILESYSTEMS[name], known - lost)
     assert not lost - known, f"further losses: {sorted(lost - known)}"
     assert not known - lost, f"this kernel keeps: {sorted(known - lost)}"

@@ -18,6 +18,7 @@ BLOCK: Final = 4096
 SLOW: Final = b"slow "
 """A write that contains this does not complete while `holds` is set."""
 _ZEROES: Final = bytes(BLOCK)
+_IN_FLIGHT: Final = 8
 # From linux/nbd.h.
 _SET_SOCK, _SET_BLKSIZE, _DO_IT, _SET_SIZE_BLOCKS, _SET_FLAGS = 0xAB00, 0xAB01, 0xAB03, 0xAB07, 0xAB0A
 _HAS_FLUSH_AND_FUA: Final = 0b1101
@@ -64,6 +65,10 @@ class VolatileDisk:
         threading.Thread(target=fcntl.ioctl, args=(device, _DO_IT), daemon=True).start()
         while not int(Path("/sys/block/nbd0/size").read_text()):
             time.sleep(0.05)
+
+    def is_busy(self) -> bool:
+        """Whether the kernel has a request in flight, even one that it has not sent yet."""
+        return Path("/sys/block/nbd0/stat").read_text().split()[_IN_FLIGHT] != "0"
 
     def _serve(self) -> None:
         # On the guest's one processor, the filesystem then sends all that it can before anything completes.
