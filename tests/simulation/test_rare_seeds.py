@@ -14,6 +14,7 @@ from tests.simulation.scheduler import Run
         pytest.param(OperatorRun, 900196, id="an overdue answer to a START is the only wait"),
         pytest.param(DlmRun, 64, id="a grant crosses its CANCEL, and the node unmounts and mounts again"),
         pytest.param(Run, 900120, id="a daemon is killed while its LOCK is being granted"),
+        pytest.param(Run, 951899, id="a node that was wrongly declared off unmounts while it is cut off, and rejoins"),
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
         pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
