@@ -20,7 +20,8 @@ import shlex
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -41,6 +42,14 @@ def root() -> Path:
     return (Path(named) if named else Path.home() / ".cache") / "ocfs2-controld"
 
 
+@contextmanager
+def _locked(name: str) -> Iterator[None]:
+    (root() / ".locks").mkdir(parents=True, exist_ok=True)
+    with (root() / ".locks" / name).open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def entry(name: str, make: Callable[[Path], None]) -> Path:
     """The cache's entry of this name, made if it is not there.
 
@@ -55,12 +64,10 @@ def entry(name: str, make: Callable[[Path], None]) -> Path:
     place, making = root() / name, root() / ".making" / name
     if place.is_dir():
         return place
-    for directory in (root() / ".locks", making):
-        directory.mkdir(parents=True, exist_ok=True)
-    with (root() / ".locks" / name).open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with _locked(name):
         if place.is_dir():
             return place
+        making.mkdir(parents=True, exist_ok=True)
         # Whoever held the lock before has left this behind.
         for left in making.iterdir():
             shutil.rmtree(left)
@@ -113,10 +120,11 @@ def candidate(name: str, suite: str = "") -> Package:
     Raises:
         Unavailable: apt is missing, or knows no such package also after an update of its lists.
     """
-    output = _show(name, suite)
-    if output is None:
-        _apt("apt-get", *APT, *_lists(suite), "update")
+    with _locked(f"lists-{suite}"):  # apt does not wait for its own lock, but fails
         output = _show(name, suite)
+        if output is None:
+            _apt("apt-get", *APT, *_lists(suite), "update")
+            output = _show(name, suite)
     if output is None:
         raise Unavailable(f"apt knows no package {name}")
     return output
@@ -247,7 +255,8 @@ def unpack(package: Package, into: Path) -> None:
             _apt(*fetch, cwd=aside)
         except Unavailable:
             # The lists may be older than what the mirror still has.
-            _apt("apt-get", *APT, *_lists(package.suite), "update")
+            with _locked(f"lists-{package.suite}"):
+                _apt("apt-get", *APT, *_lists(package.suite), "update")
             _apt(*fetch, cwd=aside)
         files = list(aside.glob("*.deb"))
         if len(files) != 1:
