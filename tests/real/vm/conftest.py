@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from tests.conftest import FAILED
+from tests.real.vm.lab import uml
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.guest import Cost
 from tests.real.vm.lab.pool import VmLab
@@ -23,6 +24,13 @@ def vms() -> Iterator[VmLab]:
             _COSTS.extend(lab.costs())
     except Unavailable as why:
         pytest.skip(str(why))
+
+
+@pytest.fixture(scope="module")
+def fast_vms() -> Iterator[VmLab]:
+    """A lab with the fastest User-Mode Linux."""
+    with VmLab.up("uml", uml.FASTEST) as lab:
+        yield lab
 
 
 @pytest.fixture

@@ -75,8 +75,8 @@ def bootstrap(suite: str, packages: tuple[str, ...] = ()) -> Path:
 
 
 @functools.cache
-def install(kernel: Kernel, suite: str = SUITE, packages: tuple[str, ...] = PACKAGES) -> Debian:
-    """A Debian with a kernel's modules.
+def install(kernel: Kernel | None, suite: str = SUITE, packages: tuple[str, ...] = PACKAGES) -> Debian:
+    """A Debian with a kernel's modules, or with none for User-Mode Linux, which takes them from the host.
 
     Raises:
         Unavailable: a program or a package is missing.
@@ -88,12 +88,13 @@ def install(kernel: Kernel, suite: str = SUITE, packages: tuple[str, ...] = PACK
     def make(new: Path) -> None:
         tree = new / "tree"
         cache.run("cp", "--archive", "--link", str(bootstrap(suite, packages)), str(tree))
-        modules = tree / "usr" / "lib" / "modules" / kernel.release
-        shutil.copytree(kernel.modules, modules, symlinks=True, ignore=_left_out)
-        cache.run("depmod", "-b", str(tree / "usr"), kernel.release)
+        if kernel:
+            modules = tree / "usr" / "lib" / "modules" / kernel.release
+            shutil.copytree(kernel.modules, modules, symlinks=True, ignore=_left_out)
+            cache.run("depmod", "-b", str(tree / "usr"), kernel.release)
         _disk(tree, new / "disk", "root", 2000)
 
-    name = cache.digest([kernel.package.entry, *packages, *sorted(NO_SUCH_HARDWARE)])
+    name = cache.digest([kernel.package.entry if kernel else "", *packages, *sorted(NO_SUCH_HARDWARE)])
     place = cache.entry(f"{suite}-{name}", make)
     return Debian(place / "tree", place / "disk")
 
