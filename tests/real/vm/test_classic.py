@@ -101,7 +101,7 @@ mkdir san_cluster san_cluster/node/n1
 cd san_cluster/node/n1
 echo 7777 >ipv4_port; echo 10.9.0.1 >ipv4_address; echo 1 >num; echo 1 >local
 head -c 4194304 /dev/zero >/dev/vda
-! mkfs.ocfs2 -F -q -N 2 --cluster-stack=o2cb --cluster-name=san_cluster /dev/vda </dev/null
+if mkfs.ocfs2 -F -q -N 2 --cluster-stack=o2cb --cluster-name=san_cluster /dev/vda </dev/null; then exit 1; fi
 mkfs.ocfs2 -F -q -N 2 /dev/vda </dev/null
 mkdir -p /run/o2
 mount.ocfs2 /dev/vda /run/o2

@@ -35,7 +35,7 @@ def test_iscsi_and_systemd_fall_back_to_qemu_too(boot, monkeypatch):
     cluster = boot(Rig(nodes=1, control="nobody", storage=Storage(), init=Systemd()))
     assert cluster.rig.kind == "qemu"
     assert "ocfs2" in cluster.run(1, f"blkid -p {cluster.disks[0].device}").check()
-    cluster.run(1, "systemctl is-active corosync ocfs2_controld").check()
+    cluster.run(1, "systemctl is-active corosync && systemctl is-active ocfs2_controld").check()
     cluster.target.cut([1])
     assert cluster.run(1, f"timeout 5 bash -c '</dev/tcp/{PORTAL}/3260'").code
 
