@@ -20,6 +20,8 @@ from libo2cb.wording import os_error_text
 
 _WHOLE: Final = 1_000_000
 """The file max_ratio_fine counts millionths."""
+_SMALLEST_SHARE: Final = _WHOLE // 1000
+"""The kernel rounds a share down to 1024ths. If that leaves nothing, Linux 6.12 makes every write sleep."""
 _LARGEST_SHARE: Final = _WHOLE // 4
 """Near the node's own limit, that of a device has no effect."""
 
@@ -68,7 +70,7 @@ class DirtyLimits:
 
     def _share(self) -> int:
         pages = int(dict(map(str.split, self._vmstat.read_text().splitlines()))["nr_dirty_threshold"])
-        return max(1, min(_LARGEST_SHARE, _WHOLE * self._limit // max(1, pages * mmap.PAGESIZE)))
+        return max(_SMALLEST_SHARE, min(_LARGEST_SHARE, _WHOLE * self._limit // max(1, pages * mmap.PAGESIZE)))
 
     def _set(self, settings: Path, share: int) -> None:
         key = str(settings)

@@ -1,5 +1,6 @@
 """Whose limit a device has, on a directory in place of sysfs. tests/real/vm/images has the real one."""
 
+import json
 import mmap
 
 import pytest
@@ -64,3 +65,16 @@ def test_an_older_kernel_is_left_alone_and_a_failure_is_only_returned(node):
     node.files[1].unlink()
     assert not node.daemon().apply([node.disk])
     assert not node.files[1].exists()
+
+
+@pytest.mark.parametrize("limit", [1, 64, 256])
+def test_the_kernel_rounds_no_share_to_nothing_from_2_gib_to_4_tib(node, limit):
+    for memory in (2048 << doublings for doublings in range(12)):
+        share, _ = node.after(node.disk, limit=limit, threshold=memory // 5)
+        assert int(share) * 1024 // 1_000_000 >= 1, memory
+
+
+def test_too_small_a_share_of_an_earlier_release_is_corrected(node):
+    node.set(("312", "1"))
+    (node.home / "dirty-limits").write_text(json.dumps({str(node.disk / "bdi"): 312}))
+    assert node.after(node.disk, limit=256, threshold=800 << 10) == ("1000", "1")
