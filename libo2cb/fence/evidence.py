@@ -72,7 +72,7 @@ class Evidence:
             create.parent.parent.mkdir(mode=0o755, exist_ok=True)
             create.parent.mkdir(mode=0o700, exist_ok=True)
             create.touch(mode=0o600)
-            sync(create.parent)
+            sync(*create.parents[:3])
         except OSError as error:
             return f"{create.parent}: {error.strerror}"
         return ""

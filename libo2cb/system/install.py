@@ -7,7 +7,7 @@ from importlib.metadata import distribution
 from pathlib import Path
 from typing import Final
 
-from libo2cb.files import naming
+from libo2cb.files import store
 
 HERE: Final = Path(__file__).parent
 FILES: Final = (
@@ -86,9 +86,5 @@ def install(root: Path, layout: Layout, *, lvm_adopt: bool) -> Iterator[Path]:
 
 def _write(file: Path, text: str, mode: int) -> Path:
     """Replace a file by renaming, since a shell may be reading the old script."""
-    file.parent.mkdir(parents=True, exist_ok=True)
-    new = file.with_name(f".{file.name}.new")
-    with naming(new):
-        new.write_text(text, "utf-8")
-    new.chmod(mode)
-    return new.replace(file)
+    store(file, text, mode=mode)
+    return file

@@ -1,7 +1,6 @@
 """What every setup does with its plan: show it, ask, and carry it out without losing a file's old content."""
 
 import difflib
-import os
 import shlex
 import stat
 import sys
@@ -18,6 +17,7 @@ from libo2cb.config.retyped import retyped_options
 from libo2cb.config.text import decode, plain
 from libo2cb.ctl.setup.config_edit import Table, with_device
 from libo2cb.fence.runner import execute
+from libo2cb.files import store
 from libo2cb.programs import find_program, run_program
 from libo2cb.status.human import clean
 from libo2cb.tools import common
@@ -232,30 +232,14 @@ def _write(change: FileChange) -> str:
         raise Failure(f"{change.path} has changed in the meantime, and stays as it is: run this again")
     try:
         if change.before is None:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            _replace(path, content, None)
+            store(path, content)
             return f"Created {change.path}"
         status = path.stat()
         backup = next(each for n in count(1) if not (each := Path(f"{path}.~{n}~")).exists())
-        _replace(backup, change.before, status)
-        _replace(path, content, status)
+        mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
+        store(backup, change.before, mode=mode, owner=owner)
+        store(path, content, mode=mode, owner=owner)
     except OSError as error:
         advice = "; run this as root" if isinstance(error, PermissionError) else ""
         raise Failure(f"cannot write {change.path}, which stays as it was: {error.strerror}{advice}") from None
     return f"Changed {change.path}; its old content is in {backup}"
-
-
-def _replace(path: Path, content: bytes, like: os.stat_result | None) -> None:
-    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            with suppress(PermissionError):  # Proxmox VE's /etc/pve has fixed modes and owners
-                os.fchmod(descriptor, stat.S_IMODE(like.st_mode) if like else 0o644)
-                if like:
-                    os.fchown(descriptor, like.st_uid, like.st_gid)
-            os.fsync(descriptor)
-        Path(name).replace(path)
-    finally:
-        Path(name).unlink(missing_ok=True)

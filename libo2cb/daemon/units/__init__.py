@@ -4,7 +4,7 @@ from importlib import resources
 from pathlib import Path
 from typing import Final
 
-from libo2cb.files import replace_file
+from libo2cb.files import store
 
 UNITS: Final = ("o2cb_controld.service", "ocfs2_controld.service")
 PACKAGED: Final = "/usr/sbin/"
@@ -39,5 +39,5 @@ def install(directory: Path, programs: Path) -> list[Path]:
         (programs / unit.removesuffix(".service")).stat()
     written = [directory / unit for unit in UNITS]
     for file in written:
-        replace_file(file, text(file.name, programs))
+        store(file, text(file.name, programs))
     return written

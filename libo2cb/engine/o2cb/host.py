@@ -15,7 +15,7 @@ from libo2cb.engine.o2cb.directory import VolumeDirectory
 from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS, Slot, Witness, observe
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.files import sync
+from libo2cb.files import store
 from libo2cb.kernel import block
 from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.mounts import mountinfo_lines
@@ -150,9 +150,7 @@ class Host:
     def remember_log(self, log_id: str) -> None:
         """Store that id, so that it outlasts a power loss."""
         try:
-            self._last_log.parent.mkdir(parents=True, exist_ok=True)
-            self._last_log.write_text(f"{log_id}\n")
-            sync(self._last_log, *self._last_log.parents[:2])
+            store(self._last_log, f"{log_id}\n")
         except OSError as error:
             raise Unusable(
                 f"{self._last_log} cannot be written ({error.strerror}), and this node must record its control volume"
