@@ -5,6 +5,7 @@ depends      the others, as Debian dependencies
 lvm-adopt    "yes" if its lvmlockd needs the script of that name
 """
 
+import functools
 import os
 import re
 import subprocess
@@ -15,20 +16,21 @@ from pathlib import Path
 from typing import Final
 
 DEBIAN_NAMES: Final = {"cffi": "python3-cffi-backend"}  # the rest of cffi is only a compiler and a parser
+LVM: Final = "lvm2-lockd"
 LVM_NEEDS_ADOPT: Final = "2.03.31"
 
 
-def candidate(package: str) -> str:
-    """The version that apt would install; empty if there is none."""
-    environ = {**os.environ, "LC_ALL": "C"}
-    policy = subprocess.check_output(("apt-cache", "policy", package), env=environ, text=True)  # noqa: S603, S607
-    found = re.search(r"Candidate: (\d\S*)", policy)
-    return found[1] if found else ""
+@functools.cache
+def candidates() -> dict[str, str]:
+    """The versions that apt would install. It is asked once, because without its index each call parses all lists."""
+    command = ("apt-cache", "policy", LVM, *(package for _, package, _ in libraries()))
+    policy = subprocess.check_output(command, env={**os.environ, "LC_ALL": "C"}, text=True)  # noqa: S603
+    return dict(re.findall(r"^(\S+):\n.*\n +Candidate: (\d\S*)", policy, re.MULTILINE))
 
 
 def offers(package: str, minimum: str) -> bool:
     """Whether the distribution has at least this upstream version."""
-    version = candidate(package).split(":", 1)[-1]
+    version = candidates().get(package, "").split(":", 1)[-1]
     compare = ("dpkg", "--compare-versions", version, "ge", minimum)
     return bool(version) and subprocess.call(compare) == 0  # noqa: S603
 
@@ -42,10 +44,10 @@ def libraries() -> Iterator[tuple[str, str, str]]:
 
 def answer(question: str) -> str:
     """See the module's docstring."""
-    if not candidate("lvm2-lockd"):
+    if LVM not in candidates():
         raise SystemExit("apt does not know this distribution's packages. Run: apt-get update")
     if question == "lvm-adopt":
-        return "yes" if offers("lvm2-lockd", LVM_NEEDS_ADOPT) else ""
+        return "yes" if offers(LVM, LVM_NEEDS_ADOPT) else ""
     if question == "bundled":
         return " ".join(name for name, package, minimum in libraries() if not offers(package, minimum))
     return ", ".join(f"{package} (>= {minimum})" for _, package, minimum in libraries() if offers(package, minimum))

@@ -21,8 +21,8 @@ OFFERED = {
 
 
 def ask(tmp_path, question, offered):
-    cases = "".join(f"{name}) echo '  Candidate: {version}' ;;\n" for name, version in offered.items())
-    (tmp_path / "apt-cache").write_text(f"#!/bin/sh\ncase $2 in\n{cases}esac\n")
+    policy = "".join(f"{name}:\n  Installed: (none)\n  Candidate: {version}\n" for name, version in offered.items())
+    (tmp_path / "apt-cache").write_text(f"#!/bin/sh\necho asked >>{tmp_path}/calls; echo '{policy}'\n")
     (tmp_path / "apt-cache").chmod(0o755)
     command = (sys.executable, SOURCE / "debian" / "distribution.py", question)
     done = subprocess.run(
@@ -43,3 +43,12 @@ def test_the_adoption_script_follows_the_version_of_lvm(tmp_path, version, answe
 
 def test_nothing_is_guessed_without_package_lists(tmp_path):
     assert "apt-get update" in ask(tmp_path, "bundled", {})
+
+
+@pytest.mark.parametrize(("target", "calls"), [("clean", 0), ("override_dh_gencontrol", 1)])
+def test_the_build_asks_apt_only_where_it_needs_the_answer(tmp_path, target, calls):
+    ask(tmp_path, "depends", OFFERED)
+    (tmp_path / "calls").write_text("")
+    environ = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    subprocess.run(("make", "--dry-run", "-f", "debian/rules", target), cwd=SOURCE, env=environ, check=True)
+    assert len((tmp_path / "calls").read_text().split()) == calls
