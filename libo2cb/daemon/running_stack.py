@@ -52,7 +52,7 @@ def conflict(config: Config) -> ConfigurationError | None:
     if other := _other_in_use(config):
         theirs, ours = _settings(other), _settings(config)
         keys = [key for key in theirs if theirs[key] != ours.get(key)]
-        users = _users(other)
+        users = users_of(other)
         using = f"{users[0]} and {len(users) - 1} more use" if users[1:] else f"{users[0]} uses"
         back = ", ".join(f"{key} = {theirs[key]}" for key in keys)
         do = f"write {back} into controld.toml again and start the daemons; to switch, unmount all volumes"
@@ -96,7 +96,7 @@ def take_over(config: Config) -> None:
     with lock:
         if found := conflict(config):  # a mount may have begun before the lock was ours
             raise found
-        _take_down(previous)
+        take_down(previous)
     _path(config).unlink(missing_ok=True)
 
 
@@ -146,13 +146,13 @@ def _previous(config: Config) -> Config | None:
 def _other_in_use(config: Config) -> Config | None:
     """Return the stack that is in use in the kernel, unless it is the configured one."""
     recorded = _recorded(config)
-    if recorded and _users(recorded):
+    if recorded and users_of(recorded):
         return _previous(config)
     # With the o2cb engine, lockspaces under another cluster stack were made through corosync.
-    if _users(config) and not (_on_o2cb(config) and _cluster_stack(config) not in {"", _CLASSIC_STACK}):
+    if users_of(config) and not (_on_o2cb(config) and _cluster_stack(config) not in {"", _CLASSIC_STACK}):
         return None
     others = (other for other in _candidates(config) if _settings(other) != _settings(config))
-    return next(filter(_users, others), None)
+    return next(filter(users_of, others), None)
 
 
 def _candidates(config: Config) -> Iterator[Config]:
@@ -174,7 +174,7 @@ def _candidates(config: Config) -> Iterator[Config]:
         yield with_driver("classic")
 
 
-def _users(stack: Config) -> list[str]:
+def users_of(stack: Config) -> list[str]:
     """Name what uses this stack in the kernel."""
     driver = traits(stack.kernel.driver)
     try:
@@ -199,7 +199,7 @@ def _port_conflict(config: Config) -> ConfigurationError | None:
     """A registered o2cb cluster listens even with nothing mounted, and then every join of a lockspace fails."""
     previous = _previous(config)
     is_ours = previous is not None and not traits(previous.kernel.driver).lockspaces
-    if not traits(config.kernel.driver).lockspaces or _on_o2cb(config) or is_ours or _users(config):
+    if not traits(config.kernel.driver).lockspaces or _on_o2cb(config) or is_ours or users_of(config):
         return None
     with suppress(O2cbError, OSError):
         kernel = choose_kernel(config)
@@ -223,12 +223,12 @@ def _leftover(config: Config) -> Config | None:
     with suppress(O2cbError, OSError):
         if traits(previous.kernel.driver).lockspaces:
             return previous if not dlm_claim.is_lost(previous) and DlmNodes(choose_dlm(previous)).nodes() else None
-        if traits(config.kernel.driver).lockspaces and not _on_o2cb(config) and not _users(config):
+        if traits(config.kernel.driver).lockspaces and not _on_o2cb(config) and not users_of(config):
             return previous if choose_kernel(previous).clusters() else None
     return None
 
 
-def _take_down(stack: Config) -> None:
+def take_down(stack: Config) -> None:
     """Remove the nodes of an unused stack, the local one last."""
     if traits(stack.kernel.driver).lockspaces:
         nodes = DlmNodes(choose_dlm(stack))
