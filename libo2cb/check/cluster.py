@@ -7,7 +7,15 @@ from libo2cb import choose
 from libo2cb.client import messages
 from libo2cb.config import Config
 from libo2cb.drivers import traits
-from libo2cb.engine.advice import BRING_UP, device_without_vote, quorum_advice
+from libo2cb.engine.advice import (
+    BRING_UP,
+    SAMPLE,
+    SAMPLE_DANGER,
+    SET_UP_COROSYNC,
+    device_without_vote,
+    is_sample,
+    quorum_advice,
+)
 from libo2cb.engine.corosync.nodelist import TWO_NODE_LEFT
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
@@ -16,7 +24,7 @@ from libo2cb.kernel.limits import bad_cluster_name, check_identity, node_limits
 from libo2cb.status.causes import causes
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.facts import Facts
-from libo2cb.status.findings_nodes import NODE_UNREACHABLE
+from libo2cb.status.findings_nodes import NODE_UNREACHABLE, SAMPLE_CONFIGURATION
 from libo2cb.status.reason import MEMBERSHIP_DOWN, NO_QUORUM
 from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.status.verdict import Verdict, findings
@@ -55,6 +63,9 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
 
 def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
     """Whether the kernel can hold the cluster's name and its nodes."""
+    if is_sample(engine.cluster, (node.address for node in engine.nodes)):
+        yield failed("names", f"{SAMPLE}: {SAMPLE_DANGER}", SET_UP_COROSYNC)
+        return
     remedies, kind, found = remedies_for(config.engine.kind, config.kernel.driver), config.engine.kind, []
     if why := bad_cluster_name(engine.cluster):
         found.append(failed("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
@@ -119,7 +130,7 @@ def check_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
         facts: the daemons' reports.
         engine_told: a line has reported that corosync is unavailable, or has no quorum.
     """
-    reported = {NODE_UNREACHABLE, *((MEMBERSHIP_DOWN, NO_QUORUM) if engine_told else ())}
+    reported = {NODE_UNREACHABLE, SAMPLE_CONFIGURATION, *((MEMBERSHIP_DOWN, NO_QUORUM) if engine_told else ())}
     found = [finding for finding in causes(facts, findings(facts)) if finding.volumes or finding.code not in reported]
     for finding in found:
         lines = dict(reversed(finding.lines))

@@ -9,6 +9,7 @@ from libo2cb.config.reading import read_text
 from libo2cb.config.retyped import retyped_options
 from libo2cb.engine.advice import TWO, advice
 from libo2cb.engine.port import EngineUp
+from libo2cb.fence import pacemaker
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import topology
@@ -21,6 +22,19 @@ from libo2cb.status.schema import FenceTest
 def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
     """What the kind of fencing means, and what is unwise in its setup."""
     yield from method_for(fencing).check_setup()
+
+
+def check_second_fencer(fencing: Fencing) -> Iterator[CheckLine]:
+    """Report a Pacemaker that fences this cluster while the daemons do not ask it."""
+    asks_it = fencing.kind == "pacemaker" or any("stonith" in word for word in fencing.command)
+    if asks_it or fencing.kind == "heartbeat" or not pacemaker.fences(fencing.timeout):
+        return
+    if fencing.mode == "command":
+        what = f"Pacemaker fences this cluster, and so do these daemons: {pacemaker.TWO_FENCERS}"
+        yield failed("fencing", what, f"delete the command or the [[fencing.device]] sections, and {pacemaker.USE_IT}")
+    else:
+        what = "Pacemaker fences this cluster, but the daemons do not learn of its fences"
+        yield note("fencing", what, pacemaker.USE_IT)
 
 
 def check_typed_options(path: Path) -> Iterator[CheckLine]:

@@ -110,6 +110,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield failed("fencing", o2cb.NO_RESERVATIONS, o2cb.RELEASE_THE_DISKS)
     else:
         yield from fencing.check_kind(config.fencing)
+        yield from () if in_sandbox(config) else fencing.check_second_fencer(config.fencing)
         yield from fence_test.device_lines(config, known) if is_testable(config.fencing) else ()
         yield from fencing.check_reservations(config.fencing)
         yield from check_panic(config)

@@ -1,7 +1,6 @@
 """`ocfs2_ctl fence drop`, which usage/fence_drop.py describes."""
 
 import argparse
-import asyncio
 import shlex
 import time
 from collections.abc import Sequence
@@ -9,10 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.check import o2cb
-from libo2cb.check.cluster import ask_engine
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, drop, nvme, scsi
+from libo2cb.ctl.setup import changes, conditions, drop, nvme, scsi
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
@@ -34,6 +32,7 @@ RESTART_SECONDS: Final = 60.0
 
 def run(options: argparse.Namespace) -> int:
     """Take the disks out of controld.toml once the operator agrees, and clear reservations that no node needs."""
+    conditions.require_root(options.config)
     try:
         return _drop(options, common.configuration(options.config), find_config(options.config))
     except DeviceError as trouble:
@@ -91,10 +90,10 @@ def _ready_cluster(config: Config) -> tuple[str, Cluster]:
 def _plan(config: Config, path: Path, names: Sequence[str], added: Sequence[str]) -> list[changes.Change]:
     if not added:
         return [changes.edit_file(path, lambda text: drop.without_disks(text, names))] if names else []
-    asked = asyncio.run(ask_engine(config))
+    engine = conditions.cluster(config)
     planner = nvme.plan if is_namespace(added[0]) else scsi.plan
     rest = config.model_copy(update={"fencing": drop.fencing_without(config.fencing, names)})
-    plan = planner(rest, path, added, None if isinstance(asked, CheckLine) else asked[0])
+    plan = planner(rest, path, added, None if isinstance(engine, CheckLine) else engine)
     drop.require_gone(plan.changes, path, names)
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
     return list(plan.changes)

@@ -1,28 +1,21 @@
 """`ocfs2_ctl fence setup sbd`, which usage/fence_setup_sbd.py describes."""
 
 import argparse
-import asyncio
-import os
 import shlex
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check.cluster import ask_engine
-from libo2cb.choose import in_sandbox
-from libo2cb.config import Config, find_config
+from libo2cb.config import find_config
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, guard, sbd
+from libo2cb.ctl.setup import changes, conditions, guard, sbd
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.engine.kinds import engine_kind
-from libo2cb.fence import pacemaker
+from libo2cb.engine.port import EngineUp
 from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
-from libo2cb.fence.secret_file import DeviceError
-from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
@@ -33,11 +26,11 @@ _SECONDS: Final = range(5, 121)
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, and change."""
-    config = common.configuration(options.config)
     seconds = options.watchdog_timeout
     if seconds is not None and seconds not in _SECONDS:
         raise Failure(f"--watchdog-timeout is {_SECONDS[0]} to {_SECONDS[-1]} seconds")
-    _check_node(config)
+    config, engine = conditions.for_sbd(options.config)
+    _require_programs()
     disks = [sbd.stable_path(device) for device in options.devices]
     for disk in disks:
         if Path(disk).parent == sbd.DEV:
@@ -45,7 +38,7 @@ def run(options: argparse.Namespace) -> int:
                 clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.") + "\n"
             )
     path = find_config(options.config)
-    node, has_lock = _node_name(config), partial(guard.cluster_has_lock, config)
+    node, has_lock = _node_name(engine), partial(guard.cluster_has_lock, config)
     plan = sbd.plan(path, config.fencing, node, disks, watchdog=options.watchdog, seconds=seconds, has_lock=has_lock)
     plan, then = with_restart(with_stuck(plan, config, path, disks), config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
@@ -61,28 +54,16 @@ def run(options: argparse.Namespace) -> int:
     return 0
 
 
-def _check_node(config: Config) -> None:
-    if config.kernel.driver == "classic":
-        raise Failure("kernel.driver is classic, which fences by its own disk heartbeat")
-    if in_sandbox(config):
-        raise Failure("a node of a sandbox has no watchdog, and sbd would reset the machine that runs it")
-    if os.geteuid() != 0:
-        raise Failure("only root can set up sbd")
+def _require_programs() -> None:
     missing = [] if Path(PROGRAM).exists() else ["sbd is missing: apt-get install sbd"]
     if not Path(PROGRAM).with_name("fence_sbd").exists():
         missing.append(f"fence_sbd is missing: {install_advice('fence_sbd')}")
     if missing:
         raise Failure("; ".join(missing))
-    with suppress(DeviceError):  # Pacemaker does not run
-        if pacemaker.fence_setup(config.fencing.timeout).enabled:
-            raise Failure('Pacemaker fences this cluster: give sbd to Pacemaker, and set fencing.kind = "pacemaker"')
 
 
-def _node_name(config: Config) -> str:
-    asked = asyncio.run(ask_engine(config))
-    if isinstance(asked, CheckLine):
-        raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")
-    for node in asked[0].nodes:
-        if node.number == asked[0].local:
+def _node_name(engine: EngineUp) -> str:
+    for node in engine.nodes:
+        if node.number == engine.local:
             return node.name
     raise Failure("this node is not in the nodelist of corosync.conf: add it first")

@@ -1,25 +1,20 @@
 """`ocfs2_ctl fence setup scsi`, which usage/fence_setup_scsi.py describes."""
 
 import argparse
-import asyncio
 import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TypeAlias
 
-from libo2cb.check import o2cb
-from libo2cb.check.cluster import ask_engine
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, scsi
+from libo2cb.ctl.setup import changes, conditions, scsi
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
-from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 
@@ -33,14 +28,7 @@ def run(options: argparse.Namespace) -> int:
 
 def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
     """Run `fence setup scsi` or `fence setup nvme`, whichever `command` names. `planner` lists its changes."""
-    config = common.configuration(options.config)
-    if config.kernel.driver == "classic":
-        raise common.Failure("kernel.driver is classic, which fences by its own disk heartbeat")
-    if engine_kind(config.engine.kind).classic_volumes:
-        do = o2cb.RELEASE_THE_DISKS if o2cb.has_reservations(config) else "keep the heartbeat, or use a power device"
-        raise common.Failure(f"nothing was changed, because {o2cb.NO_RESERVATIONS}; {do}")
-    asked = asyncio.run(ask_engine(config))
-    engine = None if isinstance(asked, CheckLine) else asked[0]
+    config, engine = conditions.for_reservations(options.config)
     try:
         plan = planner(config, find_config(options.config), options.devices, engine)
     except DeviceError as trouble:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from libo2cb.config import DEFAULT_PATH
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes
+from libo2cb.ctl.setup import changes, conditions
 from libo2cb.ctl.setup.o2cb import plan
 from libo2cb.kernel.disk_names import for_other_nodes
 from libo2cb.tools import common
@@ -15,8 +15,7 @@ from libo2cb.tools import common
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, and change."""
-    if options.config is not None and Path(options.config) != DEFAULT_PATH:
-        raise common.UsageError(f"the services read {DEFAULT_PATH}, so this does not take another --config")
+    conditions.for_o2cb(options.config)
     point = Path(os.path.abspath(options.mount_point)) if options.mount_point else None  # noqa: PTH100 (removes "..")
     device = str(Path(options.device).absolute())
     if changes.apply(plan(DEFAULT_PATH, device, point), yes=options.yes, dry_run=options.dry_run):

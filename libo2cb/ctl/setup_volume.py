@@ -2,7 +2,6 @@
 
 import argparse
 import asyncio
-import os
 import shlex
 import time
 from collections.abc import Sequence
@@ -11,15 +10,13 @@ from errno import ENOTUNIQ
 from pathlib import Path
 
 from libo2cb.check import barriers, direct_writes, errors_panic
-from libo2cb.check.cluster import ask_engine
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.check.peers import peer_settings
 from libo2cb.check.volumes import shared_volume_groups, too_few_slots
-from libo2cb.choose import in_sandbox
-from libo2cb.config import DEFAULT_PATH, Config, find_config
+from libo2cb.config import Config
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import boot_entry, changes, locate, outcome, proxmox, volume
+from libo2cb.ctl.setup import boot_entry, changes, conditions, locate, other_users, outcome, proxmox, volume
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
@@ -27,8 +24,8 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence.scsi.advice import refusal
 from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.kernel.superblock import Superblock
 from libo2cb.programs import run_program
-from libo2cb.status.check_line import CheckLine
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean, listed
 from libo2cb.status.redundancy import NodeState, node_states
@@ -37,7 +34,7 @@ from libo2cb.status.verdict import Verdict, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure, UsageError
 from libo2cb.volumes import lvm, table
-from libo2cb.volumes.fstab import CLUSTER_TYPES, CLUSTER_UNIT
+from libo2cb.volumes.fstab import CLUSTER_TYPES
 from libo2cb.volumes.index import type_of
 from libo2cb.wording import describe_invisible
 
@@ -46,10 +43,8 @@ def run(options: argparse.Namespace) -> int:
     """Plan, ask, change, and check."""
     if (options.type or options.small_files) and not options.format:
         raise UsageError("--type and --small-files require --format")
-    config = common.configuration(options.config)
-    _check_node(config, options.config)
+    config, engine = conditions.for_volume(options.config)
     report = ready_report(common.facts(config, common.REPORT_TIMEOUT))
-    engine = _engine(config)
     _require_fencing(config, engine, report)
     storage = locate.Storage()
     logical = storage.logical_volume(storage.path_of(options.device))
@@ -78,13 +73,15 @@ def _set_up(
     shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
     new_type = (options.type or "ocfs2") if options.format else ""
     request = volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
-    plan, wanted, entry = volume.plan(request, _this_node(config, engine, storage))
+    plan, wanted, entry, adopts = volume.plan(request, _this_node(config, engine, storage))
     if type_of(wanted.volume) == "gfs2":
         of_options = [*errors_panic.remarks(config.fencing, entry), *[barriers.WHY] * wanted.drops_barriers]
     else:
         of_options = barriers.ocfs2_remarks(entry, table.mounted().get(str(point)))
     for remark in (*_remarks(config, report, engine, disk), *of_options):
         common.print_result(f"{clean(remark)}\n")
+    if adopts and isinstance(wanted.volume, Superblock):
+        other_users.warn(config, disk.path, wanted.volume, ask=not (options.yes or options.dry_run))
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
     began = time.monotonic()
@@ -142,34 +139,21 @@ def ready_report(facts: Facts) -> Ocfs2Report:
     return report
 
 
-def _check_node(config: Config, option: str | None) -> None:
-    if in_sandbox(config):
-        raise Failure("a sandbox has no disks and no fstab: mount with `o2cb_sandbox mount`")
-    if not traits(config.kernel.driver).lockspaces:
-        raise Failure(f'kernel.driver is "{config.kernel.driver}", and this needs "dlm": see other-drivers.md')
-    if os.geteuid() != 0:
-        raise Failure("only root can set up a volume")
-    if find_config(option) != DEFAULT_PATH:
-        raise UsageError(f"the services read {DEFAULT_PATH}, so this does not take another configuration")
-    if changes.unit_property(CLUSTER_UNIT, "LoadState") != "loaded":
-        raise Failure(f"the line in fstab needs systemd and {CLUSTER_UNIT}: install the Debian package")
-
-
-def _engine(config: Config) -> EngineUp:
-    asked = asyncio.run(ask_engine(config))
-    if isinstance(asked, CheckLine):
-        raise Failure(f"the cluster's name and nodes are not known: {asked.what}; {asked.do}")
-    return asked[0]
-
-
 def _require_fencing(config: Config, engine: EngineUp, report: Ocfs2Report) -> None:
-    """Refuse on a node that was added without the cluster's fencing. It could not fence, and may not be fenceable."""
-    if config.fencing.mode != "manual" or len(report.engine.members) == 1:
+    """Refuse while only some nodes have fencing. The others could not fence, and may not be fenceable."""
+    if len(report.engine.members) == 1:
         return
     peers = asyncio.run(peer_settings(config, engine, report.engine.members))
-    if fencing := [name for name, settings in peers.items() if settings.get("fencing.kind", "manual") != "manual"]:
-        do = f"run the same `{COMMAND} fence setup` here, or copy controld.toml from there and run `{COMMAND} replace`"
-        raise Failure(f"nothing was changed: fencing is set up on {listed(fencing)}, but not on this node; {do}")
+    kinds = {name: settings["fencing.kind"] for name, settings in peers.items() if "fencing.kind" in settings}
+    kinds["this node"] = config.fencing.kind
+    lacking = [name for name, kind in kinds.items() if kind == "manual"]
+    if lacking and (fencing := [name for name in kinds if name not in lacking]):
+        why = f"fencing is set up on {listed(fencing)}, but not on {listed(lacking)}"
+        do = f"run the same `{COMMAND} fence setup` there, or copy controld.toml and run `{COMMAND} replace`"
+        raise Failure(f"nothing was changed: {why}; {do}")
+    if report.fencing.kind == "manual" != config.fencing.mode:
+        why = "fencing is set up in controld.toml, but the daemons here have not read that yet"
+        raise Failure(f"nothing was changed: {why}; run `{COMMAND} fence setup` again, or `{COMMAND} replace`")
 
 
 def _mount_point(typed: str) -> Path:

@@ -20,6 +20,18 @@ BRING_UP: Final = "bring the missing nodes up, or repair the network to them"
 
 _PARTITION: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
 
+SAMPLE: Final = "corosync has Debian's sample /etc/corosync/corosync.conf"
+SAMPLE_DANGER: Final = "each machine is then a cluster of its own, and two that mount the same disk destroy the volume"
+SET_UP_COROSYNC: Final = (
+    "give every node your cluster's corosync.conf, and run: systemctl restart corosync"
+    " (step 2 of /usr/share/doc/ocfs2-controld/docs/install.md)"
+)
+
+
+def is_sample(cluster: str, addresses: Iterable[str]) -> bool:
+    """Whether this is the cluster that Debian's package of corosync starts. Renaming its node makes it no safer."""
+    return cluster == "debian" and list(addresses) == ["127.0.0.1"]
+
 
 def fencing_warnings(kind: str) -> str:
     """Return the warning that every mount prints for this fencing.kind, or "" if there is none."""

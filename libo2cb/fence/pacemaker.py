@@ -2,6 +2,7 @@
 
 import os
 import re
+from pathlib import Path
 from typing import Final, NamedTuple
 from xml.etree import ElementTree as ET
 
@@ -10,6 +11,12 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.programs import find_program
 
 MAX_OUTPUT_BYTES: Final = 16 * 1024 * 1024
+STORED_CIB: Final = Path("/var/lib/pacemaker/cib/cib.xml")
+TWO_FENCERS: Final = "two fencers can choose different survivors, and so take all nodes down"
+USE_IT: Final = (
+    'leave the fence devices to Pacemaker: on every node write kind = "pacemaker" under [fencing] in'
+    " /etc/ocfs2/controld.toml, and run ocfs2_ctl replace. If you no longer use Pacemaker, remove its package"
+)
 _STORAGE_AGENTS: Final = frozenset(
     {"fence_scsi", "fence_mpath", "fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_sanbox2"}
 )
@@ -75,7 +82,24 @@ def reboot(node: str, device_timeout: float) -> None:
 
 def fence_setup(timeout: float) -> FenceSetup:
     """Read the configuration."""
-    cib = _xml("cibadmin", "--query", "--scope=configuration", timeout=timeout)
+    return _fence_setup(_xml("cibadmin", "--query", "--scope=configuration", timeout=timeout))
+
+
+def fences(timeout: float) -> bool:
+    """Whether Pacemaker's fencing is enabled. For one that is installed but does not answer, its stored CIB decides."""
+    try:
+        return fence_setup(timeout).enabled
+    except DeviceError:
+        if find_program("pacemakerd") is None:
+            return False
+    try:
+        stored = ET.parse(STORED_CIB).find("configuration")  # noqa: S314 (Pacemaker's own file)
+    except (OSError, ET.ParseError):
+        return False
+    return stored is not None and _fence_setup(stored).enabled
+
+
+def _fence_setup(cib: ET.Element) -> FenceSetup:
     pairs = (cib.find(f"crm_config//nvpair[@name='{name}']") for name in _ENABLED)
     enabled = next((pair for pair in pairs if pair is not None), None)
     storage, delayed = [], False

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from libo2cb.engine.advice import partition_advice
+from libo2cb.engine.advice import SAMPLE, SAMPLE_DANGER, SET_UP_COROSYNC, is_sample, partition_advice
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, finding_for
 from libo2cb.status.findings_groups import NO_ENGINE, QUORUM_ADVICE, blocked, engine_down
@@ -35,6 +35,7 @@ ENTRY_STATES: Final = {
 }
 """The values of a node's `tree`, as people are told them."""
 NODE_UNREACHABLE: Final = "node_unreachable"
+SAMPLE_CONFIGURATION: Final = "sample_configuration"
 
 
 def engine_findings(facts: Facts) -> Iterator[Finding]:
@@ -82,6 +83,8 @@ def readiness_findings(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Findi
 
 def unreachable_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes that the others cannot reach at their address. Shown before quorum, which may be missing because of it."""
+    if facts.o2cb and facts.o2cb.engine.up and is_sample(facts.o2cb.cluster or "", (n.address for n in facts.nodes)):
+        yield finding_for(action(SAMPLE_CONFIGURATION, SAMPLE_DANGER, SET_UP_COROSYNC), SAMPLE)
     for node in facts.nodes:
         if node.unreached and node.tree == "ok":  # otherwise its pending change is reported
             head = f"other nodes cannot reach {node.name}, and cannot mount what it has mounted"

@@ -49,11 +49,17 @@ with permanent():
     from libo2cb.tools.mount_options import MountOptions
     from libo2cb.tools.no_answer import describe_failure
     from libo2cb.tools.waiting import WaitDisplay
+    from libo2cb.volumes.write_protection import write_protection
     from libo2cb.wording import errno_text
     from protocol.client import MOUNT_SERVICE
 
 COMMAND: Final = helper.launched_as("mount")
-USAGE: Final = f"usage: {COMMAND} DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]\n{helper.VERBOSE}"
+USAGE: Final = f"""\
+usage: {COMMAND} DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]
+       -f: check the volume and the directory, but do not mount
+       -r, -w: mount read-only, or for reading and writing
+       -n, -s: ignored; mount(8) may pass them
+{helper.VERBOSE}"""
 EXIT_INTERRUPTED: Final = 8
 PAUSE: Final = "OCFS2_MOUNT_PAUSE"
 """An environment variable for sandbox tests: "after-status" stops this process just before it mounts."""
@@ -63,7 +69,7 @@ _HINTS: Final = {
     errno.EPERM: "only root can mount",
     errno.EBUSY: "the device or the directory is in use; see findmnt",
     errno.EINVAL: "see dmesg: an option or the cluster is wrong, or all slots are taken (see ocfs2_ctl check)",
-    errno.EROFS: "the device is read-only: mount it with -r",
+    errno.EROFS: "the device is write-protected, or the volume has errors: see dmesg",
     errno.ESRCH: "no daemon has the kernel's control device open",
 }
 
@@ -150,7 +156,7 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
     if not volume.local:
         common.check_driver(config, COMMAND)
         common.check_stack(volume, device, config)
-        _refuse_uncovered(config, device)
+        _refuse_unsafe_disk(config, device)
     _refuse_duplicate(config, device, directory)
     if home is None and not Path(directory).is_dir():
         raise Failure(f"{directory} is not a directory: create the mount point first")
@@ -199,7 +205,9 @@ def _refuse_nocluster(how: MountOptions, device: str) -> None:
         )
 
 
-def _refuse_uncovered(config: Config, device: str) -> None:
+def _refuse_unsafe_disk(config: Config, device: str) -> None:
+    if protected := write_protection(device):
+        raise Failure(protected)
     if config.fencing.device:
         from libo2cb.fence.scsi.advice import refusal  # noqa: PLC0415 (only fence agents need its imports)
 

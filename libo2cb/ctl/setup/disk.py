@@ -91,7 +91,7 @@ class Disk:
         Raises:
             Failure: it holds data, is in use, or cannot be examined.
         """
-        refused = f"{self.title} is not formatted"
+        refused = f"{self.title} will not be formatted"
         only_blank = "--format takes only a blank disk: make sure that this is the device that you mean"
         self._refuse_member()
         if self.size < MIN_BYTES:

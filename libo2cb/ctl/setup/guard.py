@@ -64,10 +64,10 @@ def _alone_with(path: str, require_blank: Callable[[], None], has_lock: Callable
             descriptors = [held.enter_context(exclusive_lock(LOCKSPACE, "format"))] if has_lock() else []
         except BlockingIOError:
             do = "run this again when that has finished, unless it is the same disk"
-            raise Failure(f"{path} is not formatted, because another node is formatting a disk: {do}") from None
+            raise Failure(f"{path} will not be formatted, because another node is formatting a disk: {do}") from None
         except OSError as error:
             why = f"the cluster lock cannot be taken: {error.strerror}"
-            raise Failure(f"{path} is not formatted, because {why}; see why: ocfs2_ctl status") from None
+            raise Failure(f"{path} will not be formatted, because {why}; see why: ocfs2_ctl status") from None
         layers.require_current(path)
         require_blank()
         yield descriptors

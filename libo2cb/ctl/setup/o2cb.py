@@ -52,9 +52,9 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
     Raises:
         Failure, O2cbError: the cluster or the volume does not fit.
     """
-    name, nodes = _online_cluster(root)
+    name, nodes = online_cluster(root)
     cluster = RunningCluster(root, name)
-    volume = _control_volume(device, name, nodes, global_heartbeat=cluster.global_heartbeat)
+    volume = _control_volume(device, name, len(nodes), global_heartbeat=cluster.global_heartbeat)
     cluster.require_fitting(device, volume)
     lines = fstab.parse(edit_file(root / "etc/fstab", str).text)
     own = next((line for line in lines if fstab_edit.mounts(line, device, volume)), None)
@@ -94,8 +94,8 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
     ]
 
 
-def _online_cluster(root: Path) -> tuple[str, int]:
-    """The name of O2CB's cluster, and the number of its nodes."""
+def online_cluster(root: Path) -> tuple[str, list[str]]:
+    """The name of O2CB's cluster, and those of its nodes. Raises Failure if it is not online."""
     kernel = TreeKernel(RealFs(str(root / "sys/kernel/config/cluster")))
     try:
         clusters = {name: kernel.nodes(name) for name in kernel.clusters()}
@@ -103,7 +103,7 @@ def _online_cluster(root: Path) -> tuple[str, int]:
         clusters = {}
     for name, nodes in clusters.items():
         if any(node.local for node in nodes):
-            return name, len(nodes)
+            return name, [node.name for node in nodes]
     raise Failure("O2CB is not online on this node: set it up with /etc/ocfs2/cluster.conf, then systemctl start o2cb")
 
 

@@ -21,6 +21,7 @@ from libo2cb.tools.common import Failure
 from libo2cb.volumes import bare, copies, fstab, profile, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of
+from libo2cb.volumes.write_protection import write_protection
 from protocol.frozen import EMPTY, frozen
 
 MOUNT: Final = "Mount it"
@@ -82,11 +83,16 @@ class Node:
 
 
 class Plan(NamedTuple):
-    """The changes for this node, in order, what they are to achieve, and the volume's entry after them."""
+    """The changes for this node, in order, what they are to achieve, and the volume's entry after them.
+
+    Attributes:
+        adopts: the volume exists already, and no boot of this node has been mounting it.
+    """
 
     changes: list[Change]
     wanted: boot_entry.Wanted
     entry: FstabLine
+    adopts: bool
 
 
 def plan(request: Request, node: Node) -> Plan:
@@ -102,6 +108,7 @@ def plan(request: Request, node: Node) -> Plan:
     own = boot_entry.own_entry(entries, disk.path, point, volume)
     others = [entry for entry in entries if entry is not own]
     changes: list[Change] = []
+    adopts = volume is not None and (own is None or own.noauto)
     if volume is None:
         new = _new_volume(request, node, others)
         volume = new.superblock
@@ -111,8 +118,8 @@ def plan(request: Request, node: Node) -> Plan:
     else:
         _check_volume(disk, volume, node, _stack_in_use(node, [entry for entry in others if entry.automatic]))
         if request.new_type and own is None:  # with its own line, this is a repetition of the command
-            what = f"{disk.title} is not formatted: it holds the volume {volume.label or volume.uuid} of this cluster"
-            raise Failure(f"{what}. To mount that, leave out --format")
+            what = f"{disk.title} will not be formatted: it holds the volume {volume.label or volume.uuid}"
+            raise Failure(f"{what} of this cluster. To mount that, leave out --format")
     if type_of(volume) not in node.filesystems:
         raise Failure(f"this kernel has no module {type_of(volume)}: install the standard kernel, and reboot")
     mounted = _is_mounted(request, node, others)
@@ -131,7 +138,7 @@ def plan(request: Request, node: Node) -> Plan:
     if not mounted:
         changes.append(Command("Let udev see the volume", ("udevadm", "trigger", "--settle", disk.path)))
         changes.append(Command(MOUNT, ("systemctl", "start", str(point))))
-    return Plan([*changes, *_remount(wanted)], wanted, entry)
+    return Plan([*changes, *_remount(wanted)], wanted, entry, adopts and not mounted)
 
 
 def _remount(wanted: boot_entry.Wanted) -> list[Change]:
@@ -210,6 +217,8 @@ def _check_volume(disk: Disk, volume: Volume, node: Node, in_use: str) -> None:
     if stack and node.classic_volumes:
         do = f"add it to fstab with _netdev,{profile.BARRIER}"
         raise Failure(f"{disk.path} holds an OCFS2 volume, which O2CB itself serves here: {do}")
+    if stack and (protected := write_protection(disk.path)):
+        raise Failure(protected)
     if volume.local:
         why = "a volume for a single node, without cluster locks"
     elif stack and stack not in ((in_use,) if in_use else traits("dlm").stacks):

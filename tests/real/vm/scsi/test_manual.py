@@ -33,7 +33,7 @@ def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
     print(*(each.out for each in results))
     assert sorted(each.code for each in results) == [0, 1]
     [(second, refusal)] = [(machine, each.out) for machine, each in zip(pair, results, strict=True) if each.code]
-    assert "is not formatted" in refusal
+    assert "will not be formatted" in refusal
     assert "fence now NODE" in run(second, f"{without_format} --yes")
     write(*pair)
     assert "/dev/disk/by-id/" in run(n1, f"grep {POINT} /etc/fstab")

@@ -24,7 +24,7 @@ from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import disk, guard, locate, mkfs, outcome, proxmox, volume
+from libo2cb.ctl.setup import conditions, disk, guard, locate, mkfs, outcome, proxmox, volume
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.kernel import block
 from libo2cb.kernel.superblock import Superblock, read_superblock
@@ -36,7 +36,7 @@ from libo2cb.volumes import fstab, table
 from libo2cb.volumes.mistakes import ordering_mistakes
 from libo2cb.volumes.mount_units import unit_name
 from tests.real.fence.agents import script
-from tests.support.manual import ROOT
+from tests.support.manual import ROOT, snippets
 from tests.unit import samples
 
 SIZE = 64 << 20
@@ -54,7 +54,7 @@ node = "*"
 agent = "fence_scsi"
 options = { devices = "/dev/another" }
 """
-CHECK_NODE, ASK_ENGINE, VERIFY = setup_volume._check_node, setup_volume._engine, outcome.verify
+CHECK_NODE, VERIFY = conditions._require_boot_mounts, outcome.verify
 
 
 class Terminal(io.StringIO):
@@ -148,6 +148,9 @@ def equip(machine, monkeypatch):
         machine.on_lock()
         yield 0
 
+    async def ask_engine(_):
+        return EngineUp("prod", 1, NODES), None
+
     async def peer_settings(*_):
         return machine.peers
 
@@ -163,8 +166,8 @@ def equip(machine, monkeypatch):
     monkeypatch.setattr(proxmox, "PVESM", home / "pvesm")
     monkeypatch.setattr(guard, "exclusive_lock", lock)
     monkeypatch.setattr(common, "facts", lambda *_: machine.facts)
-    monkeypatch.setattr(setup_volume, "_check_node", lambda *_: None)
-    monkeypatch.setattr(setup_volume, "_engine", lambda _: EngineUp("prod", 1, NODES))
+    monkeypatch.setattr(conditions, "_require_boot_mounts", lambda *_: None)
+    monkeypatch.setattr(conditions, "ask_engine", ask_engine)
     monkeypatch.setattr(setup_volume, "_this_node", lambda *_: machine.node)
     monkeypatch.setattr(setup_volume, "shared_volume_groups", lambda: machine.node.shared_groups)
     monkeypatch.setattr(setup_volume, "check", lambda *_, **__: 0)
@@ -428,9 +431,9 @@ def test_nothing_is_done_while_the_cluster_cannot_mount(machine):
 
 
 def test_a_node_that_cannot_mount_at_boot_is_refused(machine, monkeypatch):
-    monkeypatch.setattr(setup_volume, "_check_node", CHECK_NODE)
+    monkeypatch.setattr(conditions, "_require_boot_mounts", CHECK_NODE)
     assert "does not take another configuration" in machine.refuses("--format")
-    monkeypatch.setattr(setup_volume, "DEFAULT_PATH", ROOT / "libo2cb/system/config/controld.toml")
+    monkeypatch.setattr(conditions, "DEFAULT_PATH", ROOT / "libo2cb/system/config/controld.toml")
     monkeypatch.setattr(setup_volume.changes, "unit_property", lambda *_: "not-found")
     assert "install the Debian package" in machine.refuses("--format")
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
@@ -438,12 +441,12 @@ def test_a_node_that_cannot_mount_at_boot_is_refused(machine, monkeypatch):
 
 
 def test_a_sandbox_and_another_driver_are_refused(machine, monkeypatch):
-    monkeypatch.setattr(setup_volume, "_check_node", CHECK_NODE)
+    monkeypatch.setattr(conditions, "_require_boot_mounts", CHECK_NODE)
     (other := machine.home / "other.toml").write_text(
         (ROOT / "libo2cb/system/config/controld.toml").read_text().replace('"dlm"', '"links"')
     )
     assert 'this needs "dlm"' in machine.refuses("--config", other, "--format")
-    monkeypatch.setattr(setup_volume, "in_sandbox", lambda _: True)
+    monkeypatch.setattr(conditions, "in_sandbox", lambda _: True)
     assert "a sandbox has no disks" in machine.refuses("--format")
 
 
@@ -451,8 +454,9 @@ def test_nothing_is_done_while_corosync_does_not_answer(machine, monkeypatch):
     async def no_answer(_):
         return CheckLine(Grade.WRONG, "names", "corosync does not answer", "start it")
 
-    monkeypatch.setattr(setup_volume, "_engine", ASK_ENGINE)
-    monkeypatch.setattr(setup_volume, "ask_engine", no_answer)
+    (conf := machine.home / "corosync.conf").write_text(snippets("text corosync.conf")[0])
+    monkeypatch.setattr(conditions.corosync, "CONF", conf)
+    monkeypatch.setattr(conditions, "ask_engine", no_answer)
     assert "corosync does not answer; start it" in machine.refuses("--format")
 
 
@@ -642,6 +646,49 @@ def test_success_depends_on_what_the_kernel_has_mounted(machine, monkeypatch, mo
 def test_a_node_without_the_fencing_of_its_peers_is_refused(machine):
     machine.peers = {"n2": {"fencing.kind": "agents"}}
     assert "fencing is set up on n2, but not on this node" in machine.refuses("--format")
+
+
+def test_nothing_is_formatted_while_a_peer_lacks_the_fencing_of_this_node(machine):
+    (other := machine.home / "other.toml").write_text(RESERVATIONS)
+    machine.peers = {"n2": {"fencing.kind": "agents"}, "n3": {"fencing.kind": "manual"}}
+    assert "set up on n2 and this node, but not on n3" in machine.refuses("--config", other, "--format")
+
+
+def test_a_write_protected_disk_gets_no_line_in_fstab(machine):
+    machine.make(*ocfs2())
+    machine.attributes(ro=1)
+    assert "write-protected" in machine.refuses()
+
+
+def occupy_a_slot(machine):
+    """Make a volume, and enter node 7 into its slot map as a mount does."""
+    machine.make(*ocfs2())
+    assert "another machine" not in machine.run("--dry-run")[1]
+    first = subprocess.check_output(("debugfs.ocfs2", "-R", "bmap //slot_map 0", machine.image))
+    machine.write(bytes((1, 0, 0, 0, 7, 0, 0, 0)), int(first) * read_superblock(machine.image).block_size)
+
+
+@pytest.mark.parametrize(("answers", "code"), [("n\ny\n", 1), ("y\n", 1), ("y\ny\n", 0)])
+def test_a_volume_with_a_user_outside_the_cluster_needs_an_answer_of_its_own(machine, monkeypatch, answers, code):
+    occupy_a_slot(machine)
+    monkeypatch.setattr("sys.stdin", Terminal(answers))
+    found, output = machine.run()
+    assert (found, bool(machine.calls())) == (code, code == 0)
+    assert "slot map shows node 7" in output
+
+
+def test_with_yes_such_a_volume_gets_a_warning_and_only_while_it_is_new_here(machine):
+    occupy_a_slot(machine)
+    for warned in (True, False):
+        code, output = machine.run("--yes")
+        assert (code, "another machine may have" in output) == (0, warned)
+
+
+def test_a_slot_is_no_reason_to_warn_if_a_member_has_the_volume(machine):
+    occupy_a_slot(machine)
+    group = machine.facts.groups[0].model_copy(update={"fs": read_superblock(machine.image).uuid})
+    machine.facts = replace(machine.facts, ocfs2=machine.facts.ocfs2.model_copy(update={"groups": (group,)}))
+    assert "another machine" not in machine.run("--yes")[1]
 
 
 def test_a_failed_mount_names_the_lack_of_slots(machine):
