@@ -41,6 +41,7 @@ with permanent():
     from libo2cb.kernel.mounts import NoDevice, identify
     from libo2cb.kernel.superblock import Superblock, read_superblock
     from libo2cb.kernel.verbose import Scope, traced_call
+    from libo2cb.kernel.write_protection import write_protection
     from libo2cb.status.human import clean
     from libo2cb.status.schema import Admission, Wait
     from libo2cb.tools import common, helper, mount_dlm, mount_options
@@ -49,7 +50,6 @@ with permanent():
     from libo2cb.tools.mount_options import MountOptions
     from libo2cb.tools.no_answer import describe_failure
     from libo2cb.tools.waiting import WaitDisplay
-    from libo2cb.volumes.write_protection import write_protection
     from libo2cb.wording import errno_text
     from protocol.client import MOUNT_SERVICE
 

@@ -45,6 +45,7 @@ SHELLS = {
     "o2cb_controld.runtime.queries",
     "o2cb_controld.runtime.heartbeat",
     "o2cb_controld.runtime.kernel",
+    "o2cb_controld.runtime.local_node",
     "o2cb_controld.runtime.ordering_server",
     "o2cb_controld.status.detour",
     "o2cb_controld.status.report",

@@ -148,7 +148,7 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
     if dry_run:
         return False
     if due and not yes:
-        _confirm(question)
+        confirm(question)
     for each in due:
         if isinstance(each, FileChange) and _content(each.path) != each.before:
             raise Failure(f"{each.path} has changed in the meantime, so nothing was done: run this again")
@@ -183,7 +183,8 @@ def _describe(change: Change) -> list[str]:
     return [clean(f"{'Create' if change.before is None else 'Change'} {change.path}:"), *lines]
 
 
-def _confirm(question: str) -> None:
+def confirm(question: str) -> None:
+    """Raise Failure unless the operator answers yes."""
     if sys.stdin is None or not sys.stdin.isatty():
         raise Failure("cannot ask for confirmation, because stdin is not a terminal: use --yes. Nothing was changed")
     with suppress(EOFError):

@@ -17,11 +17,11 @@ from libo2cb.ctl.setup.mkfs import NewVolume, format_disk
 from libo2cb.ctl.setup.sbd import stable_path
 from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import Superblock
+from libo2cb.kernel.write_protection import write_protection
 from libo2cb.tools.common import Failure
 from libo2cb.volumes import bare, copies, fstab, profile, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of
-from libo2cb.volumes.write_protection import write_protection
 from protocol.frozen import EMPTY, frozen
 
 MOUNT: Final = "Mount it"
