@@ -1,4 +1,4 @@
-"""Checks the lines of fstab and the mount units that need the cluster, against the disks and each other. Pure."""
+"""Checks the lines of fstab and the mount units that need the cluster, against the disks and each other."""
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -6,7 +6,7 @@ from uuid import UUID
 
 from libo2cb.kernel.superblock import NotOcfs2, SuperblockError, Unreadable
 from libo2cb.status.check_line import CheckLine, failed, note
-from libo2cb.volumes import fstab
+from libo2cb.volumes import fstab, mount_wrapper
 from libo2cb.volumes.fstab import FstabLine, Mistake
 from libo2cb.volumes.index import Seen, Volume, VolumeIndex, type_of
 from libo2cb.volumes.mistakes import option_mistakes, ordering_mistakes, syntax_mistakes
@@ -47,7 +47,7 @@ def check_entries(
             clustered.setdefault(fstab.normal_path(line.mount_point), typed)
         yield from (failed("fstab", f"{line.origin}: {what}", do) for what, do in mistakes)
     yield from check_overlaps(table, clustered)
-    if any("nofail" in line.options and line.fstype == "ocfs2" for line in table):
+    if any("nofail" in line.options and line.fstype == "ocfs2" for line in table) and not mount_wrapper.is_installed():
         what = "a manual mount may fail: ocfs2-tools 1.8.7 passes nofail to the kernel, which refuses it"
         yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
 

@@ -134,7 +134,7 @@ modprobe -a dlm ocfs2 ocfs2_stack_user
 systemctl daemon-reload
 systemctl restart corosync
 systemctl enable --now o2cb_controld ocfs2_controld
-# 5. On all nodes. Let systemd mount each volume: typed by hand, mount fails on nofail.
+# 5. On all nodes, for each volume:
 systemctl start MOUNTPOINT
 ocfs2_ctl check"""
 

@@ -131,8 +131,7 @@ class BusySite(Cluster):
         self.run(number, "set -e\n" + of_storage_page("iscsi")).check()
         self.wait(number, "test -b /dev/sdb && udevadm settle")
         self.run(number, "set -e\n" + of_storage_page("multipath")).check()
-        self._put(number, "/etc/systemd/system/san-login.service", of_storage_page("san-login"))
-        self.run(number, "systemctl enable --now san-login").check()
+        self.run(number, of_storage_page("san-login")).check()
         self.wait(number, f"test -b {self.disks[0].device}")
 
     # Up.

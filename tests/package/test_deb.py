@@ -30,13 +30,14 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         (debian.files / "next.deb").write_bytes(next_version(built(suite)))
         debian.run(f"{APT} update; {APT} install ./first.deb").check()
         assert debian.run(ENABLED).out.split() == ["enabled"] * 2
-        assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld; dpkg-divert --list '*ocfs2*'").check()
+        assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld").check()
         files = debian.run("dpkg -L ocfs2-controld").check()
         assert ("/pydantic/" in files) == (suite == "bookworm")
         assert "/psutil/" not in files, "Debian's psutil is new enough in both releases"
         assert ("/lvm-adopt" in files) == (suite == "trixie")
+        assert debian.run("systemctl is-enabled san-login").out == "disabled\n"
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
-        assert not debian.run(f"systemd-analyze verify --man=no {units}").check()
+        assert not debian.run(f"systemd-analyze verify --man=no {units} san-login.service").check()
 
         commands = re.findall(r"^/usr/s?bin/(.+)", files, re.MULTILINE)
         assert {"ocfs2_ctl", "ocfs2_mount", "o2cb_sandbox"} < set(commands)
@@ -62,5 +63,6 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         assert not debian.run("find /etc/systemd -name 'ocfs2-metrics*'").check()
         debian.run(f"{APT} install ./next.deb; grep mine /etc/ocfs2/controld.toml").check()
         assert debian.run(ENABLED).out.split() == ["enabled"] * 2
-        debian.run(f"{APT} purge ocfs2-controld").check()
+        debian.run("cp /lib/systemd/system/san-login.service /etc/systemd/system; systemctl enable san-login").check()
+        debian.run(f"{APT} purge ocfs2-controld; systemctl is-enabled san-login").check()
         assert not debian.run("find /etc /usr /var/lib -name 'o*[-_]controld*' -o -name 'controld.toml*'").check()

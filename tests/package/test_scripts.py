@@ -25,6 +25,7 @@ class Node:
         self.root = root
         self.program("systemctl")
         self.program("findmnt", "exit 1")
+        self.program("dpkg-query", "exit 1")  # without ocfs2-tools nothing is diverted; see test_diversion.py
         self.program("/usr/lib/ocfs2-controld/serves-dlm")
         self.program("/usr/lib/ocfs2-controld/on-o2cb", "exit 1")
         self.file("/run/systemd/system/.keep")

@@ -61,5 +61,5 @@ def test_a_path_that_a_unit_would_misread_is_refused(tmp_path, capsys, path):
 def test_debian_holds_only_packaging():
     """Units and scripts belong in libo2cb/system."""
     names = {file.name.removeprefix("ocfs2-controld.") for file in (SOURCE / "debian").iterdir()} - {"__pycache__"}
-    build = {"build", "control", "copyright", "distribution.py", "rules", "source"}
+    build = {"build", "control", "copyright", "distribution.py", "mount-wrapper", "rules", "source"}
     assert names == build | {"docs", "lintian-overrides", "postinst", "postrm", "prerm", "triggers"}

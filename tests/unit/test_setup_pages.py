@@ -89,7 +89,7 @@ def test_the_first_volume_takes_three_commands_and_the_configuration_of_the_pack
 
 
 def test_named_units_are_those_of_the_package() -> None:
-    named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"ocfs2-[\w@-]+\.service", TEXT)}
+    named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"(?:ocfs2|san)-[\w@-]+\.service", TEXT)}
     assert named == {unit.name for unit in (ROOT / "libo2cb/system/units").glob("*.service")}
 
 

@@ -1,0 +1,15 @@
+"""Whether mount(8) works on a line with nofail. Only the Debian package installs the wrapper that removes it."""
+
+from pathlib import Path
+from typing import Final
+
+HELPER: Final = Path("/sbin/mount.ocfs2")
+
+
+def is_installed() -> bool:
+    """Whether mount.ocfs2 is that wrapper."""
+    try:
+        with HELPER.open("rb") as file:
+            return b"ocfs2-controld" in file.read(256)
+    except OSError:
+        return False
