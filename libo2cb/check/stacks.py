@@ -12,6 +12,9 @@ from libo2cb.config import ConfigError, system_files
 from libo2cb.drivers import traits
 from libo2cb.status.check_line import EXIT_FAILED, CheckLine, failed
 
+_REPLACE_AGENT: Final = (
+    'keep the resource, and replace its agent: see "From Pacemaker" in /usr/share/doc/ocfs2-controld/docs/migration.md'
+)
 _ENABLE_DAEMONS: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 
 
@@ -72,12 +75,11 @@ def _pacemaker(root: Path) -> Iterator[CheckLine]:
     for resource in cib.iter("primitive"):
         if resource.get("type") == "controld":
             name = resource.get("id")
-            delete = f"pcs resource delete {name} (or: crm configure delete {name})"
-            do = f"stop the resources that need it; {delete}; {_ENABLE_DAEMONS}"
+            do = f"{_REPLACE_AGENT}; then {_ENABLE_DAEMONS}"
             yield failed("stacks", f"Pacemaker has the DLM resource {name}, which starts dlm_controld", do)
         elif (resource.get("class"), resource.get("type")) == ("ocf", "lvmlockd"):
             what = f"Pacemaker has the resource {resource.get('id')}, whose agent fails without dlm_controld"
-            yield failed("stacks", what, "replace it by the resources systemd:lvmlockd and systemd:lvmlocks")
+            yield failed("stacks", what, _REPLACE_AGENT)
 
 
 def _dlm_controld() -> Iterator[CheckLine]:
