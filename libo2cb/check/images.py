@@ -1,4 +1,4 @@
-"""Notes on where disk images are kept, and on the format that Proxmox VE gives new ones. No volume is touched."""
+"""Notes on where disk images are kept, and on their format under libvirt and Proxmox VE. No volume is touched."""
 
 import os
 import re
@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path, PurePath
 from typing import Final
 
+from libo2cb.check.libvirt import guest_disks
 from libo2cb.kernel.open_files import writers
 from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.human import some
@@ -16,18 +17,20 @@ STORAGE_CFG: Final = Path("/etc/pve/storage.cfg")
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
 _GFS2_RISK: Final = "on GFS2, where a node's failure can give an image's blocks to another file"
 _GFS2_REMEDY: Final = f"move the images to OCFS2 or to logical volumes: see {_MANUAL}"
+_MAX_LINKS: Final = 40
 _SUFFIXES: Final = (".qcow2", ".raw", ".img", ".vmdk")
 _SECTION: Final = re.compile(r"^(\w+):[ \t]*(\S+).*((?:\n[ \t#].*)*)", re.MULTILINE)
 _SETTING: Final = re.compile(r"^[ \t]+(\S+)[ \t]+(.*\S)", re.MULTILINE)
 
 
 def check_images(mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
-    """Notes on disk images that are open on GFS2, and on Proxmox VE's storages with unsafe defaults."""
+    """Notes on disk images that are open on GFS2, on libvirt's raw disks, and on Proxmox VE's unsafe storages."""
     if any(mount.fstype == "gfs2" for mount in mounts):
         opened = ((writer.program, path) for writer in writers("gfs2") for path in writer.files)
         images = {path for program, path in opened if program.startswith(("qemu", "kvm")) or path.endswith(_SUFFIXES)}
         if images:
             yield note("volumes", f"{some(sorted(images))}: disk images are written {_GFS2_RISK}", _GFS2_REMEDY)
+    yield from check_libvirt(mounts)
     try:
         text = os.fsdecode(STORAGE_CFG.read_bytes())
     except OSError:  # this is no node of Proxmox VE, or its cluster filesystem is down
@@ -35,12 +38,39 @@ def check_images(mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
     yield from check_storages(text, mounts)
 
 
+def check_libvirt(mounts: Collection[FstabLine], root: Path = Path("/")) -> Iterator[CheckLine]:
+    """A note for each guest of libvirt that has raw disks on OCFS2, whether it runs or not."""
+    unsafe: dict[str, list[str]] = {}
+    for disk in sorted(guest_disks(root)):
+        if disk.raw and _is_on_ocfs2(Path(disk.path), mounts):
+            unsafe.setdefault(disk.guest, []).append(disk.path)
+    for guest, paths in unsafe.items():
+        what = f"libvirt's guest {guest} has raw disks, whose flushed writes OCFS2 can lose in any cache mode"
+        yield note("volumes", f"{what}: {', '.join(paths)}", f"convert them to qcow2: see {_MANUAL}")
+
+
+def _is_on_ocfs2(path: Path, mounts: Collection[FstabLine], links: int = _MAX_LINKS) -> bool:
+    """Follows links, as from /var/lib/libvirt/images, but none on a filesystem that could hang."""
+    for part in (*reversed(path.parents), path):
+        if _fstype(part, mounts).startswith(("ocfs2", "gfs2", "nfs", "cifs", "ceph", "fuse")):
+            break
+        if links and os.path.islink(part):  # noqa: PTH114 (raises no error)
+            target = os.path.normpath(part.parent / part.readlink() / path.relative_to(part))
+            return _is_on_ocfs2(Path(target), mounts, links - 1)
+    return _fstype(path, mounts) == "ocfs2"
+
+
+def _fstype(path: PurePath, mounts: Collection[FstabLine]) -> str:
+    directories = set(map(str, (path, *path.parents)))
+    above = [it for it in mounts if it.mount_point in directories]
+    return max(above, key=lambda it: len(it.mount_point)).fstype if above else ""
+
+
 def check_storages(storage_cfg: str, mounts: Collection[FstabLine]) -> Iterator[CheckLine]:
     """A note for each storage of Proxmox VE whose new guests could lose flushed writes. Pure."""
     for _, name, body in _SECTION.findall(storage_cfg):
         settings = dict(_SETTING.findall(body))
-        above = [it for it in mounts if PurePath(settings.get("path", "")).is_relative_to(it.mount_point)]
-        fstype = max(above, key=lambda it: len(it.mount_point)).fstype if above else ""
+        fstype = _fstype(PurePath(settings.get("path", "")), mounts)
         content = set(re.findall(r"\w+", settings.get("content", "images,rootdir")))
         if fstype == "gfs2" and content & {"images", "rootdir"}:
             yield note("volumes", f"the storage {name} keeps disk images {_GFS2_RISK}", _GFS2_REMEDY)

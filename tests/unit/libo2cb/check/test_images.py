@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.check.images import check_storages
+from libo2cb.check.images import check_libvirt, check_storages
 from libo2cb.volumes import fstab
 
 MOUNTS = fstab.parse("/dev/a / ext4 rw\n/dev/b /srv/vm ocfs2 rw\n/dev/c /srv/vm/g gfs2 rw")
@@ -24,3 +24,30 @@ OTHERS = "dir: local\n\tpath /var/lib/vz\n\nlvmthin: local-lvm\n\tthinpool data\
 def test_a_storage_is_noted_if_its_new_guests_would_be_exposed(section, advice):
     lines = check_storages(f"{OTHERS}{section}\n\n{OTHERS}", MOUNTS)
     assert "".join(line.do.partition(":")[0] for line in lines) == advice
+
+
+@pytest.mark.parametrize("place", ["etc", "run"])
+@pytest.mark.parametrize(
+    ("disk", "named"),
+    [
+        ("<driver type='raw' cache='writethrough'/><source file='/srv/vm/ledger'/>", True),
+        ("<source pool='vm' volume='ledger'/>", True),
+        ("<driver name='qemu'/><source file='{root}/images/ledger'/>", True),
+        ("<source file='{root}/loop/ledger'/>", False),
+        ("<source file='/srv/vm2/ledger'/>", False),
+        ("<source file='/srv/vm/ledger'/><readonly/>", False),
+        ("<driver type='qcow2'/><source file='/srv/vm/ledger'/>", False),
+    ],
+)
+def test_a_raw_disk_that_a_libvirt_guest_writes_on_ocfs2_is_named(tmp_path, place, disk, named):
+    domain = f"<domain><name>shop</name><devices><disk>{disk.format(root=tmp_path)}</disk></devices></domain>"
+    for name, text in {
+        "qemu/shop.xml": domain if place == "etc" else f"<domstatus>{domain}</domstatus>",
+        "qemu/broken.xml": "<domain",
+        "storage/vm.xml": "<pool><name>vm</name><target><path>/srv/vm</path></target></pool>",
+    }.items():
+        (file := tmp_path / place / "libvirt" / name).parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+    (tmp_path / "images").symlink_to("/srv/vm")
+    (tmp_path / "loop").symlink_to("loop")
+    assert [line.what.endswith("/ledger") for line in check_libvirt(MOUNTS, tmp_path)] == ([True] if named else [])
