@@ -28,6 +28,7 @@ from libo2cb.status.findings_nodes import NODE_UNREACHABLE, SAMPLE_CONFIGURATION
 from libo2cb.status.reason import MEMBERSHIP_DOWN, NO_QUORUM
 from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.status.verdict import Verdict, findings
+from libo2cb.volumes import doubtful_inode
 from protocol.identity import NodeIdentity
 
 
@@ -144,5 +145,7 @@ def check_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
             " until then it is not safe to remove a failed node or to change fencing"
         )
         yield note("daemons", what, f"update ocfs2-controld on {peer.name}")
+    if facts.ocfs2 and doubtful_inode.NOTE in facts.ocfs2.notes:
+        yield note("volumes", doubtful_inode.WHAT, doubtful_inode.DO)
     if not found:
         yield passed("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

@@ -13,6 +13,9 @@ AGENTS_DELAY: Final = 20.0
 ALL_NODES: Final = "*"
 VERBOSE_OPTIONS: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
 """Options that make an agent log everything that it sends to its device."""
+OWN_FLAGS: Final = frozenset({"plain_preempt", "aptpl"})
+"""Options that are on or off, and that the daemons read themselves."""
+_OFF: Final = frozenset({"false", "no", "n", "off", "0"})
 
 
 def option_name(typed: str) -> str:
@@ -64,6 +67,8 @@ class FenceDevice(ConfigTable):
                 )
             if not isinstance(value, str | int | float) or describe_invisible(str(value)):
                 raise AtKey(key, "must be a number, true, false, or one line of text without hidden characters")
+            if name in OWN_FLAGS and str(value).strip().lower() in _OFF:
+                continue
             if value is not False:  # agents treat a flag as set even if its value is 0
                 found[name] = "1" if value is True else str(value).strip()
         return tuple(found.items())

@@ -10,6 +10,7 @@ from typing import Any, Final, get_args, get_origin
 
 from pydantic import BaseModel, ValidationError
 
+from libo2cb.config.fencing import OWN_FLAGS
 from libo2cb.config.syntax import Kind, diagnosis
 from libo2cb.config.text import Key, lines_of
 from libo2cb.config.values import PASSWORD_LIKE, AtKey
@@ -129,6 +130,8 @@ def _unknown(key: Key, root: type[BaseModel]) -> str:
     small, known = _normalized_key(key[-1]), sorted(_known_keys(key, root))
     if small in known:
         return f"unknown: write  {f'[{small}]' if len(key) == 1 else small}"
+    if small in {*OWN_FLAGS, "devices", "key_value"} and not (small == "devices" and "device" in known):
+        return f"unknown key; it belongs inside the options of a [[fencing.device]]: options = {{ {small} = ... }}"
     near = difflib.get_close_matches(small, known, n=1)
     meant = f' (did you mean "{near[0]}"?)' if near else ""
     tables = [table for table in root.model_fields if small in _known_keys((table, small), root)]

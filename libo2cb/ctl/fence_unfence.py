@@ -2,26 +2,33 @@
 
 import argparse
 import asyncio
+import sys
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.config import Config
 from libo2cb.ctl.fence_test import require_devices
+from libo2cb.ctl.setup.changes import confirm
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi.request import ask_to_register
+from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
+from libo2cb.status.human import clean, listed
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 
 
 def run(options: argparse.Namespace) -> int:
     """Unfence this node."""
-    return unfence(common.configuration(options.config))
+    return unfence(common.configuration(options.config), ask=sys.stdin.isatty() and not options.yes)
 
 
-def unfence(config: Config) -> int:
+def unfence(config: Config, *, ask: bool = False) -> int:
     """Restore this node's access to the storage, through its storage fencing devices.
+
+    Args:
+        ask: have the operator confirm that absent nodes are off. Scripts and units cannot be asked.
 
     Raises:
         Failure: a filesystem is in use on this node, or a device fails.
@@ -40,6 +47,10 @@ def unfence(config: Config) -> int:
     if isinstance(asked, CheckLine):
         raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")
     engine, members = asked
+    absent = listed([node.name for node in engine.nodes if node.number not in members.members])
+    if ask and len(members.members) < len(engine.nodes) and any(map(names_reservations, config.fencing.device)):
+        common.print_result(clean(f"Absent: {absent}. If such a node still runs, this one may take the disks from it."))
+        confirm("Have you verified that each absent node is powered off?")
     context = FenceContext.of(config, engine.local, engine.nodes, members.members)
     try:
         done = method_for(config.fencing, context).unfence()

@@ -39,7 +39,7 @@ SUBCOMMANDS: Final = {
     "fence test": "test the fence devices without fencing a node",
     "fence now": "fence a node at once, even a healthy one",
     "fence ack": "confirm that a failed node is powered off",
-    "fence unfence": "restore this node's access to the storage after a reboot",
+    "fence unfence": "give this node its access to the storage back",
     "setup": "set up this node",
     "setup volume": "mount a shared volume at every boot; format it first if asked",
     "setup o2cb": "add shared LVM and GFS2 to a running O2CB cluster",
@@ -72,8 +72,17 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Report a usage error and exit. If the subcommand is missing, list the subcommands."""
+        if (typed := re.search(r"invalid choice: '(\w+)'", message)) and (meant := _reordered(self.prog, typed[1])):
+            message = f"there is no {typed[1]} here; did you mean `{COMMAND} {meant}`?"
         usage = self.format_help() if message.endswith(f": {_SUBCOMMAND}") else self.format_usage()
         self.exit(1, f"{self.prog}: {clean(message)}\n{usage}")
+
+
+def _reordered(command: str, word: str) -> str:
+    """The one subcommand that has these words in another order, as `fence setup` for `setup fence`; else empty."""
+    typed = {*command.split()[1:], word}
+    found = [name for name in SUBCOMMANDS if typed <= set(name.split())]
+    return found[0] if found and all(name.startswith(found[0]) for name in found) else ""
 
 
 class _Version(argparse.Action):

@@ -10,7 +10,7 @@ from libo2cb.history import outages
 from libo2cb.history.logs import Entry
 from libo2cb.history.outages import Outage
 from libo2cb.status.human import counted
-from libo2cb.status.lockspaces import is_volume
+from libo2cb.status.lockspaces import short_name
 from protocol.frozen import EMPTY
 
 MIN_STALL: Final = 5.0
@@ -110,11 +110,6 @@ def incidents(entries: Sequence[Entry], known_labels: Mapping[str, str] = EMPTY)
     labels = {**known_labels, **{entry.get("fs"): entry.get("label") for entry in entries if entry.get("label")}}
     found = sorted([*map(_incident, _overlapping(seen)), *_kernel_problems(entries)], key=lambda each: each.start)
     return [replace(each, labels=labels) for each in found]
-
-
-def short_name(lockspace: str) -> str:
-    """The start of an OCFS2 volume's UUID, or the whole name of any other lockspace."""
-    return lockspace[:8] if is_volume(lockspace) else lockspace
 
 
 def _matters(outage: Outage) -> bool:

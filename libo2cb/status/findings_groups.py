@@ -25,6 +25,7 @@ from libo2cb.status.reason import (
 )
 from libo2cb.status.schema import EngineState, Group, Lost
 from libo2cb.status.setup import START_ENGINE
+from protocol.client import NO_VOLUME
 from protocol.health import Kind
 
 QUORUM_ADVICE: Final = f"{BRING_UP}; umount works without quorum"
@@ -71,7 +72,8 @@ def group_finding(facts: Facts, group: Group) -> Finding | None:
         found = _why_stopped(facts, group, asked).about((name,), group.fs).plus(*_since(facts, group))
         lost = {lost.number for lost in group.lost}
         here = " ".join(member.name for member in group.members if member.number not in lost)
-        head = f"{name} on {here or 'no remaining node'}: {found.summary}"
+        where = "" if group.fs == NO_VOLUME else f" on {here or 'no remaining node'}"
+        head = f"{name}{where}: {found.summary}"
         return replace(found, verdict=_stopped(facts), head=head, seconds=group.stopped_for)
     seconds = group.stopped_for if group.stopped_for is not None else wait.seconds if wait else None
     code = group.code

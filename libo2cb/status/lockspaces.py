@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from protocol.client import NO_VOLUME
 from protocol.frozen import frozen
 
 _LOCK: Final = re.compile(rb"[0-9a-f]+ -?\d+ [0-9a-f]+ \d+ \d+ [0-9a-f]+ (?P<flags>[0-9a-f]+) (?P<status>[123]) ")
@@ -47,6 +48,13 @@ class LockspaceUse:
 def is_volume(name: str) -> bool:
     """Whether this is the name of an OCFS2 volume's lockspace."""
     return re.fullmatch("[0-9A-F]{32}", name) is not None
+
+
+def short_name(lockspace: str) -> str:
+    """The start of an OCFS2 volume's UUID, or the whole name of any other lockspace."""
+    if lockspace == NO_VOLUME:  # ocfs2-cluster.service asks under this name on behalf of all volumes
+        return "the volumes"
+    return lockspace[:8] if is_volume(lockspace) else lockspace
 
 
 def owner(name: str, *, gfs2: bool = False, program: bool = False) -> str:

@@ -18,7 +18,7 @@ from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings
-from protocol.client import MOUNT_SERVICE
+from protocol.client import MOUNT_SERVICE, NO_VOLUME
 from protocol.identity import UNKNOWN_BOOT, endpoint
 
 _DEGRADED = "DEGRADED"
@@ -379,14 +379,14 @@ def _filesystems(facts: Facts) -> list[str]:
 
 def _lockspaces(facts: Facts, found: Sequence[Finding]) -> list[str]:
     rows = [["LOCKSPACE", "OWNER", "UUID", "STATE", "MEMBERS", "LOCKS", "MOUNTED HERE"]]
-    for group in facts.groups:
+    for group in (group for group in facts.groups if group.fs != NO_VOLUME):
         use = facts.use(group)
         name, uuid = (group.label or "-", group.fs[:8]) if is_volume(group.fs) else (group.fs, "-")
         locks = screens_dlm.locks(facts, group)
         rows.append(
             [name, use.owner, uuid, _state(group, found), names(_members(group)), locks, names(use.mount_points)]
         )
-    return columns(rows) if facts.groups else []
+    return columns(rows) if rows[1:] else []
 
 
 def _past(facts: Facts, *, details: bool) -> list[str]:

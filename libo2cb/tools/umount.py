@@ -39,7 +39,13 @@ with permanent():
     from protocol.client import MOUNT_SERVICE
 
 COMMAND: Final = helper.launched_as("umount")
-USAGE: Final = f"usage: {COMMAND} DIRECTORY|DEVICE [-flnrv] [--config FILE]\n{helper.VERBOSE}"
+USAGE: Final = f"""\
+usage: {COMMAND} DIRECTORY|DEVICE [-flnrv] [--config FILE]
+       -f: ask the kernel to force the unmount
+       -l: detach the volume now, and finish when it is no longer busy
+       -r: if the volume is busy, make it read-only instead
+       -n: ignored; umount(8) may pass it
+{helper.VERBOSE}"""
 MNT_FORCE: Final = 1
 MNT_DETACH: Final = 2
 _HINTS: Final = {

@@ -368,7 +368,7 @@ def test_forced_shutdown_asks_nobody_and_is_given_as_the_reason() -> None:
             received = await recorder.until(has(EngineDown))
             assert ShutdownAsked not in {type(e) for e in received}
             assert isinstance(received[-1], EngineDown)
-            assert "forced to stop" in received[-1].reason
+            assert "was stopped or restarted" in received[-1].reason
 
     asyncio.run(run())
 

@@ -1,6 +1,6 @@
 """Puts a fence device or a time-out into the text of a controld.toml. Pure.
 
-Nothing is deleted: what is superseded becomes a comment, and all other lines stay as they are.
+Nothing of the user's is deleted: what is superseded becomes a comment, and all other lines stay as they are.
 """
 
 import json
@@ -14,6 +14,8 @@ from libo2cb.tools.common import Failure
 
 Table: TypeAlias = Mapping[str, Any]
 MAX_LEVEL: Final = 9
+_ON_MANUAL_FENCING: Final = "# When a node is lost, its volumes wait until you have switched it off"
+"""How a comment of the packaged file begins. A fence device makes it untrue."""
 _FENCING: Final = ("fencing",)
 _TIMEOUTS: Final = ("timeouts",)
 
@@ -43,7 +45,7 @@ def with_device(text: str, device: Table, replaces: Callable[[Table], bool], set
     if wanted == old:
         return text
 
-    parts = list(_parts(text))
+    parts = [(key, part) for key, part in _parts(text) if not part.startswith(_ON_MANUAL_FENCING)]
     if any(key == _FENCING and _is_header(part) for key, part in parts) and not any(
         key == (*_FENCING, "device") for key, _ in parts
     ):

@@ -15,7 +15,7 @@ from typing import Final
 from libo2cb.ctl.parser import add_confirmation, nonempty
 
 EXAMPLES: Final = """\
-ocfs2_ctl fence setup scsi /dev/sdb /dev/sdc
+ocfs2_ctl fence setup scsi /dev/disk/by-id/wwn-0x5000
 ocfs2_ctl fence setup scsi --dry-run /dev/mapper/mpatha"""
 
 

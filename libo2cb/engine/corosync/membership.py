@@ -22,6 +22,7 @@ from libo2cb.engine.corosync.quorum import Quorum
 from libo2cb.engine.corosync.resolver import Resolver, has_address
 from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source
 from libo2cb.engine.port import (
+    ANNOUNCED_STOP,
     Configured,
     ConfiguredNode,
     Cut,
@@ -235,7 +236,7 @@ class _MembershipLink(Connection):
             self._question = next(self._questions)
             self._session.emit(ShutdownAsked(self._question))
         else:
-            self.farewell = "corosync was forced to stop (corosync-cfgtool -H --force), which cannot be vetoed"
+            self.farewell = ANNOUNCED_STOP
             if self._stop is not None:
                 self._stop.cancel()
             self._stop = asyncio.create_task(self._allow_stop(), name="forced stop")

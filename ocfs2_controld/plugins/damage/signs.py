@@ -3,6 +3,7 @@
 import re
 from typing import Final
 
+from libo2cb.volumes import doubtful_inode
 from ocfs2_controld.plugins.health.gfs2_log import Gfs2Log
 from ocfs2_controld.plugins.health.ocfs2_log import corrupt_device
 from protocol.frozen import frozen
@@ -31,14 +32,20 @@ class Sign:
 
 
 class SignFinder:
-    """Follows the kernel's messages."""
+    """Follows the kernel's messages.
+
+    Attributes:
+        doubtful: one of them may or may not mean damage.
+    """
 
     def __init__(self) -> None:
+        self.doubtful = False
         self._journals = Gfs2Log()
         self._failing: set[str] = set()
 
     def read(self, line: str) -> Sign | None:
         """Take in one message, and return the volume that it reports as damaged, if any."""
+        self.doubtful |= doubtful_inode.LOGGED.match(line) is not None
         skipped = len(self._journals.skipped)
         self._journals.read(line)
         if found := _GFS2.match(line):

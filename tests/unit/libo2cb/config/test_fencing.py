@@ -61,3 +61,15 @@ def test_one_table_serves_all_nodes_unless_a_node_has_its_own():
         [("n2", "fence_sbd", ())],
         [("n3", "fence_sbd", (("plug", "x"),))],
     ]
+
+
+@pytest.mark.parametrize("flag", ["plain_preempt", "aptpl"])
+@pytest.mark.parametrize(
+    ("typed", "on"), [('"false"', False), ('"No"', False), ("0", False), ('"yes"', True), ("true", True)]
+)
+def test_a_flag_of_the_daemons_means_what_it_says_and_belongs_in_the_options(flag, typed, on):
+    text = 'engine.kind="corosync"\nkernel.driver="dlm"\n'
+    text += '[fencing]\nkind="agents"\n[[fencing.device]]\nagent="fence_scsi"\n'
+    assert bool(parse(f"{text}options = {{ {flag} = {typed} }}").fencing.device[0].options) == on
+    with pytest.raises(ConfigError, match="inside the options"):
+        parse(f"{text}{flag} = {typed}")

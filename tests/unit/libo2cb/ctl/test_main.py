@@ -161,3 +161,9 @@ def test_no_message_advises_ocfs2_hb_ctl():
     packages = ("libo2cb", "o2cb_controld", "ocfs2_controld")
     files = [file for name in packages for file in (ROOT / name).rglob("*.py") if file.name != "hb_ctl.py"]
     assert [file.name for file in files if re.search(r"ocfs2_hb_ctl (--|-I(?! -u))", file.read_text())] == []
+
+
+@pytest.mark.parametrize(("typed", "meant"), [("setup fence scsi", "fence setup"), ("volume setup", "setup volume")])
+def test_words_in_the_wrong_order_get_the_right_command(capsys, typed, meant):
+    assert main(typed.split()) == 1
+    assert f"did you mean `ocfs2_ctl {meant}`" in capsys.readouterr().err
