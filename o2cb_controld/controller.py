@@ -5,6 +5,8 @@ request), shutdown, and cluster (the cluster directory). This module runs them i
 wanted and existing entries, answer requests, then report to the operator.
 """
 
+from errno import EBUSY
+
 from libo2cb.engine.advice import advice
 from libo2cb.engine.port import Configured, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.events import Event, log
@@ -139,7 +141,10 @@ def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, 
 
 
 def _engine_up(s: Step, event: EngineUp) -> None:
-    state, first = s.state, s.state.tree is Tree.UNREAD
+    state = s.state
+    # Under mounts the kernel refuses another cluster name. Nothing was adopted then, and the old name may come back.
+    was_refused = state.tree is Tree.READING and state.errno == EBUSY
+    first = state.tree is Tree.UNREAD or was_refused
     if first and (wrong := cluster.why_cannot_serve(state, event.cluster)):
         cluster.refuse_to_start(s, wrong)
         return

@@ -31,6 +31,7 @@ class Announcement:
         initiators: the iSCSI initiator names and NVMe host ids with which it reaches its disks.
         devices: its disks as they are configured, even those that are gone.
         in_use: those that hold a volume in use, each by its identifier or else as configured; None if not said.
+        former: other keys that its earlier boots may have left on the disks. Since release 0.6.
     """
 
     key: int
@@ -41,6 +42,7 @@ class Announcement:
     initiators: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
     in_use: tuple[str, ...] | None = None
+    former: tuple[int, ...] = ()
 
 
 def encode(announcement: Announcement) -> bytes:
@@ -54,6 +56,11 @@ def _texts(value: object) -> tuple[str, ...] | None:
     return tuple(value) if isinstance(value, list) and all(isinstance(each, str) for each in value) else None
 
 
+def valid_keys(value: object) -> tuple[int, ...]:
+    """The keys in a list from JSON. Anything else is left out."""
+    return tuple(it for it in value if type(it) is int and 0 < it <= MAX_KEY) if isinstance(value, list) else ()
+
+
 def decode(payload: bytes) -> Announcement:
     """Parse an announcement. Raises BadMessage."""
     try:
@@ -65,9 +72,9 @@ def decode(payload: bytes) -> Announcement:
             0 < key <= MAX_KEY and all(isinstance(disk, str) for disk in disks)
         ):
             initiators, devices, in_use = (_texts(data.get(name)) for name in ("initiators", "devices", "in_use"))
-            split = data.get("split") is True
+            split, former = data.get("split") is True, valid_keys(data.get("former"))
             return Announcement(
-                key, registering, tuple(disks), uncovered, split, initiators or (), devices or (), in_use
+                key, registering, tuple(disks), uncovered, split, initiators or (), devices or (), in_use, former
             )
         case _:
             raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type")

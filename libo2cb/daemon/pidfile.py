@@ -5,11 +5,12 @@ keep the daemon from starting. The lock is released however the process ends. Ne
 hold the lock of the old file while B locks a new one.
 
 The pid file contains "PID STARTTIME" and a newline, with the start time in clock ticks since boot. It is only
-informational, so a full filesystem does not prevent startup. It is locked too, because older releases use only that
-lock.
+informational, so a full or read-only filesystem does not prevent a restart. It is locked too, because older releases
+use only that lock.
 """
 
 import contextlib
+import errno
 import fcntl
 import os
 from pathlib import Path
@@ -19,7 +20,7 @@ from libo2cb.kernel.processes import Process
 
 _MODE: Final = 0o644
 _LOCK_MODE: Final = 0o600
-_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
+_FLAGS: Final = os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 _DIRECTORY_MODE: Final = 0o755
 _MAX_CONTENT: Final = 64
 
@@ -62,8 +63,8 @@ class PidFile:
         with contextlib.ExitStack() as undo:
             try:
                 path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
-                undo.callback(os.close, lock := os.open(f"{path}.lock", _FLAGS, _LOCK_MODE))
-                undo.callback(os.close, descriptor := os.open(path, _FLAGS, _MODE))
+                undo.callback(os.close, lock := _open(Path(f"{path}.lock"), _LOCK_MODE))
+                undo.callback(os.close, descriptor := _open(path, _MODE))
                 # If only the pid file is locked, the holder is an older release's daemon if the file names a live
                 # process. Otherwise it is an unrelated process, and is ignored.
                 if not _try_lock(lock) or (not _try_lock(descriptor) and read(path)):
@@ -93,6 +94,15 @@ class PidFile:
 
     def __exit__(self, *_: object) -> None:
         self.release()
+
+
+def _open(path: Path, mode: int) -> int:
+    try:
+        return os.open(path, _FLAGS | os.O_RDWR, mode)
+    except OSError as error:
+        if error.errno != errno.EROFS:
+            raise
+        return os.open(path, _FLAGS | os.O_RDONLY, mode)
 
 
 def _try_lock(descriptor: int) -> bool:

@@ -129,7 +129,8 @@ class LockDirectory:
         return self._lock("service.lock", fcntl.LOCK_EX)
 
     def _lock(self, name: str, how: int) -> Descriptor | None:
-        flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
+        # flock needs no write access, and a recovery must also end if the run directory has become read-only.
+        flags = os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
         lock = Descriptor(os.open(self._path / name, flags, 0o600), name)
         try:
             fcntl.flock(lock.fileno(), how | fcntl.LOCK_NB)

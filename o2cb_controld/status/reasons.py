@@ -203,21 +203,28 @@ def describe_request(asked: Request) -> str:
     return f"lock of {shown(asked.identity.name)} for request {asked.request} of connection {asked.connection}"
 
 
+def _local_entry_is_kept(state: State) -> bool:
+    """Whether this node's entry is complete and in use, so that it stays whatever the nodelist says by now."""
+    entry, slot = state.difference().entry(state.engine.local), state.slots.get(state.engine.local)
+    is_pinned = slot is not None and slot.cause is not None and slot.cause.pin is not Pin.KERNEL
+    return is_pinned and entry is not None and entry.complete and entry.local
+
+
 def why_not_ready(state: State) -> Reason | None:
     """Return why the daemon is not ready; None if it is (invariant 16).
 
-    A queued change with a known reason does not count, except for the local node. Otherwise a restart with queued
-    changes would wait for ocfs2_controld, which waits for this daemon.
+    A queued change with a known reason does not count, provided that the local node has some entry. Otherwise a
+    restart with queued changes would wait for ocfs2_controld, which waits for this daemon.
     """
     if state.shutting_down:
         return waiting(STOPPING, "this daemon is ending")
     if suspended := suspension(state):
         return suspended
     local, difference = state.engine.local, state.difference()
-    mine = difference.wanted.get(local)
-    if mine is None:
+    mine, is_kept = difference.wanted.get(local), _local_entry_is_kept(state)
+    if mine is None and not is_kept:
         return local_node_problem(state) or waiting(NODE_CHANGING, BEING_CHANGED)
-    if not difference.exists(mine):
+    if mine is not None and not difference.exists(mine) and not is_kept:
         reason = queue_reason(state, local, difference.need(local))
         return reason.worded(f"the local node {state.with_display_name(mine)} has no entry yet: {reason.why}")
     for number in sorted({*difference.differing(), *state.slots}):

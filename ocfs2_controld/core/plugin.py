@@ -10,15 +10,20 @@ and recovery go on. This covers its import, its constructor, the methods of `Plu
 
 from asyncio import Task
 from collections.abc import Callable, Coroutine
-from typing import ParamSpec, Protocol
+from typing import TYPE_CHECKING, ParamSpec, Protocol
 
 from libo2cb.config import Config
 from libo2cb.daemon.logs import Logger
 from libo2cb.engine.port import ChannelPort
 from libo2cb.status.schema import Ocfs2Report
+from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.events import Event
 from ocfs2_controld.core.state import State
 from protocol.frozen import frozen
+
+if TYPE_CHECKING:
+    from libo2cb.fence.method import FenceContext
+    from libo2cb.fence.scsi.record import Record
 
 P = ParamSpec("P")
 
@@ -55,6 +60,12 @@ class PluginContext(Protocol):
 
     def plugin(self, name: str) -> "Plugin | None":
         """Return another plugin, or None if it is not enabled or has failed."""
+
+    def fence_context(self, engine: Engine) -> "FenceContext":
+        """Return what a fence method needs to know of the cluster."""
+
+    def provide_reservations(self, source: "Callable[[State], Record | None]") -> None:
+        """Name the function that gives fences the keys. Their threads call it, also after the plugin has failed."""
 
 
 class Plugin:

@@ -118,7 +118,11 @@ class State:
         """
         node = self.engine.node(self.engine.local)
         if node is None:
-            return None
+            # A reload has renumbered or dropped this node, but corosync runs on. Silence would get the node fenced.
+            kept, is_used = self.announced, any(local.region for local in self.locals.values())
+            if kept is None or kept.number != self.engine.local or not is_used:
+                return None
+            return replace(kept, name=kept.name or self.engine.name(kept.number))
         configured = NodeIdentity(node.number, node.address, self.settings.port, node.name)
         if self.announced is None or self.announced == configured:
             return configured

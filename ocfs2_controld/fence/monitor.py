@@ -173,7 +173,7 @@ class FenceMonitor(Plugin):
     async def _test(self, name: str) -> float:
         """Test a node's devices, and return the seconds until the next test."""
         runs, config, engine = self._peers[name], self.context.config, self._engine
-        context = FenceContext.of(config, engine.local, engine.nodes, engine.members)
+        context = self.context.fence_context(engine)
         method = self._method = self._method or method_for(config.fencing, context)
         try:
             self._switch_ports[name] = await in_thread(partial(method.switch_ports, name), f"fence test {name}")

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from libo2cb.fence.method import FenceContext, FenceMethod
+from libo2cb.fence.method import FenceMethod
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.proof import Verdict
 from libo2cb.fence.secret_file import DeviceError
@@ -49,8 +49,7 @@ class OwnDevicesWatch(Plugin):
         retry = FIRST_RETRY
         while True:
             self._wakeup.clear()
-            config, engine = self.context.config, self._engine
-            method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
+            method = method_for(self.context.config.fencing, self.context.fence_context(self._engine))
             if await self._ask(method, self._question):
                 pause, retry = REFRESH_SECONDS, FIRST_RETRY
             else:

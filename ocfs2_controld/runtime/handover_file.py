@@ -119,7 +119,8 @@ class HandoverFile:
         return self._saved
 
     def _read(self) -> bytes:
-        with self._path.open("rb") as file:
+        # Opened for writing, because on a read-only filesystem an outdated file could not even be removed.
+        with self._path.open("r+b") as file:
             return file.read(MAX_BYTES)
 
     def update(self, state: State) -> None:
@@ -129,15 +130,19 @@ class HandoverFile:
             self._locals, self._start_rings = state.locals, handover.start_rings(state)
         fences = table and (lost_lives(table), table.fenced, table.unseen)
         sources = (state.engine, state.channel, state.fencing, state.away, state.clean, fences, self._start_rings)
-        if sources == self._sources:
+        is_owed = self._failed and self._worker.idle
+        if sources == self._sources and not is_owed:
             return
         self._sources, notes = sources, handover.leave(state)
         self._fenced_boots.update(notes)
-        if notes != self._saved:
+        if notes != self._saved or is_owed:
             self._saved = notes
-            content = encode(notes, self._logger.origin.boot, self._epoch)
-            self._writing = self._worker.do(partial(self._write, content))
-            self._writing.add_done_callback(self._written)
+            self._begin_write()
+
+    def _begin_write(self) -> None:
+        content = encode(self._saved, self._logger.origin.boot, self._epoch)
+        self._writing = self._worker.do(partial(self._write, content))
+        self._writing.add_done_callback(self._written)
 
     def _write(self, content: str) -> None:
         try:
@@ -154,7 +159,9 @@ class HandoverFile:
         self._failed = error is not None
 
     async def close(self) -> None:
-        """Finish the last write."""
+        """Finish the last write, or repeat it if it has failed."""
+        if self._failed:
+            self._begin_write()
         if self._writing is not None:
             await asyncio.wait([self._writing], timeout=CLOSE_SECONDS)
         self._worker.close()

@@ -51,8 +51,12 @@ class ReservationDevice(Device):
     def _target(self, cluster: rules.Cluster) -> rules.Node | None:
         return next((node for node in cluster.nodes if node.name.casefold() == self.agent.node.casefold()), None)
 
+    def _known(self) -> record.Record | None:
+        ask_daemon = self.context.reservations
+        return ask_daemon() if ask_daemon else record.load(self.context.run_dir)
+
     def _record(self) -> record.Record:
-        if (found := record.load(self.context.run_dir)) is None:
+        if (found := self._known()) is None:
             raise DeviceError("this node has not registered with the shared disks", "see ocfs2_ctl status")
         return found
 
@@ -110,6 +114,8 @@ class ReservationDevice(Device):
         self, own: rules.Registration, readings: Sequence[rules.Reading], progress: abort.Progress
     ) -> abort.Step:
         cluster = self._record().cluster  # anew each time: a node that has joined since must keep its key
+        if not cluster.nodes and not own.fenced:
+            return rules.Blocked("the keys of the other nodes are not known yet")
         target = self._target(cluster)
         return abort.next_step(target.number if target else 0, own, readings, cluster, progress)
 
@@ -152,7 +158,7 @@ class ReservationDevice(Device):
 
     def test(self, *, runs: bool) -> str:
         """Read the disks. A node without a mount may not have registered yet; its own status then says why."""
-        known = record.load(self.context.run_dir)
+        known = self._known()
         target = self._target(known.cluster) if known else None
         key = target.key if target and target.key else self._derived_key()
         name, node = self.agent.name, self.agent.node

@@ -6,6 +6,7 @@ exist while a boot is alive, and later count only one that was not among them. I
 """
 
 import json
+import os
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -152,7 +153,8 @@ class PacemakerMethod(FenceMethod):
                 yield note("fencing", what, do)
 
     def _baselines(self) -> dict[str, Baseline]:
-        if self.context.run_dir is not None:
+        # Baselines on a read-only filesystem are out of date, and would make an old fence look new.
+        if self.context.run_dir is not None and os.access(self.context.run_dir, os.W_OK):
             with suppress(OSError, ValueError, TypeError, AttributeError, RecursionError):
                 plain = json.loads((self.context.run_dir / BASELINES).read_text())
                 return {name: Baseline(boot, frozenset(ids), settled) for name, (boot, ids, settled) in plain.items()}

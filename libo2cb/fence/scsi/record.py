@@ -1,16 +1,20 @@
 """What ocfs2_controld knows of the reservations, in a file of the run directory. It lasts until the node reboots.
 
 The disk cannot tell whether a missing key was ever registered in this boot, so the next daemon needs this record.
-Fences and tests read it too. Only the daemon's plugin writes it.
+Commands read it too. Only the daemon's plugin writes it. The file can be out of date, as on a read-only filesystem,
+so the daemon's fences take the record from its memory instead.
 """
 
 import json
+import os
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
 from libo2cb.fence.scsi.rules import Cluster, Node, Registration
-from protocol.frozen import frozen
+from libo2cb.files import replace_file
+from protocol.frozen import frozen, replace
 
 FILE: Final = "reservations.json"
 VERSION: Final = 1
@@ -39,11 +43,35 @@ def save(run_dir: Path, record: Record) -> None:
     """Replace the file.
 
     Raises:
-        OSError: it cannot be written. The previous record stays.
+        OSError: it cannot be written. The previous record stays, unless there is room for the registration alone.
     """
-    new = run_dir / f"{FILE}.new"
-    new.write_text(json.dumps({"version": VERSION, **asdict(record)}, default=sorted))
-    new.replace(run_dir / FILE)
+    path, text = run_dir / FILE, _encode(record)
+    try:
+        replace_file(path, text)
+    except OSError:
+        if not _overwrite(path, text):
+            _overwrite(path, _encode(replace(record, cluster=unknown_cluster(record.cluster.local))))
+            raise
+
+
+def unknown_cluster(local: int) -> Cluster:
+    """A view without nodes, on which no rule acts."""
+    return Cluster(local, (), quorate=False, has_quorum=False)
+
+
+def _encode(record: Record) -> str:
+    content = asdict(record)
+    del content["cluster"]["former_keys"]  # earlier releases reject a record with a field that they do not know
+    return json.dumps({"version": VERSION, **content}, default=sorted)
+
+
+def _overwrite(path: Path, text: str) -> bool:
+    """Write into the blocks that the file already has, which works on a full filesystem. Returns whether it did."""
+    with suppress(OSError), path.open("r+b", buffering=0) as file:
+        status = os.fstat(file.fileno())
+        padded = text.encode().ljust(status.st_size)
+        return len(padded) <= status.st_blocks * 512 and file.write(padded) == len(padded)
+    return False
 
 
 def _as_set(value: Any) -> Any:

@@ -17,6 +17,8 @@ the disk would let it register again. Hence the rules:
 5. A disk is reserved only after every node with a mount has registered, and every node of the ring has said
    whether it has one. That includes a node whose corosync is restarting.
 6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
+7. A key that a member has registered in an earlier boot, and that no node has now, shows no absent machine. That member
+   removes it, once it has registered its new key.
 
 The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
 reads again. paths.py says what a disk with several paths shows, and abort.py when the writes of a victim have ended.
@@ -139,6 +141,7 @@ class Cluster:
         has_quorum: our partition has quorum, whether or not its daemons have finished their exchange.
         replaced: the name of an unfenced machine whose node id now belongs to another; empty if there is none.
         positional: keys come from positions in the nodelist.
+        former_keys: those that the members have registered in earlier boots, as before a change of name.
     """
 
     local: int
@@ -150,6 +153,7 @@ class Cluster:
     has_quorum: bool = True
     replaced: str = ""
     positional: bool = False
+    former_keys: frozenset[int] = frozenset()
 
     @property
     def mounted(self) -> bool:
@@ -375,11 +379,26 @@ def _needs_operator(own: Registration, readings: Sequence[Reading], cluster: Clu
         return Blocked(why, f"run on every node: {UNFENCE}")
     # A has fenced B. B reboots behind the same broken link, has quorum by itself, and would now fence A.
     absent = _all_keys(readings) - {own.key} - {node.key for node in cluster.nodes if node.member}
+    absent -= _abandoned(cluster.former_keys, cluster)
     if cluster.contested and absent:
         who = cluster.owners(absent)
         do = f"restore the link to {who}; or, if that node is powered off: {UNFENCE}"
         return Blocked(f"{who} is absent but still registered, and may be using the disks", do)
     return None
+
+
+def _abandoned(former: Iterable[int], cluster: Cluster) -> frozenset[int]:
+    """Those of these former keys that cannot be another node's by now. Names can be swapped, and positions shift."""
+    others = (node for node in cluster.nodes if node.number != cluster.local)
+    if cluster.replaced or (cluster.positional and not all(node.announced for node in others)):
+        return frozenset()
+    return frozenset(former) - {node.key for node in cluster.nodes}
+
+
+def leftovers(former: Iterable[int], readings: Sequence[Reading], cluster: Cluster) -> tuple[Preempt, ...]:
+    """The commands that remove this node's former keys. They may be sent with quorum, once unfencing is Done."""
+    keys = _abandoned(former, cluster)
+    return tuple(Preempt(each.disk, key) for each in readings for key in sorted(keys & each.keys))
 
 
 def _too_early(unreserved: Sequence[Reading], cluster: Cluster) -> Blocked | None:

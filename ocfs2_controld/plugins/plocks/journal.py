@@ -220,8 +220,8 @@ class Journal:
     def invalidate(self) -> None:
         """Set the file aside, so that no later daemon trusts it."""
         self.close()
-        self._never_written.unlink(missing_ok=True)
-        with suppress(FileNotFoundError):
+        with suppress(OSError):  # requests must still be answered if the filesystem is read-only
+            self._never_written.unlink(missing_ok=True)
             self.path.replace(self._damaged)
 
     def close(self) -> None:

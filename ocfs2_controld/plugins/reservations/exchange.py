@@ -22,11 +22,13 @@ class KeyExchange:
     Attributes:
         announced: by node id. That of a lost node stays, because its fence needs it.
         present: the nodes whose announcement is from the daemon that runs there now.
+        inherited: those whose announcement is only known from the previous daemon's record.
     """
 
     def __init__(self, context: PluginContext, changed: Callable[[], None]) -> None:
         self.announced: dict[int, Announcement] = {}
         self.present: set[int] = set()
+        self.inherited: frozenset[int] = frozenset()
         self._context = context
         self._changed = changed
         self._channel = context.channel(CHANNEL)
@@ -79,4 +81,5 @@ class KeyExchange:
             self._delivered = announcement
         else:
             self.announced[node] = announcement
+            self.inherited -= {node}
             self.present.add(node)

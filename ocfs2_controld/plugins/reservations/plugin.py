@@ -1,7 +1,7 @@
 """Unfences this node, and watches its key. The decisions are in libo2cb/fence/scsi/rules.py.
 
 One task reads the disks and carries out the next step, so a reading never overlaps with a registration. It keeps the
-record up to date, from which fences take the keys.
+record up to date for the next daemon. Fences take the keys from this one's memory.
 
 While the cluster is at rest, the task reads only the first disk, with which every fence begins. That partial reading
 can show that this node is fenced, or cause a full one. All else that the controller hears is from a full reading.
@@ -13,6 +13,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from libo2cb.choose import in_sandbox
+from libo2cb.config import STATE_DIR
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi import abort, doubts, dropping, initiators, record, request, rules, sharing
@@ -22,12 +24,14 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.threads import Worker, in_thread
+from libo2cb.wording import os_error_text
 from ocfs2_controld.core.events import DisksTested, FencingReadiness, KeysRead, SelfFenced
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.reservations import view
 from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
+from ocfs2_controld.plugins.reservations.former_keys import FormerKeys
 from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
 from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey
 from protocol.frozen import replace
@@ -58,6 +62,7 @@ class Reservations(Plugin):
         self._exchange = KeyExchange(context, self._follow)
         self._connections = Connections(self._run)
         self._returned = ReturnedKeys(context)
+        self._former = FormerKeys(self._run if in_sandbox(context.config) else STATE_DIR)
         self._writer = Worker("reservations")
         self._wake = asyncio.Event()
         self.reading = asyncio.Lock()
@@ -74,12 +79,16 @@ class Reservations(Plugin):
         self._missing_keys: dict[str, float] = {}  # since when each has been missing
         self._seen: object = None
         self._saved: record.Record | None = None
+        self._is_recorded = False  # whether a successor would know that this boot has registered
+        self._save_error = ""
         self._reported: rules.UnfenceStep = rules.Done()
 
     async def start(self) -> None:
         """Hold mounts back until the disks have been read."""
         if any(map(names_reservations, self._fencing.device)):
             self._report(STARTING)
+        await self._restore()
+        self.context.provide_reservations(self._for_fence)
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
@@ -135,11 +144,18 @@ class Reservations(Plugin):
         """The nodes and their keys. Call it only after the disks and keys have been found (survey.py)."""
         assert self._state is not None  # noqa: S101 (for the type checker)
         assert self._survey is not None  # noqa: S101 (likewise)
-        keys, exchange, positional = self._survey.keys, self._exchange, self._survey.positional
+        return self._view(self._state, self._survey)
+
+    def _view(self, state: State, found: Survey) -> rules.Cluster:
+        announced, complete = self._exchange.announced.copy(), self._exchange.complete
         now = self.context.now()
-        return view.cluster(
-            self._state, keys, exchange.announced, exchanged=exchange.complete, positional=positional, now=now
-        )
+        return view.cluster(state, found.keys, announced, exchanged=complete, positional=found.positional, now=now)
+
+    def _for_fence(self, state: State) -> record.Record | None:
+        """Safe in the thread of a fence, because all that it reads is immutable or copied."""
+        own, found, inherited = self._own, self._survey, self._exchange.inherited
+        known = self._view(state, found) if found else record.unknown_cluster(state.engine.local)
+        return record.Record(self._boot, own, view.doubting(known, inherited)) if own.key else None
 
     @property
     def _has_key(self) -> bool:
@@ -179,8 +195,9 @@ class Reservations(Plugin):
 
     def _write(self, new: record.Record) -> None:
         if new != self._saved:
+            self._saved = None  # a failed write may change the file too
             record.save(self._run, new)
-            self._saved = new
+            self._saved, self._is_recorded = new, bool(new.own.disks)
 
     @property
     def _boot(self) -> str:
@@ -195,7 +212,7 @@ class Reservations(Plugin):
         """Take over from the previous daemon of this boot."""
         known = await self._writer.do(partial(record.load, self._run))
         if known is not None and known.boot == self._boot:
-            self._own = known.own
+            self._own, self._is_recorded = known.own, bool(known.own.disks)
             self._returned.inherited, self._returned.names = known.locked_out, known.returned
             for node in filter(lambda node: node.announced, known.cluster.nodes):
                 disks = tuple(sorted(node.disks))
@@ -203,11 +220,11 @@ class Reservations(Plugin):
                 in_use = None if node.in_use is None else tuple(sorted(node.in_use))
                 devices = tuple(sorted(node.devices))
                 self._exchange.announced[node.number] = replace(announcement, devices=devices, in_use=in_use)
+            self._exchange.inherited = frozenset(self._exchange.announced)
 
     # The task.
 
     async def _watch(self) -> None:
-        await self._restore()
         while True:
             async with self.reading:
                 may_skip = await self._nothing_has_changed() and not self._wake.is_set()
@@ -279,12 +296,14 @@ class Reservations(Plugin):
                 # corosync or LVM is away for now, and our key must be watched all the same.
             self._surveyed = inputs(state)
         if self._survey is not None and self._server is None:
-            self._server = await asyncio.start_unix_server(self._requested, self._run / request.SOCKET)
-            (self._run / request.SOCKET).chmod(0o600)
+            with suppress(OSError):  # the key must be watched all the same; status names the directory
+                self._server = await asyncio.start_unix_server(self._requested, self._run / request.SOCKET)
+                (self._run / request.SOCKET).chmod(0o600)
         return self._survey
 
     async def _unfence(self, found: Survey, *, operator: bool) -> rules.UnfenceStep:
         """Read and act until there is nothing more to do. No step is tried twice."""
+        await self._former.load(self.cluster().local)
         cluster = self.cluster()
         if not self._own.disks:  # once it is registered, a key stays for the rest of the boot
             self._own = rules.Registration((cluster.mounted and found.noted) or found.keys[cluster.local])
@@ -301,13 +320,30 @@ class Reservations(Plugin):
             if not isinstance(step, rules.Fenced) and not self._has_key and (clash := self._clash()):
                 return clash
             if not isinstance(step, rules.Register | rules.Reserve):
-                return step
+                return await self._finish(found, readings) if isinstance(step, rules.Done) else step
             if step in tried:
                 raise tried[step] or DeviceError(f"{step.disks[0]} ignores our key", "see the log of the storage")
             disks = [(found.disks[each.disk], each) for each in readings if each.disk in step.disks]
             if any(each.refused for each in readings):
                 self._report(RECONNECTED)
             tried[step] = await self._carry_out(step, disks)
+
+    async def _finish(self, found: Survey, readings: Sequence[rules.Reading]) -> rules.Done | rules.Blocked:
+        """This node is registered: remember its key for the next boot, and remove those of earlier boots."""
+        key = self._own.key
+        left = rules.leftovers(self._former.keys - {key}, readings, self.cluster())
+        self._former.remember(frozenset({key, *(each.key for each in left)}))
+        for each in left:
+            # Each command takes time, in which another node may join with that key.
+            if (cluster := self.cluster()).quorate and each in rules.leftovers({each.key}, readings, cluster):
+                remove = partial(found.disks[each.disk].send_preempt, each.key, key, abort=False)
+                if (await in_thread(remove, "reservations")).ok:
+                    cause = f"this node's former key {each.key:#x} has been removed from {each.disk}"
+                    self.context.logger.write(log(Event.NOTE, "info", cause=cause))
+        if self._is_recorded:
+            return rules.Done()
+        why = f"this node's registration cannot be recorded: {self._save_error}"
+        return rules.Blocked(why, f"free some space in {self._run}, or make it writable", may_fence=True)
 
     async def _read(self, found: Survey) -> list[rules.Reading]:
         watched = self._watched()
@@ -323,6 +359,7 @@ class Reservations(Plugin):
         ours = Announcement(self._own.key, registering, identities, found.uncovered, any(it.split for it in readings))
         self._initiators = await in_thread(partial(initiators.in_use_for, found.disks), "reservations")
         ours = replace(ours, initiators=self._initiators, devices=tuple(found.disks), in_use=found.in_use)
+        ours = replace(ours, former=tuple(sorted(self._former.keys - {self._own.key})))
         await self._exchange.announce(self.cluster().local, ours)
         now, missing = asyncio.get_running_loop().time(), self._missing_keys
         absent = sharing.missing_keys(readings, self.cluster(), self._exchange.present)
@@ -331,7 +368,10 @@ class Reservations(Plugin):
             cluster = self.cluster()
             returned = self._returned.find(watched & self._watched(), readings, cluster)
             self.context.post(KeysRead(*rules.presence(readings, cluster), bool(self._own.lost), returned))
-        await self._save()
+        try:
+            await self._save()
+        except OSError as error:
+            self._save_error = os_error_text(error)
         return readings
 
     async def _carry_out(

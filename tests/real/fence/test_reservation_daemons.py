@@ -1,9 +1,12 @@
 """Real daemons on the sandbox, fenced by reservations. Nobody unfences by hand unless a test says so."""
 
+import fcntl
+import os
 import re
 import subprocess
 import sys
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -333,3 +336,24 @@ def test_a_node_that_still_runs_the_agent_shares_the_keys_and_is_updated_under_a
         lab[survivor].group(volume, members=[survivor], lost=[])
         typed(lab[survivor], "--unfence")
         assert (storage.luns[0]["keys"], storage.luns[0]["log"]) == ({survivor: keys[survivor]}, log)
+
+
+def test_a_fence_spares_a_member_that_the_record_on_file_does_not_know(tmp_path):
+    storage = Storage(tmp_path)
+    with cluster(storage, 3) as lab:
+        volume, n1 = mounted(lab), lab["n1"]
+        known = record.load(n1.home.run)
+        outdated = replace(known, cluster=replace(known.cluster, nodes=known.cluster.nodes[:2]))
+        # Even root can neither replace this file nor write to it.
+        (n1.home.run / "reservations.new").mkdir()
+        record.save(tmp_path, outdated)
+        with open(os.memfd_create("record", os.MFD_ALLOW_SEALING), "wb", buffering=0) as sealed:
+            sealed.write((tmp_path / record.FILE).read_bytes())
+            fcntl.fcntl(sealed, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE)
+            (n1.home.run / record.FILE).unlink()
+            (n1.home.run / record.FILE).symlink_to(f"/proc/{os.getpid()}/fd/{sealed.fileno()}")
+            lab.power_off("n2")
+            n1.group(volume, members=["n1", "n3"], lost=[])
+            assert record.load(n1.home.run) == outdated
+        assert storage.luns[0]["log"][-1] == "n1 preempt"
+        assert storage.writers(lab.nodes) == [["n1", "n3"]]

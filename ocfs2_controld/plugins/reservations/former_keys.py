@@ -1,0 +1,62 @@
+"""The file on the local disk through which a node remembers its reservation key across a reboot.
+
+A key comes from the node's name, and stays on the disks after a shutdown. Without this file, a renamed node would take
+its former key for that of an absent machine, and wait for an operator.
+"""
+
+import asyncio
+import json
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from libo2cb.files import store
+from libo2cb.threads import in_thread
+from protocol.reservations import valid_keys
+
+FILE: Final = "reservation-keys.json"
+VERSION: Final = 1
+DISK_SECONDS: Final = 2.0
+"""How long the first reading of the shared disks waits for the local one."""
+
+
+def read(path: Path, node: int) -> frozenset[int]:
+    """The stored keys. Those of another node id do not count, because this machine may be a clone of that node."""
+    with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
+        data = json.loads(path.read_bytes())
+        if (data["version"], data["node"]) == (VERSION, node):
+            return frozenset(valid_keys(data["keys"]))
+    return frozenset()
+
+
+class FormerKeys:
+    """Reads and writes the file in threads, so that a slow local disk does not hold up the watch of the key.
+
+    Attributes:
+        keys: those that this node has registered, and that may still be on a disk.
+    """
+
+    def __init__(self, state_dir: Path) -> None:
+        self.keys = self._stored = frozenset[int]()
+        self._path, self._node = state_dir / FILE, 0
+        self._busy: asyncio.Future[None] | None = None
+
+    async def load(self, node: int) -> None:
+        """Read the file, unless that has been done for this node id. A late result still counts."""
+        if node != self._node:
+            self._node, self._busy = node, in_thread(partial(self._read, node), "former keys")
+            await asyncio.wait([self._busy], timeout=DISK_SECONDS)
+
+    def remember(self, keys: frozenset[int]) -> None:
+        """Store these keys. If the disk is busy or full, a later call tries again."""
+        if keys != self._stored and self._busy is not None and self._busy.done():
+            self.keys, self._busy = keys, in_thread(partial(self._write, keys), "former keys")
+
+    def _read(self, node: int) -> None:
+        self.keys = self._stored = read(self._path, node)
+
+    def _write(self, keys: frozenset[int]) -> None:
+        with suppress(OSError):  # status names the directory
+            store(self._path, json.dumps({"version": VERSION, "node": self._node, "keys": sorted(keys)}))
+            self._stored = keys
