@@ -10,8 +10,9 @@ from dataclasses import asdict, replace
 from functools import partial
 
 from libo2cb.choose import choose_refs, in_sandbox
-from libo2cb.config import Config, ConfigError
+from libo2cb.config import STATE_DIR, Config, ConfigError
 from libo2cb.ctl import operands, watch
+from libo2cb.ctl.directories import unwritable
 from libo2cb.ctl.lockspaces import with_uses
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.salvage import without_mistakes
@@ -103,6 +104,8 @@ def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Fa
 
 def _with_mounts(config: Config, facts: Facts) -> Facts:
     if not in_sandbox(config):
+        daemon = next((report.pid for report in facts.reports), 1)
+        facts = replace(facts, unwritable=tuple(unwritable((config.sockets.run, STATE_DIR), daemon)))
         facts = replace(facts, lockless_mounts=tuple(lockless_mounts()))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), table.mounted())

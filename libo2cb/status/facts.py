@@ -72,6 +72,7 @@ class Facts:
         expected_mounts: the mount point of each cluster volume that a boot mounts, and whether it is mounted.
         lockless_mounts: device and mount point of each cluster volume that is mounted without cluster locks.
         pending_mounts: the mount point of each volume that the boot is still trying to mount, and what is missing.
+        unwritable: each directory that the daemons cannot write to, and the state of its filesystem.
     """
 
     o2cb: O2cbReport | None = None
@@ -85,6 +86,7 @@ class Facts:
     expected_mounts: tuple[tuple[str, bool], ...] = ()
     lockless_mounts: tuple[tuple[str, str], ...] = ()
     pending_mounts: tuple[tuple[str, str], ...] = ()
+    unwritable: tuple[tuple[str, str], ...] = ()
 
     @property
     def unmounted(self) -> list[str]:

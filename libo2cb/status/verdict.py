@@ -7,6 +7,7 @@ CHANGING is only for what ends by itself. Anything that waits for an operator is
 That is decided by each finding's `Reason`, and never by its text.
 """
 
+import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
@@ -50,6 +51,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += _failed_tests(facts)
     found += _failed_plugins(facts)
     found += _failing_corosync(facts)
+    found += _unwritable(facts)
     found += timeout_findings(facts)
     found += _other_waits(facts, tuple(found), explained)
     found += kernel_findings(facts)
@@ -98,6 +100,15 @@ def _failing_corosync(facts: Facts) -> Iterator[Finding]:
         do = f"stop and start no other node; make that directory writable on {node.name}, or shut {node.name} down"
         reason = action("corosync_would_exit", node.why, f"{do} if ocfs2_ctl ok-to-stop agrees there")
         yield finding_for(reason, f"corosync on {node.name} would exit at the next change of membership")
+
+
+def _unwritable(facts: Facts) -> Iterator[Finding]:
+    for directory, state in facts.unwritable:
+        free = f"delete files on the filesystem that this shows: df {shlex.quote(directory)}"
+        do = "make it writable; dmesg may say why it is not" if state == "read-only" else free
+        reason = action("directory_unwritable", f"its filesystem is {state}", do)
+        now = "failed nodes are still recovered, but new mounts and POSIX locks can fail; do not restart the daemons"
+        yield finding_for(reason, f"the daemons cannot write to {directory}").plus(("now", now))
 
 
 def _other_waits(facts: Facts, found: Sequence[Finding], explained: set[str]) -> Iterator[Finding]:

@@ -95,6 +95,7 @@ SHELLS = {
     "ocfs2_controld.plugins.grow.size",
     "ocfs2_controld.plugins.reservations.connections",
     "ocfs2_controld.plugins.reservations.exchange",
+    "ocfs2_controld.plugins.reservations.former_keys",
     "ocfs2_controld.plugins.reservations.plugin",
     "ocfs2_controld.plugins.reservations.returned",
     "ocfs2_controld.plugins.reservations.survey",

@@ -347,7 +347,7 @@ def test_a_fence_spares_a_member_that_the_record_on_file_does_not_know(tmp_path)
         # Even root can neither replace this file nor write to it.
         (n1.home.run / "reservations.new").mkdir()
         record.save(tmp_path, outdated)
-        with open(os.memfd_create("record", os.MFD_ALLOW_SEALING), "wb", buffering=0) as sealed:
+        with os.fdopen(os.memfd_create("record", os.MFD_ALLOW_SEALING), "wb", buffering=0) as sealed:
             sealed.write((tmp_path / record.FILE).read_bytes())
             fcntl.fcntl(sealed, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE)
             (n1.home.run / record.FILE).unlink()
