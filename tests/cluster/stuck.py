@@ -61,6 +61,8 @@ class StuckNodes(MixedReleases):
     Attributes:
         limits: timeouts.stuck by node, where it is not LIMIT; None as on an older release.
         disk_faults: the condition of a disk, by node and filesystem.
+        aborted: the journals that are aborted, by boot and filesystem; True if the kernel has blamed a lack of space.
+        array_refuses: the array refuses all writes, so no journal can be replayed.
         cuts: the pairs of nodes whose DLMs cannot reach each other.
         idle: the nodes that write nothing.
         lag: the seconds that a message of the plugin takes.
@@ -73,6 +75,8 @@ class StuckNodes(MixedReleases):
         self.limits, self.disk_faults, self.cuts, self.idle = {}, {}, set(), set()
         self.lag, self.tamper = 0.01, lambda _, seen, details: (seen, details)
         self.watchers, self.stuck_fences, self.stuck_messages, self.stuck_log = {}, [], 0, []
+        self.aborted, self.array_refuses = {}, False
+        self._unreplayed = {}  # for each victim of such an array, the mounts that wait for its journal
         self._sample_until = None
         self._multicasts = deque()
         self._failing = set()
@@ -89,6 +93,22 @@ class StuckNodes(MixedReleases):
 
     def sharers(self, number):
         return {n for n in self.configured if n != number and {*self.volumes_of(n)} & {*self.volumes_of(number)}}
+
+    def _aborted(self, *, full=(False, True)):
+        """By node and filesystem, as far as they are still mounted."""
+        return {(life.node, fs) for (life, fs), lacks_space in self.aborted.items() if lacks_space in full}
+
+    def _mounts(self, nodes):
+        return {(self.life(n), fs) for n in nodes for fs in self.volumes_of(n)}
+
+    def _follow_journals(self):
+        mounts = self._mounts(self.configured)
+        self.aborted = {key: full for key, full in self.aborted.items() if key in mounts}
+        self._unreplayed = {life: waiting & mounts for life, waiting in self._unreplayed.items() if self.array_refuses}
+
+    def _awaits_replay(self, number):
+        links = {life for it in self.nodes[number].ocfs2.locals.values() for life in it.links.values()}
+        return any(life not in links and waiting & self._mounts([number]) for life, waiting in self._unreplayed.items())
 
     def _reaches_storage(self, number):
         return self.disk_faults.get((number, "F")) not in ("stalls", "fails")
@@ -121,7 +141,8 @@ class StuckNodes(MixedReleases):
         return self._failing | {key for key, how in faults if how in LOST}
 
     def _sample_all(self):
-        self._truth.append((self._lost_disks(), set(self.cuts)))
+        self._follow_journals()
+        self._truth.append((self._lost_disks() | self._aborted(full=[False]), set(self.cuts)))
         for number in self.configured:
             if watcher := self._watcher(number):
                 if watcher.group != (group := self._group(number)):
@@ -129,7 +150,7 @@ class StuckNodes(MixedReleases):
                     self._receive(number, ChannelMembers(group, (), ()))
                 self._perform(number, watcher.machine.members_changed(self.nodes[number].ocfs2))
                 self._sample(number, watcher)
-        if self.disk_faults or self.cuts:
+        if self.disk_faults or self.cuts or self.aborted:
             self.watch()
         if self.now < self._sample_until:
             self.after(INTERVAL, self._sample_all)
@@ -155,11 +176,14 @@ class StuckNodes(MixedReleases):
             disks=dict(watcher.disks),
             endpoints=Endpoints(7777, {n: str(n) for n in peers}),
             waiting=frozenset({1}),
+            aborted=frozenset(fs for n, fs in self._aborted() if n == number),
+            full=frozenset(uuid(fs) for n, fs in self._aborted(full=[True]) if n == number),
         )
         ports = dict.fromkeys(peers - reached, PortProbe(Reach.BLOCKED))
         problems = watcher.finder.judge(self.now, spaces, sample, watcher.probes, ports)
         discarding = frozenset(fs for (n, fs), how in self.disk_faults.items() if (n, how) == (number, "discards"))
         details = Details(discarding, flowing=frozenset(map(str, reached)), device_votes=state.engine.members)
+        details = replace(details, replaying=self._awaits_replay(number))
         seen, details = self.tamper(number, Observation(self.now, sample, watcher.probes, reached, problems), details)
         if watcher.machine.observe(seen):
             self._perform(number, watcher.machine.testify(state, self.now, seen, details))
@@ -170,6 +194,8 @@ class StuckNodes(MixedReleases):
     def _perform(self, number, actions):
         for action in actions:
             if isinstance(action, stuck.Message):
+                if isinstance(action, stuck.Fencing) and action.aborted:
+                    self._check_first_victim(number, action.node)
                 self.stuck_messages += 1
                 sender = ChannelMember(number, self.nodes[number].ocfs2_pid)
                 self._multicasts.append((self._group(number), Delivered(sender, stuck.encode(action))))
@@ -188,6 +214,12 @@ class StuckNodes(MixedReleases):
                 self._receive(member.node, event)
 
     # Invariant 24.
+
+    def _check_first_victim(self, fencer, target):
+        if any(self._awaits_replay(member.node) for member in self._group(fencer)):
+            raise InvariantViolation(f"invariant 24: n{target} is the second victim of an array that refuses writes")
+        mounts = self._mounts(self.sharers(target))
+        self._unreplayed[self.life(target)] = {(life, fs) for life, fs in mounts if fs in self.volumes_of(target)}
 
     def _check_stuck_fence(self, fencer, target):
         self.narrate(f"n{fencer} ocfs2: n{target} is stuck")

@@ -1,4 +1,4 @@
-"""The administration simulation's episodes with lost disks and DLM links. cluster/stuck.py checks each fence."""
+"""The administration simulation's episodes with faults of disks and DLM links. cluster/stuck.py checks each fence."""
 
 from tests.cluster.hosts import CONNECT_TIMEOUT, MSGWAIT, Method
 from tests.cluster.invariants import InvariantViolation
@@ -18,6 +18,21 @@ class StuckFaults:
         w.after(seconds, lambda: [w.disk_faults.pop((n, fs), None) for fs in volumes])
         return True
 
+    def on_journal_aborts(self, n, volumes, full, seconds):
+        """After the seconds an operator has mounted the volumes anew."""
+        w = self.cluster
+        keys = [(w.life(n), fs) for fs in volumes if n in w.configured and fs in w.volumes_of(n)]
+        w.watch()
+        w.aborted = dict.fromkeys(keys, full) | w.aborted
+        w.after(seconds, lambda: [w.aborted.pop(key, None) for key in keys])
+        return bool(keys)
+
+    def on_array_refuses_writes(self, seconds):
+        w = self.cluster
+        w.array_refuses = True
+        w.after(seconds, lambda: setattr(w, "array_refuses", False))
+        return True
+
     def on_link_fault(self, n, peers, seconds):
         w, pairs = self.cluster, {frozenset((n, peer)) for peer in peers if peer != n}
         w.watch()
@@ -35,12 +50,15 @@ class StuckFaults:
         """In a sound cluster the others must be rid of it in time, and run again."""
         w = self.cluster
         others = w.sharers(n) if n in w.configured else set()
-        is_sound = self._is_whole() and not self._is_busy() and not (w.disk_faults or w.cuts or w.failure_rate)
+        has_faults = w.disk_faults or w.cuts or w.aborted or w.array_refuses or w.failure_rate
+        is_sound = self._is_whole() and not self._is_busy() and not has_faults
         is_on = all(map(w._watcher, w.configured)) and len({w.hosts[x].in_force for x in w.configured}) == 1
         if not (is_sound and is_on and others and (len(w.configured) > 2 or w.nodes[n].ocfs2.engine.two_node)):
             return False
         life, seconds = w.life(n), LIMIT + 30 + (MSGWAIT if w.hosts[n].in_force is Method.SBD else 16)
-        if condition:
+        if condition == "aborted":
+            self.on_journal_aborts(n, "FG", False, seconds)
+        elif condition:
             self.on_disk_fault(n, "FG", condition, seconds)
         elif len(others) > 1 and all("F" in w.volumes_of(x) for x in (n, *others)):
             self.on_link_fault(n, w.configured, seconds)
@@ -60,7 +78,10 @@ def stuck_episode(run):
     """Begin an episode with faults on one node, on some or on all. They flap, and heal at different times."""
     r, nodes = run.random, tuple(run.cluster.configured)
     if r.random() < 0.3:
-        run.fault("one node is stuck", run.target, r.choice((*LOST, "")))
+        run.fault("one node is stuck", run.target, r.choice((*LOST, "aborted", "")))
+        return
+    if r.random() < 0.3:
+        _journals_abort(run)
         return
     hit = r.choice(((run.target,), run._some_nodes(), nodes))
     for _ in range(r.choice((1, 1, 2, 3))):
@@ -76,3 +97,13 @@ def stuck_episode(run):
         if r.random() < 0.2:
             run.fault("evidence lags", r.choice((1.0, 3.0, 20.0)), r.choice((10.0, 60.0)))
         run.fault("seconds", r.choice((2.0, 14.0, 30.0, 38.0, 42.0, 70.0)))
+
+
+def _journals_abort(run):
+    """One node after another has a write refused, by its own path or by the array."""
+    r = run.random
+    if r.random() < 0.6:
+        run.fault("array refuses writes", r.choice((60.0, 200.0)))
+    for n in (run.target, *run._some_nodes())[:3]:
+        run.fault("journal aborts", n, r.choice(("FG", "F", "G")), r.random() < 0.2, r.choice((24.0, 62.0, 110.0)))
+        run.fault("seconds", r.choice((2.0, 30.0, 50.0, 70.0)))

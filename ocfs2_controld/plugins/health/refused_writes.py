@@ -8,6 +8,7 @@ import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
 
 from libo2cb.files import replace_file
@@ -30,6 +31,7 @@ class RefusedWrites:
         self._log: RefusalLog | None = None
         self._saved = ""
         self._waivers: deque[str] = deque()
+        self._aborted: set[str] = set()
 
     def waive(self, lockspace: str) -> None:
         """Stop reporting a volume's refused writes at the next look at the kernel, unless there are new ones."""
@@ -39,11 +41,12 @@ class RefusedWrites:
         """Take in the kernel's new messages, with their numbers."""
         log = self._log = self._log or self._load()
         while self._waivers:
-            log.waive(self._waivers.popleft())
+            lockspace = self._waivers.popleft()
+            log.waive(lockspace, aborted=lockspace in self._aborted)
         now = time.monotonic()
         for number, line in messages:
             log.read(number, line, now)
-        if log.refusals and (text := json.dumps({"refusals": log.refusals, "settled": log.settled})) != self._saved:
+        if (log.refusals or log.no_space) and (text := json.dumps(asdict(log))) != self._saved:
             with suppress(OSError):
                 replace_file(self._note, text)
                 self._saved = text
@@ -60,10 +63,22 @@ class RefusedWrites:
                     Kind.WRITES_REFUSED, (name,), place=block.title(device), detail=refusal.text, seconds=seconds
                 )
 
+    def full(self, filesystems: Mapping[str, Filesystem], aborted: frozenset[str]) -> frozenset[str]:
+        """Those of these volumes that have lacked space. `aborted` are the devices whose journal is."""
+        if not (self._log and self._log.no_space):
+            return frozenset()
+        self._aborted = {name for name, it in filesystems.items() if it.device in aborted}
+        devices = ((name, (self._devices / it.device).resolve()) for name, it in filesystems.items())
+        return frozenset(name for name, device in devices if self._log.lacks_space(name, _names(device)))
+
     def _load(self) -> RefusalLog:
         with suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
             note = json.loads(self._note.read_bytes())
-            return RefusalLog({name: Refusal(*it) for name, it in note["refusals"].items()}, dict(note["settled"]))
+            refusals = {name: Refusal(*it) for name, it in note["refusals"].items()}
+            # A note of release 0.5 has only each device's last refusal.
+            no_space = note.get("no_space", {name: it.number for name, it in refusals.items() if "space" in it.text})
+            space_settled = note.get("space_settled", note["settled"])
+            return RefusalLog(refusals, dict(note["settled"]), dict(no_space), dict(space_settled))
         return RefusalLog()
 
 

@@ -122,6 +122,7 @@ class Sample:
         waiting: the thread ids of the test reads that wait for I/O, and not just for a processor.
         changing: the lockspaces of the filesystems whose mount or unmount is under way.
         refused: the findings writes_refused.
+        full: the lockspaces for whose disks the kernel has reported a lack of space.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -134,6 +135,7 @@ class Sample:
     waiting: frozenset[int] = frozenset()
     changing: frozenset[str] = frozenset()
     refused: tuple[Problem, ...] = ()
+    full: frozenset[str] = frozenset()
 
 
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:

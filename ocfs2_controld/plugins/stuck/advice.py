@@ -3,7 +3,7 @@
 from libo2cb.fence.stuck import fences_members
 from libo2cb.status.schema import KernelProblem, Ocfs2Report
 from ocfs2_controld.core.plugin import Plugin
-from protocol.health import PATH_FAULTS
+from protocol.health import PATH_FAULTS, Kind
 
 
 class StuckAdvice(Plugin):
@@ -18,7 +18,8 @@ class StuckAdvice(Plugin):
         def advised(problem: KernelProblem) -> KernelProblem:
             if problem.kind not in PATH_FAULTS:
                 return problem
-            which = "is alone with this fault" if problem.peer else "alone cannot read the disk"
+            can_read = problem.peer or problem.kind == Kind.JOURNAL_ABORTED
+            which = "is alone with this fault" if can_read else "alone cannot read the disk"
             advice = f"with timeouts.stuck{also}, a node that {which} is fenced automatically"
             return problem.model_copy(update={"do": f"{problem.do}; {advice}"})
 

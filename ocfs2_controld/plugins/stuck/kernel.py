@@ -15,6 +15,7 @@ _DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkde
 """Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
 _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
 _ESTABLISHED: Final = "01"
+_KTHREADD: Final = "2"
 
 
 def read_details(sample: Sample, root: Path = Path("/")) -> Details:
@@ -32,7 +33,21 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
         spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if b"spectator" in x.options),
         flowing=_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
+        replaying=_has_recovery_thread(root / "proc"),
     )
+
+
+def _has_recovery_thread(proc: Path) -> bool:
+    """Every survivor of an OCFS2 volume runs this thread until it has seen the failed node's journal replayed.
+
+    The log shows a replay only on the node that does it. Any user can give a process such a name, but not that parent.
+    """
+    for process in proc.iterdir():
+        if process.name.isdecimal():
+            name, _, fields = block.attribute(process, "stat").partition("(")[2].rpartition(")")
+            if name.startswith("ocfs2rec") and fields.split()[1] == _KTHREADD:
+                return True
+    return False
 
 
 def _supports_discard(device: Path) -> bool:

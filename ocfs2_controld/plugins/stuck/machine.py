@@ -194,7 +194,7 @@ class Machine:
             life = state.present[verdict.node].life
             self._proposed, self._target, self._asked_at = None, life, now
             self.attempts += 1
-            message = Fencing(life.node, life.boot, verdict.cause)
+            message = Fencing(life.node, life.boot, verdict.cause, verdict.aborted)
             yield from (_logged(message), message, FenceStuck(life, proposed.change))
 
     def _follow_fence(self, state: State, now: float) -> Iterator[Action]:
@@ -227,6 +227,7 @@ class Machine:
             unrest=unrest(state, now),
             fencing=self._target.node if self._target else 0,
             failures=self._failures,
+            replaying=False,
         )
 
     def _own_evidence(self, state: State, now: float, seen: Observation, details: Details) -> Evidence:
@@ -245,9 +246,13 @@ class Machine:
                 node for node, address in sample.endpoints.addresses.items() if address not in details.flowing
             ),
             answers=proposal if seen.at >= delivered else "",
+            aborted=self._paths.aborted(now),
+            full=tuple(sorted(sample.full)),
+            replaying=details.replaying or any(it.recovering or it.blocked for it in sample.filesystems.values()),
         )
 
 
 def _logged(message: Fencing) -> Log:
     life = str(Life(message.node, message.boot))
-    return log(Event.FENCE_STUCK, "warning", life=life, kind=message.cause.value, cause=rule.FAULTS[message.cause])
+    why = rule.ABORTED if message.aborted else rule.FAULTS[message.cause]
+    return log(Event.FENCE_STUCK, "warning", life=life, kind=message.cause.value, cause=why)

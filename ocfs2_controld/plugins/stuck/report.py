@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, StuckNode
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.stuck.machine import Machine
-from ocfs2_controld.plugins.stuck.rule import FAULTS
+from ocfs2_controld.plugins.stuck.rule import ABORTED, FAULTS
 from protocol.health import PATH_FAULTS, Kind
 
 
@@ -35,7 +35,7 @@ def _nodes(machine: Machine, state: State, now: float) -> Iterator[StuckNode]:
         yield StuckNode(
             name=name(verdict.node),
             cause=verdict.cause.value,
-            why=FAULTS[verdict.cause],
+            why=ABORTED if verdict.aborted else FAULTS[verdict.cause],
             lockspaces=verdict.lockspaces,
             fence_in=None if obstacle else round(verdict.remaining, 1),
             fencer=name(fencer) if fencer else None,

@@ -3,6 +3,10 @@
 The *survivors* of a node are all that share a lockspace with it. The time that counts is that during which its fault
 and their working paths were observed together. So when an array returns to one node after the other, the last one gets
 the whole of timeouts.stuck.
+
+An aborted journal is a fault of the node's disk, although the node can read. The survivors' test reads do not prove
+that the array would take their writes; only the replay of the victim's journal does. Until then nobody else is fenced
+for an aborted journal, so an array that refuses all writes costs one node at most.
 """
 
 from collections.abc import Iterator, Mapping
@@ -22,6 +26,7 @@ FAULTS: Final = {
     Cause.NETWORK: "its DLM was cut off from the other nodes, while those reached each other",
     Cause.CONNECTION: "its DLM connections were dead, while those between the other nodes worked",
 }
+ABORTED: Final = "its journal was aborted, so it could not release its locks, while the other nodes had no fault"
 _UNKNOWN: Final = Path()
 
 
@@ -34,6 +39,7 @@ class Verdict:
         obstacle: why it is not fenced. The following fields count only if this is empty.
         remaining: the seconds for which the evidence still has to hold.
         fencer: the node that fences it.
+        aborted: the fault is an aborted journal. This also counts with an obstacle.
     """
 
     node: int
@@ -42,6 +48,7 @@ class Verdict:
     obstacle: str = ""
     remaining: float = 0.0
     fencer: int = 0
+    aborted: bool = False
 
 
 @frozen
@@ -72,6 +79,8 @@ def verdicts(known: Knowledge) -> Iterator[Verdict]:
     for node in sorted(known.evidence):
         case = _Case(known, node)
         found = [case.judge(cause, lockspaces) for cause, lockspaces in case.faults()]
+        if aborted := case.aborted():
+            found.append(case.judge(Cause.DISK, aborted, aborted=True))
         if found:
             yield min(found, key=lambda verdict: (bool(verdict.obstacle), verdict.remaining))
 
@@ -98,21 +107,28 @@ class _Case:
             is_blocked = any(path.cause is Cause.NETWORK for cut in cuts for path in cut.values())
             yield Cause.NETWORK if is_blocked else Cause.CONNECTION, tuple(self._shared)
 
-    def judge(self, cause: Cause, lockspaces: tuple[str, ...]) -> Verdict:
+    def aborted(self) -> tuple[str, ...]:
+        """The shared lockspaces in which its journal is aborted."""
+        return tuple(name for name in self._shared if name in self._evidence[self._node].aborted)
+
+    def judge(self, cause: Cause, lockspaces: tuple[str, ...], *, aborted: bool = False) -> Verdict:
         """Apply the rule to one fault."""
         of_network = cause in {Cause.NETWORK, Cause.CONNECTION}
         try:
             self._require_rest()
             self._require_quorum()
             healthy = [*self._working_volumes(of_network=of_network), *self._working_links(of_network=of_network)]
-            faults = self._network_faults() if of_network else self._disk_faults(lockspaces)
+            if aborted:
+                self._require_replayed_journals()
+                lockspaces = self._with_space(lockspaces)
+            faults = self._network_faults() if of_network else self._disk_faults(lockspaces, aborted=aborted)
             fencer = self._fencer()
         except _Forbidden as obstacle:
-            return Verdict(self._node, cause, lockspaces, str(obstacle))
+            return Verdict(self._node, cause, lockspaces, str(obstacle), aborted=aborted)
         together = _overlap([*healthy, Span(float("-inf"), self._known.now)])
         lasted = max(span.until - span.since for span in (_overlap([together, fault]) for fault in faults))
         limit = max(self._evidence[node].limit for node in (self._node, *self._survivors))
-        return Verdict(self._node, cause, lockspaces, "", max(0.0, limit - max(0.0, lasted)), fencer)
+        return Verdict(self._node, cause, lockspaces, "", max(0.0, limit - max(0.0, lasted)), fencer, aborted)
 
     def _require_rest(self) -> None:
         state = self._known.state
@@ -136,6 +152,20 @@ class _Case:
         with_device = left <= self._known.device_votes
         if not (engine.two_node or engine.votes.has_quorum(left, configured, with_device=with_device)):
             raise _Forbidden("the other nodes would lose quorum without it")
+
+    def _require_replayed_journals(self) -> None:
+        for node, evidence in sorted(self._evidence.items()):
+            if evidence.replaying is None:
+                raise _Forbidden(f"{self._name(node)} runs a release that fences nobody for an aborted journal")
+            if evidence.replaying or evidence.recovering:
+                raise _Forbidden(f"{self._name(node)} still waits for the replay of a failed node's journal")
+
+    def _with_space(self, lockspaces: tuple[str, ...]) -> tuple[str, ...]:
+        """Those whose array is not known to be full. A full one would refuse the writes of the replay too."""
+        full = {name for evidence in self._evidence.values() for name in evidence.full}
+        if full.issuperset(lockspaces):
+            raise _Forbidden("the storage has reported a lack of space; make room there first")
+        return tuple(name for name in lockspaces if name not in full)
 
     def _working_volumes(self, *, of_network: bool) -> Iterator[Span]:
         """Every lockspace that the survivors would have to recover must be sound on all of them."""
@@ -163,14 +193,15 @@ class _Case:
         if of_network and (alone := set(self._survivors) - {node for node, _ in pairs}):
             raise _Forbidden(f"nothing shows that the network of {self._name(min(alone))} works")
 
-    def _disk_faults(self, lockspaces: tuple[str, ...]) -> list[Span]:
+    def _disk_faults(self, lockspaces: tuple[str, ...], *, aborted: bool) -> list[Span]:
         """For each volume, the time in which the suspect's disk has failed while the others' disks have worked.
 
         One such volume is enough for a fence.
         """
         found, lacking = [], ""
         for name in lockspaces:
-            spans = {self._node: self._disk(self._node, name).fails}
+            fault = self._evidence[self._node].aborted[name] if aborted else self._disk(self._node, name)
+            spans = {self._node: fault.fails}
             for node in sorted(self._shared[name]):
                 spans[node] = self._disk(node, name).works
             try:

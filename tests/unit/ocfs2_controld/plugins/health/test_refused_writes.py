@@ -57,3 +57,24 @@ def test_a_waiver_covers_one_volume_and_the_past_and_both_outlast_the_daemon(dae
 def test_only_a_later_mount_ends_the_finding(daemon):
     log = [(4, "dlm: b: joining the lockspace group..."), (5, FULL), (6, "dlm: a: joining the lockspace group...")]
     assert affected(daemon(), *log) == affected(daemon(), *log) == "b"
+
+
+def full(finder, *messages, aborted=()):
+    finder.read(messages)
+    return "".join(sorted(finder.full(VOLUMES, frozenset(aborted))))
+
+
+def test_a_lack_of_space_outlasts_other_errors_the_daemon_and_a_waiver_after_the_abort(daemon):
+    first, other = daemon(), FULL.replace("space allocation", "target")
+    assert full(first, (4, other)) == ""
+    assert full(first, (5, FULL), (6, other), aborted=["254:1"]) == "ab"
+    first.waive("a")
+    first.waive("b")
+    assert full(first) == full(daemon()) == full(daemon(), (5, FULL)) == "a"
+
+
+def test_a_thin_pool_is_full_until_it_says_otherwise(daemon):
+    finder, mode = daemon(), "device-mapper: thin: 8:16: switching pool to {} mode"
+    mount = "dlm: a: joining the lockspace group..."
+    assert full(finder, (5, mode.format("out-of-data-space (error IO)")), (6, mount)) == "ab"
+    assert full(finder, (7, mode.format("write")), (8, mount)) == "b"

@@ -90,7 +90,7 @@ def test_a_message_survives_the_wire_and_a_damaged_one_is_ignored():
     fields = json.loads(encode(EVIDENCE))
     assert decode(json.dumps(fields | {"later": 1}).encode()) == EVIDENCE
     spans = ([1, 2], [-1, -2], [float("nan"), 0], "ab")
-    damage = [{key: value} for key in fields for value in (None, [[]])]
+    damage = [{key: value} for key in fields if key != "replaying" for value in (None, [[]])]
     damage += [{"version": 2}, *({"disks": {"vm": [span, None, None, None]}} for span in spans)]
     assert [each for each in damage if decode(json.dumps(fields | each).encode())] == []
 
@@ -99,3 +99,19 @@ def test_evidence_that_does_not_fit_forbids_the_fence():
     payload = encode(replace(EVIDENCE, disks={f"{n:032}": Path(Span(-9, -1)) for n in range(2048)}))
     assert len(payload) < MAX_BYTES
     assert "too many volumes" in decode(payload).unrest
+
+
+def test_the_evidence_of_an_earlier_release_is_understood():
+    fields = json.loads(encode(replace(EVIDENCE, replaying=False)))
+    older = {name: value for name, value in fields.items() if name not in {"aborted", "full", "replaying"}}
+    assert decode(json.dumps(older).encode()) == EVIDENCE
+
+
+@pytest.mark.parametrize(
+    ("stat", "replaying"), [("9 (ocfs2rec-8F2914) D 2 0", True), ("9 (ocfs2rec) D 2 ) S 7", False)]
+)
+def test_only_the_kernels_own_thread_shows_a_pending_replay(tmp_path, stat, replaying):
+    for name, text in {"9/stat": stat, "self/mountinfo": "", "net/tcp": ""}.items():
+        (tmp_path / "proc" / name).parent.mkdir(parents=True)
+        (tmp_path / "proc" / name).write_text(text)
+    assert read_details(Sample(), tmp_path).replaying is replaying

@@ -19,7 +19,7 @@ EVER = 10_000.0
 
 
 @pytest.mark.parametrize("method", [Method.POWER, Method.SBD, Method.SCSI, Method.PORT])
-@pytest.mark.parametrize("condition", [*LOST, ""])
+@pytest.mark.parametrize("condition", [*LOST, "aborted", ""])
 def test_a_healthy_node_fences_the_stuck_one_which_goes_down_and_the_others_run(method, condition):
     it = Scene(3, method)
     began = it.cluster.now
@@ -368,3 +368,37 @@ def test_a_fault_that_a_mount_does_not_notice_costs_two_fences_and_no_more():
     it.on_mount(3, "F", False)
     it.on_seconds(10.0)
     assert it.cluster.volumes_of(3) == ["F"]
+
+
+def test_a_journal_that_was_aborted_for_a_lack_of_space_fences_nobody():
+    it = Scene()
+    it.on_journal_aborts(3, "F", True, EVER)
+    assert "lack of space" in it.obstacle()
+
+
+def test_nobody_is_fenced_if_two_journals_of_a_volume_are_aborted():
+    it = Scene()
+    for n in (2, 3):
+        it.on_journal_aborts(n, "F", False, EVER)
+    assert it.obstacle() == "n2 has a fault too"
+
+
+@pytest.mark.parametrize("volume", "FG")
+def test_an_array_that_refuses_all_writes_costs_one_node_even_if_the_daemons_forget(volume):
+    it = Scene(5, G=(3, 4), F=(1, 2, 3, 4, 5) if volume == "F" else (1, 5))
+    it.on_array_refuses_writes(200.0)
+    it.on_journal_aborts(5, "F", False, EVER)
+    assert it.fenced_after(70) == [5]
+    it.cluster.watchers.clear()
+    it.on_journal_aborts(4, volume, False, EVER)
+    assert it.fenced_after(120) == [5]
+    assert it.fenced_after(60) == [5, 4]
+
+
+def test_an_aborted_journal_fences_nobody_beside_a_release_that_says_nothing_of_replays(monkeypatch):
+    it = Scene()
+    machine = it.cluster.watchers[2].machine
+    evidence = machine._own_evidence
+    monkeypatch.setattr(machine, "_own_evidence", lambda *given: replace(evidence(*given), replaying=None))
+    it.on_journal_aborts(3, "F", False, EVER)
+    assert "n2 runs a release" in it.obstacle()
