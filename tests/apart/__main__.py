@@ -1,4 +1,4 @@
-"""Run the tests that CI leaves out, as far as they have not passed on the present source.
+"""Run the tests that CI leaves out, as far as they have not passed since the last change that can affect them.
 
 Start it in the root of a clone. Each file's result goes into the record as soon as it is known, so an interrupted run
 can be resumed. The exit code is 1 while any file is left.
@@ -7,21 +7,34 @@ can be resumed. The exit code is 1 while any file is left.
 import argparse
 import ast
 import math
+import os
+import re
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from tests.apart import record, source
+import psutil
+
+from tests.apart import record, schedule, source
 from tests.apart.record import LastRun
 
 _PYTEST: Final = (sys.executable, "-m", "pytest", "-m", "apart and not series")
 LOGS: Final = Path("build/release-check")
+_SAMPLE_SECONDS: Final = 2.0
+
+
+def _part(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"(\d\d?)/(\d\d?)", text)
+    if not found or not 1 <= int(found[1]) <= int(found[2]):
+        raise argparse.ArgumentTypeError("write it as 1/3, for the first of three machines")
+    return int(found[1]), int(found[2])
 
 
 def _options(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -29,7 +42,8 @@ def _options(argv: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("paths", nargs="*", metavar="PATH", help="only these files and folders")
     add("--minutes", type=float, default=math.inf, help="after which no further file begins")
-    add("--jobs", type=int, choices=range(1, 65), metavar="N", default=2, help="files at a time (2)")
+    add("--jobs", type=int, choices=range(1, 65), metavar="N", default=64, help="at most so many files at a time")
+    add("--part", type=_part, metavar="K/N", help="only the share of machine K, of N that have the same commit")
     add("--again", action="store_true", help="also run what has passed, and exit with 1 only if a test fails")
     add("--list", action="store_true", help="run nothing, but print the files in their order, and what each tests")
     add("--record", type=Path, default=record.RECORD)
@@ -49,27 +63,57 @@ def _log(file: str) -> Path:
     return LOGS / f"{file.replace('/', '-')}.log"
 
 
+def _share(files: set[str], number: int, count: int, table: Path) -> set[str]:
+    """By the committed record, which is the same on all machines, and does not change while they run."""
+    path = f"./{os.path.relpath(table)}"
+    shown = subprocess.run(("git", "show", f"HEAD:{path}"), check=False, capture_output=True, text=True)
+    return schedule.parts(record.rows_of(files, record.parse(shown.stdout)), count)[number - 1]
+
+
+def _wait(process: subprocess.Popen[bytes]) -> float:
+    """Wait for its end, and return the processor seconds of all its processes.
+
+    They are sampled, because the kernel does not add the time of a killed guest's programs to any parent.
+    """
+    root, total, last = psutil.Process(process.pid), 0.0, 0.0
+    while process.poll() is None:
+        now = 0.0
+        for each in (root, *root.children(recursive=True)):
+            with suppress(psutil.Error):
+                now += sum(each.cpu_times()[:4])
+        total, last = total + max(0.0, now - last), now
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(_SAMPLE_SECONDS)
+    return total
+
+
 def _run(last: LastRun) -> LastRun:
-    commit, digest, began, start = source.commit(), source.digest(), datetime.now(UTC), time.monotonic()
+    commit, key = source.commit(), source.keys([last.file])[last.file]
+    began, start = datetime.now(UTC), time.monotonic()
     with tempfile.NamedTemporaryFile(suffix=".xml") as report, _log(last.file).open("w") as log:
-        command = (*_PYTEST, f"--junit-xml={report.name}", last.file)
-        code = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, stdout=log, stderr=log).returncode
-        outcome = "failed" if code else "skipped" if b'type="pytest.skip"' in report.read() else "passed"
-    passed = commit if outcome == "passed" else last.last_passed
-    return LastRun(last.file, f"{began:%FT%TZ}", f"{time.monotonic() - start:.0f}", outcome, passed, digest)
+        command = (*_PYTEST, "--durations=10", f"--junit-xml={report.name}", last.file)
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process:
+            processor = _wait(process)
+        outcome = "failed" if process.returncode else "skipped" if b'type="pytest.skip"' in report.read() else "passed"
+    run = last._replace(began=f"{began:%FT%TZ}", outcome=outcome, source=key)
+    if outcome != "passed":
+        return run  # its times would say little about the next run
+    return run._replace(last_passed=commit, seconds=f"{time.monotonic() - start:.0f}", processor=f"{processor:.0f}")
 
 
-def _run_all(due: Sequence[LastRun], jobs: int, end: float) -> Iterator[LastRun]:
+def _run_all(due: Sequence[LastRun], processors: int, jobs: int, end: float) -> Iterator[LastRun]:
     """The results as they become known. After the time `end` no file begins, but the first always does."""
     LOGS.mkdir(parents=True, exist_ok=True)
-    waiting, running = list(due), set[Future[LastRun]]()
+    waiting, running = list(due), dict[Future[LastRun], LastRun]()
     with ThreadPoolExecutor(jobs) as pool:
         while waiting or running:
-            while waiting and len(running) < jobs:
-                print(f"running  {waiting[0].file}", flush=True)
-                running.add(pool.submit(_run, waiting.pop(0)))
-            ended, running = wait(running, return_when=FIRST_COMPLETED)
-            yield from (each.result() for each in ended)
+            while len(running) < jobs and (run := schedule.next_to_begin(waiting, running.values(), processors)):
+                print(f"running  {run.file}", flush=True)
+                waiting.remove(run)
+                running[pool.submit(_run, run)] = run
+            for ended in wait(running, return_when=FIRST_COMPLETED).done:
+                del running[ended]
+                yield ended.result()
             if time.monotonic() > end:
                 waiting.clear()
 
@@ -85,23 +129,34 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Do what the command line says."""
     options = _options(argv)
     end, files = time.monotonic() + 60 * options.minutes, _files(options.paths)
+    processors = len(os.sched_getaffinity(0))
+    if options.part:
+        files = _share(files, *options.part, options.record)
 
-    def left(*, again: bool = False) -> list[LastRun]:
-        runs, digest = record.longest_unrun_first(files, record.read(options.record)), source.digest()
-        return [run for run in runs if again or (run.outcome, run.source) != ("passed", digest)]
+    def rows() -> list[LastRun]:
+        return schedule.longest_first(record.rows_of(files, record.read(options.record)))
 
-    due, outcomes = left(again=options.again), {}
+    def left() -> list[LastRun]:
+        keys = source.keys(files)
+        return [run for run in rows() if (run.outcome, run.source) != ("passed", keys[run.file])]
+
+    # With --again the longest unrun goes first, so that short runs reach every file in turn.
+    due, outcomes = sorted(rows(), key=lambda run: run.began) if options.again else left(), {}
     if options.list:
         _list(due)
         return 0
-    for run in _run_all(due, options.jobs, end):
+    for run in _run_all(due, processors, options.jobs, end):
         record.update(options.record, run)
         outcomes[run.file] = run.outcome
-        minutes = sum(int(each.seconds or 0) for each in due if each.file not in outcomes) / 60 / options.jobs
-        see = "" if run.outcome == "passed" else f"; see {_log(run.file)}"
+        minutes = schedule.minutes((each for each in due if each.file not in outcomes), processors, options.jobs)
+        result = f" in {run.seconds} s" if run.outcome == "passed" else f"; see {_log(run.file)}"
         progress = f"{len(outcomes)} of {len(due)}, about {minutes:.0f} minutes to go"
-        print(f"{run.outcome:8} {run.file} in {run.seconds} s ({progress}){see}", flush=True)
+        print(f"{run.outcome:8} {run.file}{result} ({progress})", flush=True)
     unproved = left()
+    print(
+        f"The recorded times sum to {sum(map(schedule.seconds, rows())) / 60:.0f} minutes, or "
+        f"{schedule.minutes(rows(), 2):.0f} on two processors. The budget for all files is {schedule.BUDGET_MINUTES}."
+    )
     print(f"{len(unproved)} of {len(files)} files have not passed on this source. Commit {options.record}.")
     return int("failed" in outcomes.values() if options.again else bool(unproved))
 

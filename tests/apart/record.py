@@ -15,7 +15,8 @@ class LastRun(NamedTuple):
         began: in UTC, as ISO 8601; empty if the file has never run.
         outcome: "passed", "failed", or "skipped" if some of its tests could not run.
         last_passed: the commit at which all of them last passed; with a plus sign if it had been edited.
-        source: the hash of the product and the tests in this run (source.py).
+        source: the file's key in this run (source.py).
+        processor: seconds that all its processes have computed; empty if that is not known.
     """
 
     file: str
@@ -24,20 +25,26 @@ class LastRun(NamedTuple):
     outcome: str = "unrun"
     last_passed: str = "never"
     source: str = "unknown"
+    processor: str = ""
+
+
+def parse(text: str) -> dict[str, LastRun]:
+    """The rows, by file. A merge keeps the rows of both sides, and then the latest counts."""
+    rows = (LastRun(**row) for row in csv.DictReader(text.splitlines(), delimiter="\t", restval=""))
+    return {run.file: run for run in sorted(rows) if run != LastRun._fields}
 
 
 def read(path: Path) -> dict[str, LastRun]:
-    """The rows, by file."""
-    lines = path.read_text().splitlines() if path.exists() else []
-    return {row["file"]: LastRun(**row) for row in csv.DictReader(lines, delimiter="\t")}
+    """Like `parse`, for a file that need not exist."""
+    return parse(path.read_text() if path.exists() else "")
 
 
 def update(path: Path, run: LastRun) -> None:
     """Replace one row."""
     rows = sorted((read(path) | {run.file: run}).values())
-    path.write_text("".join("\t".join(row) + "\n" for row in (LastRun._fields, *rows)))
+    path.write_text("".join("\t".join(row).rstrip() + "\n" for row in (LastRun._fields, *rows)))
 
 
-def longest_unrun_first(files: Iterable[str], record: Mapping[str, LastRun]) -> list[LastRun]:
-    """A failure counts as a run, so that a broken file does not keep the others from their turn."""
-    return sorted((record.get(file, LastRun(file)) for file in files), key=lambda run: (run.began, run.file))
+def rows_of(files: Iterable[str], record: Mapping[str, LastRun]) -> list[LastRun]:
+    """A row for each of these files, also if it has never run."""
+    return [record.get(file, LastRun(file)) for file in files]

@@ -50,6 +50,27 @@ def test_a_pass_counts_until_the_source_changes(tmp_path, monkeypatch, capsys):
 
     assert "passed   test_one.py" in output()
     (tmp_path / "README.md").write_text("Prose outdates nothing.")
-    assert output().startswith("0 of 1 files have not passed")
+    assert "running" not in output()
     (tmp_path / "product.py").touch()
     assert output("--list").endswith(" test_one.py\n    Its subject.\n")
+
+
+def test_two_machines_share_the_files_and_git_merges_their_records(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    table = tmp_path / "tests/apart/record.tsv"
+    table.parent.mkdir(parents=True)
+    for name, seconds in (("a", "20"), ("b", "10")):
+        (tmp_path / f"test_{name}.py").write_text("import pytest\n@pytest.mark.apart\ndef test(): pass\n")
+        record.update(table, LastRun(f"test_{name}.py", "2001-01-01T00:00:00Z", seconds, "failed"))
+    (tmp_path / ".gitignore").write_text("__pycache__\nbuild\n")
+    (tmp_path / ".gitattributes").write_text((record.RECORD.parents[2] / ".gitattributes").read_text())
+    subprocess.run(["sh", "-ec", f"{COMMIT}; git branch 1; git branch 2"], check=True)
+    for machine in "12":
+        subprocess.run(["git", "checkout", "-q", machine], check=True)
+        for _resumed in range(2):
+            assert main(["--record", str(table), "--part", f"{machine}/2"]) == 0
+        assert capsys.readouterr().out.count("running") == 1
+        subprocess.run(["sh", "-ec", COMMIT], check=True)
+    subprocess.run(["sh", "-ec", COMMIT.replace("commit -qm all", "merge -q --no-edit 1")], check=True)
+    assert [run.outcome for run in record.read(table).values()] == ["passed", "passed"]

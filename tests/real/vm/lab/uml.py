@@ -106,7 +106,7 @@ def refuse(suite: str = "") -> None:
 @functools.cache
 def _compile() -> None:
     """A guest keeps no bytecode, so each boot would compile whatever has changed."""
-    for folder in (*PROJECT, "tests/real/vm"):
+    for folder in (*PROJECT, Path(__file__).parents[1]):
         compileall.compile_dir(SOURCE / folder, quiet=2)
 
 

@@ -1,0 +1,31 @@
+"""Which files run side by side."""
+
+import pytest
+
+from tests.apart import schedule
+from tests.apart.record import LastRun
+
+
+def files(*minutes, busy, folder="tests/real"):
+    return [
+        LastRun(f"{folder}/{index}", seconds=str(60 * each), processor=f"{60 * each * busy:.0f}")
+        for index, each in enumerate(minutes)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("runs", "minutes"),
+    [
+        pytest.param(files(1, 1, 1, 1, busy=1), 2, id="a processor for each busy file"),
+        pytest.param(files(1, 1, 1, 1, busy=0.1), 1, id="files that wait run side by side"),
+        pytest.param(files(1, 1, 2, busy=1), 2, id="the longest first"),
+        pytest.param(files(1, busy=0.1) + files(1, busy=1, folder="tests/simulation"), 2, id="a simulation alone"),
+        pytest.param(files(1, 1, busy=8), 2, id="recorded on a larger machine"),
+    ],
+)
+def test_the_time_on_two_processors(runs, minutes):
+    assert schedule.minutes(runs, 2) == minutes
+
+
+def test_machines_get_the_same_work():
+    assert schedule.parts(files(1, 2, 3, busy=1, folder="t"), 2) == [{"t/2"}, {"t/0", "t/1"}]
