@@ -89,8 +89,8 @@ class InvariantCluster(SimulatedCluster):
         if node.writes(fs):
             self._check_stops(node, fs, start)
         for life in members:
-            if life in self.falsely_fenced and self._has_unmounted(life, fs):
-                self.recovered = {x for x in self.recovered if x[:2] != (life, fs)}
+            if life in self.falsely_fenced and self._has_unmounted(life):
+                self.recovered = {x for x in self.recovered if x[0] != life}
             recoverers = [y for x, f, y in self.recovered if (x, f) == (life, fs)]
             by = predicates.recovered_by(recoverers, self.nodes.values()) or self._remembering(node, recoverers)
             if by is not None and life == me and me in self.falsely_fenced and start < self.made[by, fs]:
@@ -102,11 +102,12 @@ class InvariantCluster(SimulatedCluster):
                 )
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
 
-    def _has_unmounted(self, life: Life, fs: str) -> bool:
-        """Whether a running boot has unmounted before it learned of its fence. It has nothing stale left."""
+    def _has_unmounted(self, life: Life) -> bool:
+        """Whether a running boot has unmounted everything before it learned of its fence. It has nothing stale."""
         node = self.nodes[life.node]
         knows = node.ocfs2 is not None and node.ocfs2.reset
-        return node.life == life and not knows and not self._is_recovered(life, fs)
+        uses = any(self._is_recovered(life, uuid(name)) for name in self.filesystems)
+        return node.life == life and not knows and not uses
 
     def _remembering(self, node: SimNode, recoverers: list[Life]) -> Life | None:
         """One of these boots whose node has rebooted, and is in this node's view with the record on its disk."""

@@ -55,6 +55,7 @@ class UnreliableArray(Reservations):
 
     def repair_array(self):
         self.gateway, self.dead_paths, self.empty, self.abort_seconds = None, frozenset(), frozenset(), 0.0
+        self._exempt_those_cut_off()
 
     def wipe(self):
         self.gateway = None

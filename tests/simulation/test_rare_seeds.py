@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.administration import AdministrationRun
 from tests.simulation.dlm import DlmRun
-from tests.simulation.fencing import OperatorRun, ReservationsRun
+from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
 from tests.simulation.scheduler import Run
 
 
@@ -22,3 +22,19 @@ from tests.simulation.scheduler import Run
 )
 def test_no_invariant_is_violated(kind, seed):
     kind(seed).go()
+
+
+def test_a_node_is_exempt_from_the_invariants_only_while_it_has_no_key():
+    """n2 registers again after a restart of the storage, and n1 loses its last gateway when the array is repaired."""
+    run, exempt = ArrayRun(9300064), []
+    cluster, poll = run.cluster, run.cluster.poll
+
+    def watch(number, *, operator=False):
+        before = cluster.life(number) in cluster.falsely_fenced
+        poll(number, operator=operator)
+        if operator and before and cluster.can_write(number):
+            exempt.append(cluster.life(number) in cluster.falsely_fenced)
+
+    cluster.poll = watch
+    run.go()
+    assert set(exempt) == {False}

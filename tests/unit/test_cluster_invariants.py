@@ -205,3 +205,16 @@ def test_action_that_violates_an_invariant_is_detected(
     cluster.check_invariants()
     with pytest.raises(InvariantViolation, match=BREAKS[breaks]):
         breaks(cluster)
+
+
+def test_a_recovered_boot_may_not_return_while_it_has_another_filesystem_mounted():
+    cluster = CheckedCluster(3)
+    for number in cluster.nodes:
+        cluster.power_on(number)
+    cluster.settle()
+    cluster.client(3, "G")
+    cluster.settle()
+    cluster.falsely_fenced.add(Life(3, "boot1"))
+    cluster.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
+    with pytest.raises(InvariantViolation, match="invariant 9"):
+        starts(cluster, 1, LIVES, [])
