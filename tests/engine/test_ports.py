@@ -27,14 +27,10 @@ from tests.engine.adapters import ENGINES, Engine, listeners, o2cb
 
 Make = Callable[[], AbstractAsyncContextManager[Engine]]
 
-pytestmark = pytest.mark.parametrize("make", ENGINES)
+on_all_engines = pytest.mark.parametrize("make", ENGINES)
+not_on_o2cb = pytest.mark.parametrize("make", [each for each in ENGINES if each is not o2cb])
+"""test_o2cb.py and tests/real/vm/o2cb cover what it does instead."""
 ALL = (1, 2, 3)
-
-
-def unless_o2cb(make: Make, difference: str) -> None:
-    """Skip what O2CB does differently. test_o2cb.py and tests/real/vm/o2cb cover what it does instead."""
-    if make is o2cb:
-        pytest.skip(f"on O2CB {difference}")
 
 
 def me(node: int) -> ChannelMember:
@@ -95,6 +91,7 @@ def last_ring(seen: list[ChannelEvent]) -> ChannelRing:
     return [e for e in seen if isinstance(e, ChannelRing)][-1]
 
 
+@on_all_engines
 def test_port_delivers_engine_up_members_and_configuration_changes(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -125,6 +122,7 @@ def test_port_delivers_engine_up_members_and_configuration_changes(make: Make) -
     asyncio.run(run())
 
 
+@on_all_engines
 def test_messages_are_totally_ordered_and_precede_their_senders_leave(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -149,6 +147,7 @@ def test_messages_are_totally_ordered_and_precede_their_senders_leave(make: Make
     asyncio.run(run())
 
 
+@on_all_engines
 def test_a_payload_beyond_64_kib_is_refused(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -161,6 +160,7 @@ def test_a_payload_beyond_64_kib_is_refused(make: Make) -> None:
     asyncio.run(run())
 
 
+@on_all_engines
 def test_killed_process_is_reported_as_procdown_after_its_last_message(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -182,6 +182,7 @@ def test_killed_process_is_reported_as_procdown_after_its_last_message(make: Mak
     asyncio.run(run())
 
 
+@on_all_engines
 def test_crash_is_reported_as_nodedown_followed_by_the_ring(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -216,6 +217,7 @@ def test_crash_is_reported_as_nodedown_followed_by_the_ring(make: Make) -> None:
     asyncio.run(run())
 
 
+@on_all_engines
 def test_clean_stop_is_reported_as_procdown_and_then_the_ring(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -231,6 +233,7 @@ def test_clean_stop_is_reported_as_procdown_and_then_the_ring(make: Make) -> Non
     asyncio.run(run())
 
 
+@on_all_engines
 def test_a_node_comes_back_with_another_address(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -248,8 +251,8 @@ def test_a_node_comes_back_with_another_address(make: Make) -> None:
     asyncio.run(run())
 
 
+@not_on_o2cb  # there the node leaves in one event, and joins in the next
 def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> None:
-    unless_o2cb(make, "the node leaves in one event, and joins in the next")
 
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -267,8 +270,8 @@ def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> 
     asyncio.run(run())
 
 
+@not_on_o2cb  # there a partition blocks the log until it heals or one side has reset itself
 def test_partition_and_merge_are_reported_on_both_sides(make: Make) -> None:
-    unless_o2cb(make, "a partition blocks the log until it heals or one side has reset itself")
 
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -292,8 +295,8 @@ def test_partition_and_merge_are_reported_on_both_sides(make: Make) -> None:
     asyncio.run(run())
 
 
+@not_on_o2cb  # there a node never has a ring of its own: it reads that it was removed, and its ports go down
 def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
-    unless_o2cb(make, "a node never has a ring of its own: it reads that it was removed, and its ports go down")
 
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -320,9 +323,9 @@ def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
     asyncio.run(run())
 
 
+@not_on_o2cb  # there a node never has a ring of its own: it reads that it was removed, and its ports go down
 def test_paused_node_completes_only_one_round_trip_in_its_old_ring(make: Make) -> None:
     """The premise of `ROUND_TRIPS` in ocfs2_controld/fence/timing.py."""
-    unless_o2cb(make, "a node never has a ring of its own: it reads that it was removed, and its ports go down")
 
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -340,6 +343,7 @@ def test_paused_node_completes_only_one_round_trip_in_its_old_ring(make: Make) -
     asyncio.run(run())
 
 
+@on_all_engines
 def test_evicted_node_leaves_the_ring_and_its_ports_go_down(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as cluster:
@@ -361,10 +365,10 @@ def test_evicted_node_leaves_the_ring_and_its_ports_go_down(make: Make) -> None:
 @pytest.mark.parametrize(
     ("first", "second", "stopped"), [(True, True, True), (True, False, False), (True, None, False)]
 )
+@not_on_o2cb  # there nobody is asked: the pin keeps the heartbeat from stopping
 def test_shutdown_needs_the_consent_of_every_listener(
     make: Make, first: bool, second: bool | None, stopped: bool
 ) -> None:
-    unless_o2cb(make, "nobody is asked: the pin keeps the heartbeat from stopping")
 
     async def run() -> None:
         async with listeners(make) as cluster:

@@ -19,6 +19,8 @@ from tests.kernel.dlm_lab import DlmLab, dlm_lab
 CLUSTER = "o2cbsuite"
 REGION = "94A94C12FF614DD894BF9D0CF62F3987"
 LOOPBACK = frozenset({"127.0.0.1", "127.0.0.2"})
+ON_CONFIGFS = ["configfs"] if Path(CLUSTER_ROOT).is_dir() else []
+"""Usually only in a guest, where real/vm/test_configfs.py runs this suite."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +30,11 @@ class Lab:
     fs: TreeFs
     kernel: TreeKernel
     links: bool
+
+
+def collected_if(condition: object) -> Callable[[Callable[..., None]], Callable[..., None] | None]:
+    """For a test that needs a guest's kernel. A skip on the host would suggest that it has not run anywhere."""
+    return lambda test: test if condition else None
 
 
 def answer(call: Callable[..., object], *arguments: object) -> str:
@@ -83,7 +90,7 @@ def _allows_links(fs: TreeFs) -> bool:
     return output != "EPERM"
 
 
-@pytest.fixture(params=["sandbox", "configfs"])
+@pytest.fixture(params=["sandbox", *ON_CONFIGFS])
 def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
     """A tree without a cluster."""
     fs: TreeFs
@@ -91,8 +98,6 @@ def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
         boot(tmp_path, LOOPBACK)
         fs = SandboxFs(tmp_path)
     else:
-        if not Path(CLUSTER_ROOT).is_dir():
-            pytest.skip(f"there is no {CLUSTER_ROOT}: configfs is not mounted, or ocfs2_nodemanager is not loaded")
         if os.geteuid() != 0:
             pytest.skip("configfs needs root")
         fs = RealFs()

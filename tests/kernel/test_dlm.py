@@ -18,7 +18,7 @@ from libo2cb.kernel.dlm.calls import LOCKSPACES, Calls
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces, lockspace_id
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Transport, Waits
 from libo2cb.kernel.tree import EntryType
-from tests.kernel.conftest import answer
+from tests.kernel.conftest import answer, collected_if
 from tests.kernel.dlm_lab import CLUSTER, DISK, UUID, DlmLab, Program
 
 COMMS = f"{CLUSTER}/comms"
@@ -421,7 +421,7 @@ def test_leave_completes_without_a_daemon(dlm: DlmLab) -> None:
 # The port.
 
 
-@pytest.mark.skipif(DISK is None, reason="the sandbox opens and reads an attribute in one step")
+@collected_if(DISK)  # the sandbox opens and reads an attribute in one step
 def test_lockspace_that_ends_between_open_and_read_is_not_there(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
@@ -732,10 +732,9 @@ def test_the_monitor_is_handed_over(dlm: DlmLab) -> None:
     dlm.lockspaces._monitor = None
 
 
+@collected_if(DISK)  # only the real kernel's socket can overflow
 def test_events_that_were_lost_are_noticed(dlm: DlmLab, monkeypatch: pytest.MonkeyPatch) -> None:
     """The socket overflows while a program joins. Every lockspace is then reported, so that all are read again."""
-    if not isinstance(dlm.fs, real.RealDlm):
-        pytest.skip("only the real kernel's socket can overflow")
     dlm.up()
     dlm.joined("G")
     monkeypatch.setattr(real, "_BUFFER", 2048)

@@ -6,7 +6,7 @@ from libo2cb.errors import AlreadyThere, BadValue, NoRoom, NotAllowed, NotEmpty,
 from libo2cb.kernel.heartbeat import create_region, node_down, node_up, remove_region
 from libo2cb.kernel.port import NodeEntry
 from libo2cb.kernel.tree import EntryType
-from tests.kernel.conftest import CLUSTER, REGION, Lab, answer, make_node
+from tests.kernel.conftest import CLUSTER, ON_CONFIGFS, REGION, Lab, answer, collected_if, make_node
 
 C = CLUSTER
 N1 = f"{C}/node/n1"
@@ -310,6 +310,8 @@ def test_links_are_made_in_regions_only(cluster: Lab) -> None:
     assert answer(fs.symlink, N1, f"{C}/heartbeat/nowhere/n1") == "ENOENT"
 
 
+@collected_if(ON_CONFIGFS)
+@pytest.mark.parametrize("lab", ON_CONFIGFS, indirect=True)
 def test_stock_regions_refuse_links(cluster: Lab) -> None:
     if cluster.links:
         pytest.skip("the regions of this kernel allow links")
