@@ -2,10 +2,10 @@
 # make demo-kernel  the race on a real kernel, in QEMU (LINKS=1: OCFS2 on heartbeat symlinks): needs root and Debian
 # make quick   about a minute, for use between edits: lint, types, the promises, transcripts and fast unit tests
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
-# make test    every part once, in about 10 minutes; as root on Debian it installs what it needs, and asks first
-# make long    the further cases: 25 to 45 minutes. tests/README.md has the commands of what takes longer still
+# make test    five minutes: lint, types, unit tests, real corosync and a real kernel; as root it offers to install what it needs
+# make long    the rest of CI, with emulated guests, mutations and larger samples: 30 to 45 minutes
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
-# make release-check  the tests outside CI that have not passed on this source; takes hours, and can be resumed: needs root
+# make release-check  the tests outside CI that a change has outdated; takes hours, and can be resumed: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
 # make series  two more series of failures, which take 40 minutes: on NVMe, and on corosync alone; needs root
 # make bench   timings beside their floor, as JSON: more than an hour
@@ -18,7 +18,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: help release-check demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures series clean venv lint system
+.PHONY: help release-check demo demo-kernel kernel test long check quick bench deb test-deb proofs apart failures series clean venv lint system basic-system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -28,20 +28,22 @@ STAMP := .venv/.installed
 PACKAGES := protocol libo2cb o2cb_controld ocfs2_controld
 # As many tests at once as there are processors, the slowest told at the end. A file's tests go together (tests/conftest.py).
 PYTEST := $(BIN)/pytest -n logical --maxprocesses 4 --dist loadgroup --no-loadscope-reorder --durations 20
-# What a real test needs of Debian: the clients that our users have, and the tool that stops a daemon at a system call.
-DEBIAN := ocfs2-tools strace
+# For make test: the clients that our users have, and the tool that stops a daemon at a system call.
+BASIC := ocfs2-tools strace
 # What those clients need where the kernel lacks OCFS2: a shim, compiled in the test, and private namespaces.
-DEBIAN += gcc libc6-dev util-linux procps
-# What a real kernel needs: QEMU, an initrd, the compiler of the module for tests.
-DEBIAN += qemu-system-x86 busybox-static kmod gcc-12 xz-utils iproute2
-# What a machine with systemd needs: a Debian for its disk, and files that hold what it writes there.
-DEBIAN += mmdebstrap e2fsprogs qemu-utils
+BASIC += gcc libc6-dev util-linux procps
+# What a real kernel needs as User-Mode Linux.
+BASIC += busybox-static kmod iproute2 e2fsprogs
 # What a real cluster needs: corosync, which brings the libraries that we load, and namespaces to run it in.
-DEBIAN += corosync iproute2 util-linux hostname
+BASIC += corosync iproute2 util-linux hostname
 # For the tests of monitoring: promtool, and the program that writes a journal for `ocfs2_ctl history` to read.
-DEBIAN += prometheus systemd-journal-remote
+BASIC += prometheus systemd-journal-remote
 # What runs the storage plugin for Proxmox VE.
-DEBIAN += perl
+BASIC += perl
+# For all other runs, also what an emulated guest needs: QEMU, and the compiler of the module for tests.
+DEBIAN := $(BASIC) qemu-system-x86 gcc-12 xz-utils
+# What a machine with systemd needs: a Debian for its disk, and files that hold what it writes there.
+DEBIAN += mmdebstrap qemu-utils
 
 help:
 	@sed -n 's/^# make /make /p' Makefile
@@ -54,10 +56,11 @@ $(STAMP): pyproject.toml constraints.txt libo2cb/daemon/cli.py # the last has th
 	@if ! $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null; then \
 	  if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then tests/install-debian python3-venv; \
 	  else echo "$(PYTHON) cannot make a virtual environment. On Debian: sudo apt-get install python3-venv" >&2; exit 1; fi; fi
+	@echo 'Installing the Python packages into .venv'
 	$(PYTHON) -m venv .venv
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[test]'
 	@# A daemon that is ready compiles nothing any more, and a guest would compile the tests' helpers at each boot.
-	$(BIN)/python -m compileall -q $(PACKAGES) tests
+	$(BIN)/python -m compileall -q -j 0 $(PACKAGES) tests
 	@touch $@
 
 demo: $(STAMP)
@@ -86,7 +89,8 @@ check: lint
 	$(PYTEST) -m '(not slow and not process and not long and not apart) or short' \
 	  $(wildcard tests/releases tests/unit tests/kernel tests/engine tests/transcripts tests/simulation tests/search tests/mutation tests/process)
 
-system:
+basic-system: DEBIAN := $(BASIC)
+basic-system system:
 	@if [ "$$(id -u)" != 0 ]; then \
 	  echo "Not root: tests that need root are skipped below, each with its reason."; \
 	  missing=; for each in $(sort $(DEBIAN)); do \
@@ -96,11 +100,13 @@ system:
 	  tests/install-debian $(sort $(DEBIAN)) || { [ $$? = 3 ] && echo "Going on without them; tests that need them are skipped, each with its reason."; }; \
 	else echo "Not Debian: what needs $(DEBIAN) runs only where you have installed them."; fi
 
-test: system kernel lint
-	$(PYTEST) -m 'not long and not apart'
+test: basic-system lint
+	@echo 'Running the tests. The first run also fetches a kernel from Debian.'
+	$(PYTEST) --durations 5 -m '(not long and not further and not apart) or basic'
 
 long: system kernel
-	$(PYTEST) -m 'long and not apart'
+	@echo 'Running the long tests. The guests come first, and take up to a few minutes each.'
+	$(PYTEST) --name-files -m '(long or further) and not apart and not basic'
 
 proofs: $(STAMP)
 	$(BIN)/pytest -m apart tests/simulation tests/search tests/mutation tests/process/test_soak.py

@@ -20,6 +20,14 @@ FIRST: Final = (
     "tests/process/",
 )
 """Folders, in this order; the others follow as they are collected."""
+FURTHER: Final = tuple(
+    f"tests/{folder}/"
+    for folder in (
+        *("apart", "engine", "failures", "fuzz", "mutation", "o2hb", "plocks", "process", "search", "simulation"),
+        *("real/clients", "real/fence", "real/vm"),
+    )
+)
+"""Of these folders `make test` runs only what is marked `basic`, and leaves the rest to `make long`."""
 FAILED: Final = pytest.StashKey[bool]()
 """Whether the test itself has failed."""
 
@@ -32,14 +40,37 @@ def _untime_hypothesis() -> None:
     settings.load_profile("untimed")
 
 
+class _FileNames:
+    """With several workers pytest prints only dots, so a long run would not say what it is doing."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config, self._named = config, set[str]()
+
+    def pytest_runtest_logstart(self, nodeid: str) -> None:
+        if (file := nodeid.partition("::")[0]) not in self._named:
+            self._named.add(file)
+            self._config.get_terminal_writer().write(f"\nbeginning {file} ", flush=True)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--name-files", action="store_true", help="print the name of each file when its tests begin")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """No result may depend on the machine's speed, or on the signals that nohup or a background shell ignores."""
     if config.pluginmanager.has_plugin("hypothesispytest"):
         _untime_hypothesis()
+    if config.getoption("name_files", default=False) and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(_FileNames(config))
     signal.signal(signal.SIGINT, signal.default_int_handler)
     for number in (signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, lambda *_: None)  # unlike SIG_IGN, a handler is not inherited by programs
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.nodeid.startswith(FURTHER):
+        item.add_marker(pytest.mark.further)
 
 
 def _place(item: pytest.Item) -> int:

@@ -21,6 +21,7 @@ STOP, START, ANSWER = (CallKernel(call, F) for call in (Call.STOP, Call.START, C
 LINK, UNLINK = (CallKernel(call, F, 2) for call in (Call.LINK, Call.UNLINK))
 
 
+@pytest.mark.basic
 def test_no_seed_violates_an_invariant() -> None:
     coverage = Coverage()
     for seed in range(20):

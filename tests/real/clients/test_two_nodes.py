@@ -13,6 +13,7 @@ pytestmark = pytest.mark.process
 NODES: Final = 2
 
 
+@pytest.mark.basic
 def test_a_second_node_mounts_dies_and_mounts_again(lab: ClientLab, node: ClientNode) -> None:
     n2, vm = lab["n2"], lab.volume("vm")
     transcript, device, a = Transcript(node, "two_nodes", vm), node.device(vm), node.point("a")

@@ -14,7 +14,7 @@ import sys
 from libo2cb.status.screens import wants_colour
 from tests.demo.layout import Printer
 from tests.real.vm import demo, over_links
-from tests.real.vm.lab import debian, kernel, module, uml
+from tests.real.vm.lab import cache, debian, kernel, module, uml
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.pool import Regions, VmLab
 
@@ -45,9 +45,12 @@ def main() -> int:
 
 def _do(lab: VmLab, what: str, words: list[str]) -> int:
     if what == "fetch":
+        print(f"Fetching the guests' kernel, unless {cache.root()} has it", flush=True)
         linux = kernel.fetch()
         kernel.initrd(linux)
+        print("Building the kernel module for heartbeat links, from Debian's kernel source", flush=True)
         module.build(linux)
+        print("Making a small Debian for the guests with systemd", flush=True)
         debian.install(linux)
         uml.fetch(uml.STABLE)
         return 0

@@ -18,8 +18,13 @@ def test_qemu_and_a_longer_time_out_need_a_reason(fields):
     assert Rig(**fields, why_qemu="this", why_patient="that") != Rig(timeouts="grace = 10\nstuck = 600")
 
 
-@pytest.mark.apart
-@pytest.mark.parametrize("trouble", ["", "ptrace is denied"], ids=["uml", "qemu"])
+@pytest.mark.parametrize(
+    "trouble",
+    [
+        pytest.param("", id="uml", marks=pytest.mark.basic),
+        pytest.param("ptrace is denied", id="qemu", marks=pytest.mark.apart),
+    ],
+)
 def test_the_example_passes_even_where_user_mode_linux_does_not_boot(boot, monkeypatch, capsys, trouble):
     if trouble:
         monkeypatch.setattr(uml, "_try_to_boot", lambda _: trouble)
