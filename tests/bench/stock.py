@@ -13,13 +13,15 @@ Each sample goes to stderr as it is taken. The result has means, since a mount i
 """
 
 import argparse
+import compileall
 import json
 import re
 import shlex
 import sys
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from statistics import mean, median
@@ -29,7 +31,8 @@ from tests.bench.counted import CountedCluster, library
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.rig import emulated
-from tests.real.vm.lab.stock import StockCluster, stock
+from tests.real.vm.lab.stock import DLM, StockCluster, stock
+from tests.simulation import older
 
 OURS, THEIRS = "ours", "dlm_controld"
 FREEZES = {"freeze-1": 1, "freeze-5": 5, "freeze-20": 20}
@@ -69,6 +72,7 @@ class Plan:
     nodes: int = 2
     files: int = 0
     suite: str = ""
+    beside: Sequence[str] = ()
 
     @property
     def volumes(self) -> int:
@@ -80,7 +84,8 @@ class Plan:
 
         Ours is first and last, so that a drift of the host cancels out.
         """
-        turns = [(OURS, self.runs - self.runs // 2), (THEIRS, self.runs), (OURS, self.runs // 2)]
+        others = [(control, self.runs) for control in (*self.beside, THEIRS)]
+        turns = [(OURS, self.runs - self.runs // 2), *others, (OURS, self.runs // 2)]
         return [(control, runs) for control, runs in turns if runs]
 
 
@@ -173,9 +178,26 @@ def _samples(cluster: StockCluster, plan: Plan, runs: int) -> Iterator[Samples]:
         yield {f"{row}, ms": [freeze(cluster, FREEZES[row])]}
 
 
+def run_daemons_from(cluster: StockCluster, source: Path) -> None:
+    """Replace the daemons of all nodes with those in a directory. Nothing may be mounted."""
+
+    def start(number: int) -> None:
+        for daemon in DLM.daemons:
+            cluster.run(number, f"ours replace {daemon} from {source}").check()
+            cluster.until(f"{daemon} of n{number} is ready", partial(cluster.ready, number, daemon))
+
+    compileall.compile_dir(source, quiet=2)
+    cluster.hand_over("nobody")
+    cluster.rig = replace(cluster.rig, control=OURS)
+    cluster.each(start, cluster.on)
+
+
 def _turn(cluster: StockCluster, plan: Plan, control: str, runs: int) -> Iterator[Samples]:
     _power_on_all(cluster)
-    if control != cluster.rig.control:
+    if control in plan.beside:
+        cluster.umount_all()
+        run_daemons_from(cluster, cache.entry(f"release-{control}", lambda new: older.unpack(new, control)))
+    elif control != cluster.rig.control:
         cluster.umount_all()
         cluster.hand_over(control)
     for number in range(1, plan.nodes):
@@ -196,7 +218,7 @@ def summary(samples: Samples) -> dict[str, Any]:
 
 def measure(plan: Plan) -> dict[str, Any]:
     """Return the summary of each row, or the reason why this machine cannot measure it."""
-    rows: dict[str, Samples] = defaultdict(lambda: {OURS: [], THEIRS: []})
+    rows: dict[str, Samples] = defaultdict(lambda: defaultdict(list))
     # A counted guest never misses the token for lack of CPU time.
     token = 1000 if plan.counted else 3000
     rig = emulated(
@@ -230,7 +252,10 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=2, choices=range(2, 9))
     parser.add_argument("--files", type=int, default=0, help="whose locks each node but the last holds meanwhile")
     parser.add_argument("--suite", default="", help="the release of Debian whose kernel the guests boot")
+    parser.add_argument("--beside", action="append", default=[], metavar="COMMIT", help="also measure this release")
     plan = Plan(**vars(parser.parse_args()))
+    if plan.beside and FREEZES.keys() & set(plan.rows):
+        parser.error("--beside cannot measure a freeze, because a node boots with this checkout: name the other rows")
     if unknown := set(plan.rows) - set(ROWS):
         parser.error(f"there is no row {min(unknown)}: choose from {', '.join(ROWS)}")
     print(json.dumps(measure(plan), indent=2))
