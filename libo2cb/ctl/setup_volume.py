@@ -16,7 +16,7 @@ from libo2cb.check.volumes import shared_volume_groups, too_few_slots
 from libo2cb.config import Config
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import boot_entry, changes, conditions, locate, other_users, outcome, proxmox, volume
+from libo2cb.ctl.setup import boot_entry, changes, conditions, held_mount, locate, other_users, outcome, proxmox, volume
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
@@ -35,7 +35,7 @@ from libo2cb.tools import common
 from libo2cb.tools.common import Failure, UsageError
 from libo2cb.volumes import lvm, table
 from libo2cb.volumes.fstab import CLUSTER_TYPES
-from libo2cb.volumes.index import type_of
+from libo2cb.volumes.index import Volume, type_of
 from libo2cb.wording import describe_invisible
 
 
@@ -91,18 +91,23 @@ def _set_up(
     except changes.CommandFailed as failure:
         if failure.command.purpose != volume.MOUNT:
             raise
-        _stop_if_copy(config, plan, time.monotonic() - began)
-        common.print_result(f"\n{clean(str(point))} does not mount. Checking this node:")
-        check(options.config, as_json=False)
-        if shortage := too_few_slots(wanted.volume, volume.portable_path(disk), len(engine.nodes)):
-            why = f"the volume {shortage[0]} (journalctl -xe shows any other cause); do: {shortage[1]}"
-            raise changes.CommandFailed(failure.command, why) from None
-        raise
+        if not held_mount.mount_again(config, wanted.volume, failure.command, began):
+            _stop_if_copy(config, plan, time.monotonic() - began)
+            common.print_result(f"\n{clean(str(point))} does not mount. Checking this node:")
+            check(options.config, as_json=False)
+            _stop_if_too_few_slots(failure.command, wanted.volume, disk, engine)
+            raise
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
     common.print_result("\n".join(("", *map(clean, _next_steps(config, report, request, wanted)))))
     return code
+
+
+def _stop_if_too_few_slots(mount: changes.Command, found: Volume, disk: Disk, engine: EngineUp) -> None:
+    if shortage := too_few_slots(found, volume.portable_path(disk), len(engine.nodes)):
+        why = f"the volume {shortage[0]} (journalctl -xe shows any other cause); do: {shortage[1]}"
+        raise changes.CommandFailed(mount, why) from None
 
 
 def _stop_if_copy(config: Config, plan: Sequence[changes.Change], seconds: float) -> None:

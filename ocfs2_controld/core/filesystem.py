@@ -75,6 +75,7 @@ class Local:
         running: the group runs here; false from STOP to START.
         held: the lockspace is kept stopped until this node is reset, because GFS2 would skip a journal if it started.
             The other nodes are told that it has started.
+        gfs2: the lockspace belongs to GFS2. It is known once the region has been made.
         found_running: it was running in the kernel when this daemon started, and has not been stopped since.
         started: the newest START made here.
         mount_points: where the mount table shows it.
@@ -119,6 +120,7 @@ class Local:
     echo: Echo | None = None
     driver_state: object = None
     held: bool = False
+    gfs2: bool = False
 
 
 IDLE = Local()

@@ -13,6 +13,8 @@ PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
 RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 STAGGER = "ocfs2_controld/drivers/dlm/stagger.py"
+HOLD = "ocfs2_controld/drivers/dlm/replay_hold.py"
+JOURNALS = "libo2cb/kernel/dlm/journals.py"
 SLOTS = "libo2cb/kernel/dlm/slots.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 LIVES = "o2cb_controld/drivers/dlm.py"
@@ -20,6 +22,49 @@ NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
+    Mutation("join-right-after-a-replay", "invariant 19, rule replays", HOLD, " and not _seconds_left(journals)", ""),
+    Mutation(
+        "join-during-a-recovery",
+        "invariant 19, rule replays",
+        HOLD,
+        "return not journals.recovering and not",
+        "return not",
+    ),
+    Mutation(
+        "a-hold-times-out-into-consent",
+        "invariant 19, rule replays",
+        HOLD,
+        "s.send(Refuse(fs, g.joiner, EAGAIN, _refusal(state, journals)))",
+        "return False",
+    ),
+    Mutation(
+        "a-leave-waits-for-the-hold",
+        "invariant 19, rule replays",
+        HOLD,
+        "if g.gone or not local.running:",
+        "if not local.running:",
+    ),
+    Mutation(
+        "journals-are-read-once",
+        "invariant 19, rule replays",
+        HOLD,
+        "if (g.phase, g.joiner) != (Phase.LOCK, held.joiner):",
+        "if False:",
+    ),
+    Mutation(
+        "join-during-a-first-mount",
+        "invariant 19, rule replays",
+        JOURNALS,
+        'return read("proto_name") != "lock_nolock"',
+        "return False",
+    ),
+    Mutation(
+        "a-successor-assumes-no-replay",
+        "invariant 19, rule replays",
+        JOURNALS,
+        "self._assume_replays(times[0] if times else now)",
+        "pass",
+    ),
     Mutation("keep-a-cancelled-connect", "invariant 20", LIVES, "            _mark_stale(s, used)\n", ""),
     Mutation("count-a-cancelled-grant", "invariant 20", LOCKS, "s.do(SendOrdering(Unlocked(identity.number)))", "pass"),
     Mutation("join-with-a-copy", "rule copies", COPIES, "if found := difference(", "if found := None and difference("),

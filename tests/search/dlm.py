@@ -11,12 +11,14 @@ from typing import Any
 from libo2cb.kernel.dlm.port import Waits
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, SignalReceived, Tick
-from ocfs2_controld.drivers.dlm import stagger
+from ocfs2_controld.drivers.dlm import replay_hold, stagger
 from ocfs2_controld.drivers.dlm.state import dlm_state, since_start
 from protocol import ordering
+from protocol.frozen import FrozenMap
 from protocol.identity import NodeIdentity
-from tests.cluster.dlm.gfs2 import Gfs2Cluster
+from tests.cluster.dlm.gfs2 import GFS2, Gfs2Cluster
 from tests.cluster.dlm.invariants import DlmInvariantCluster
+from tests.cluster.dlm.replays import ReplayCluster, change
 from tests.cluster.simulated import Choice, SimNode
 from tests.search.checks import FS, InvariantViolation
 from tests.search.model import SearchModel
@@ -185,3 +187,49 @@ class Gfs2SearchModel(DlmSearchModel, Gfs2Cluster):
     def at_rest(self) -> bool:
         """A held volume waits for the operator, and so does a mount of it that had begun."""
         return (bool(self.holders()) and not self.choices()) or super().at_rest()
+
+
+class ReplaySearchModel(DlmSearchModel, ReplayCluster):
+    """The same with GFS2's replays. No daemon that starts finds anything in its kernel's log."""
+
+    keeps_log = False
+
+    @property
+    def crashed(self) -> bool:
+        return self.begun
+
+    def _started(self, node: SimNode, fs: str) -> None:
+        super()._started(node, fs)
+        if not self.begun:
+            self.advance_gfs2(node)
+
+    def _looks(self) -> Iterator[Choice]:
+        yield from super()._looks()
+        yield from self.steps_of_gfs2()
+        for n, node in self.nodes.items():
+            mount = node.kernel.gfs2
+            if mount and (mount.writes_until or any(it.ended_at is not None for it in mount.watched.values())):
+                yield ("30 s pass", str(n))
+            if node.ocfs2 is not None and not node.ocfs2_todo and replay_hold.wait(node.ocfs2, GFS2):
+                yield from (("journals are read", str(n)), ("hold times out", str(n)))
+
+    def _take(self, choice: Choice) -> None:
+        node = self.nodes[int(choice[1])]
+        match choice[0]:
+            case "gfs2":
+                self.advance_gfs2(node)
+            case "30 s pass":
+                watched = {name: replace(it, ended_at=None) for name, it in node.kernel.gfs2.watched.items()}
+                change(node, writes_until=0.0, watched=FrozenMap(watched))
+            case "journals are read":
+                self._expire_hold(node, poll_at=0.0)
+            case "hold times out":
+                self._expire_hold(node, until=0.0)
+            case _:
+                super()._take(choice)
+
+    def _expire_hold(self, node: SimNode, **timer: float) -> None:
+        own = dlm_state(node.ocfs2)
+        held = own.held_joins.put(GFS2, replace(own.held_joins[GFS2], **timer))
+        node.ocfs2 = replace(node.ocfs2, driver_state=replace(own, held_joins=held))
+        self.ocfs2(node.number, Tick())

@@ -12,7 +12,7 @@ from tests.cluster.own_devices import FABRICS, SwitchPorts
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.simulated import Choice, SimNode
 from tests.search.checks import InvariantViolation
-from tests.search.dlm import DlmSearchModel, Gfs2SearchModel
+from tests.search.dlm import DlmSearchModel, Gfs2SearchModel, ReplaySearchModel
 from tests.search.model import SearchModel
 from tests.search.scenario import Budget, Option, Scenario
 
@@ -166,6 +166,8 @@ def model_of(scenario: Scenario) -> SearchModel:
         return PortsModel(scenario)
     if scenario.gfs2:
         return Gfs2SearchModel(scenario)
+    if scenario.replays:
+        return ReplaySearchModel(scenario)
     if scenario.luns:
         return ReservationsModel(scenario)
     return OperatorModel(scenario) if scenario.dlm else SearchModel(scenario)

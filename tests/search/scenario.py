@@ -87,6 +87,7 @@ class Scenario:
         second: the nodes that have a second filesystem, G, mounted initially.
         withdrawing: every unmount is a withdraw of GFS2.
         gfs2: the kernels have slots, which a STOP during their recovery erases.
+        replays: the kernels replay GFS2's journals: after a failure, and at a first mount during the search.
         wanted: the filesystem that new mounts use.
         luns: the number of shared disks, fenced by reservations; 0 for fencing by power.
         serial: the nodes that take those disks one after another, as release 0.4.0 does.
@@ -122,6 +123,7 @@ class Scenario:
     ports: bool = False
     silent: tuple[int, ...] = ()
     gfs2: bool = False
+    replays: bool = False
     one_log: bool = False
 
 

@@ -372,7 +372,38 @@ _GFS2 = tuple(
         ("unparked", "the same, and its kernel stops", Budget(mount=1, off=1, kill_c=1), (1, 2), False),
     )
 )
-DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM, *_GFS2))
+_REPLAYS = tuple(
+    Scenario(f"replay-{name}", about, size, budget, mounted, replays=True, reduced=False, **more)
+    for name, about, size, budget, mounted, more in (
+        ("first", "two mount GFS2 after a crash, in any order of messages", 2, Budget(mount=2), (), {}),
+        ("killed", "two mount GFS2, a daemon is killed", 2, Budget(mount=2, kill_c=1), (), {"fast_network": True}),
+        (
+            "unparked",
+            "the same, and its kernel stops",
+            2,
+            Budget(mount=2, kill_c=1),
+            (),
+            {"fast_network": True, "parked": False},
+        ),
+        (
+            "return",
+            "n2 fails, returns and mounts GFS2; n1's daemon is killed",
+            3,
+            Budget(off=1, back=1, mount=1, kill_c=1),
+            (1, 2),
+            {"fast_network": True, "victims": (2,), "killed": (1,)},
+        ),
+        (
+            "withdraw",
+            "one withdraws from GFS2, one mounts and may give up",
+            3,
+            Budget(umount=1, mount=1, deadline=1),
+            (1, 2),
+            {"fast_network": True, "withdrawing": True},
+        ),
+    )
+)
+DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM, *_GFS2, *_REPLAYS))
 
 
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
@@ -549,7 +580,7 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
-    "dlm-gfs2-join",
+    *("dlm-gfs2-join", "dlm-replay-killed"),
     *("fencing-now", "fencing-now-storage", "fencing-unfence", "o2cb-death", "o2cb-removed"),
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),

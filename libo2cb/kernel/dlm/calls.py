@@ -26,6 +26,13 @@ T_co = TypeVar("T_co", covariant=True)
 R = TypeVar("R")
 
 
+class StampedLine(str):
+    """A line of the kernel's log, with its time on the log's own clock."""
+
+    __slots__ = ("seconds",)
+    seconds: float
+
+
 class KernelMessages(Protocol[T_co]):
     """A stream of messages from the kernel: uevents, or log lines."""
 

@@ -15,7 +15,8 @@ from typing import Final
 from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, Kind, NotEmpty, NotThere, Pinned
 from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.handover import NOTE, SOCKET, EventNote
-from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
+from libo2cb.kernel.dlm.journals import JournalWatch
+from libo2cb.kernel.dlm.port import DlmNode, Journals, Lockspace, Running, Waits
 from libo2cb.kernel.dlm.slot_guard import SlotGuard, gfs2_table
 from libo2cb.kernel.dlm.tracker import ACTIONS, LockspaceTracker
 from libo2cb.kernel.tree import path_to
@@ -49,8 +50,9 @@ class DlmLockspaces:
         self._tracker = LockspaceTracker()
         self._slots = SlotGuard(self._calls, self._listen)
         self._slots.take_over()
+        self._journals = JournalWatch(self._calls, self._slots.known)
         self._lock = threading.RLock()
-        """Protects `_tracker`. Never block while holding it."""
+        """Protects `_tracker` and `_journals`. Never block while holding it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
         self._log = self._calls.run("open", Kind.OTHER, "kmsg", fs.open_log)
         self._made: dict[str, dict[int, DlmNode]] = {}
@@ -91,7 +93,8 @@ class DlmLockspaces:
             links = self._links(name)
             if links or running is not Running.GONE:
                 held = running is Running.STOPPED and self._slots.is_held(name)
-                found.append(Lockspace(name, self._id(name), links, running, self._waits(name), held))
+                gfs2 = name in self._slots.known
+                found.append(Lockspace(name, self._id(name), links, running, self._waits(name), held, gfs2))
         return found
 
     def waiting(self) -> tuple[str, Waits] | None:
@@ -113,6 +116,15 @@ class DlmLockspaces:
                 return members
             self._listen()
             return self._tracker.removing()
+
+    def journals(self, lockspace: str) -> Journals | None:
+        """Return the state of a GFS2 volume's journals; None, without any I/O, for any other lockspace."""
+        if lockspace not in self._slots.known:
+            return None
+        recovering = self._journals.is_recovering(lockspace)
+        with self._lock:
+            self._listen()  # GFS2 logs a replay before it ends its recovery
+            return self._journals.journals(lockspace, time.monotonic(), recovering=recovering)
 
     def _links(self, name: str) -> tuple[int, ...]:
         return tuple(sorted(int(node) for node in self._calls.directories(*SPACES, name, "nodes") if node.isdecimal()))
@@ -179,6 +191,7 @@ class DlmLockspaces:
             texts, all_texts = self._log.read()
             heard += [self._tracker.logged(text) for text in texts]
             self._slots.logged(texts)
+            self._journals.logged(texts, time.monotonic(), whole=all_texts)
             self._note.set(self._tracker.waits)
             names = [event[0] for event in heard if event is not None]
             if not (all_events and all_texts):
@@ -246,6 +259,9 @@ class DlmLockspaces:
                 raise AlreadyThere("write", path, errnos.EEXIST, kind=Kind.REGION, why=why)
         self._calls.write(number, *LOCKSPACES, lockspace, "id")
         self._slots.created(lockspace)
+        if lockspace in self._slots.known:
+            with self._lock:
+                self._journals.created(lockspace)
         return number
 
     def stop(self, lockspace: str) -> None:
@@ -321,6 +337,7 @@ class DlmLockspaces:
                 self._refuse(lockspace, "event_done", errnos.EBUSY, f"it is {running.value}: STOP it first")
             if waits is Waits.LEAVE or errno:
                 self._slots.ended(lockspace)
+                self._journals.ended(lockspace)
                 with contextlib.suppress(NotEmpty, NotThere):  # left by a daemon killed after its last unlink
                     self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
             # Clear the note first: a forgotten event can still be found in the log, but a second answer does harm.

@@ -72,6 +72,7 @@ class Lockspace:
         running: its state.
         waits: its pending event. A node has at most one at a time, across all lockspaces.
         held: it must never start again, because GFS2 would skip a journal (slots.py).
+        gfs2: it belongs to GFS2.
     """
 
     name: str
@@ -80,6 +81,22 @@ class Lockspace:
     running: Running
     waits: Waits | None
     held: bool = False
+    gfs2: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Journals:
+    """What a GFS2 volume on this node is doing with the nodes' journals.
+
+    Attributes:
+        recovering: its locks are blocked, or it is in its first mount. It may then replay a journal at any moment.
+        replaying: it is replaying one.
+        replayed_ago: the seconds that have certainly passed since its last replay; None if there was none.
+    """
+
+    recovering: bool = False
+    replaying: bool = False
+    replayed_ago: float | None = None
 
 
 class Transport(Enum):
@@ -150,6 +167,9 @@ class DlmLockspacesPort(Protocol):
 
     def leaves_cleanly(self, lockspace: str) -> bool:
         """Return whether the pending leave is known not to be a GFS2 withdraw."""
+
+    def journals(self, lockspace: str) -> Journals | None:
+        """Return the state of a GFS2 volume's journals; None, without any I/O, for any other lockspace."""
 
     def watch(self, changed: Callable[[str], None]) -> None:
         """Have the running loop call `changed` with a lockspace's name when it gets a pending event.

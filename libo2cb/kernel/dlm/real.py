@@ -9,7 +9,7 @@ from typing import Final
 
 from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.dlm import connects
-from libo2cb.kernel.dlm.calls import COMMS, Calls
+from libo2cb.kernel.dlm.calls import COMMS, Calls, StampedLine
 from libo2cb.kernel.dlm.tracker import WITHDRAW
 
 SYS: Final = "/sys"
@@ -171,7 +171,10 @@ class KernelLog:
                 whole = False
                 continue
             if text := _text(record):
-                found.append((int(record.split(b",", 2)[1]), text))
+                _, number, microseconds, _ = record.split(b",", 3)
+                line = StampedLine(text)
+                line.seconds = int(microseconds) / 1e6
+                found.append((int(number), line))
 
     def close(self) -> None:
         """Close the log."""

@@ -79,6 +79,8 @@ class LockspaceCalls:
                 )
             elif call.call is Call.REMOVE_REGION and any(x.errno and x.fs == call.fs for x in done):
                 done.append(KernelDone(call.call, call.fs, 0, EBUSY, "a link still exists"))
+            elif call.call in (Call.MAKE_REGION, Call.READ_JOURNALS):
+                done.append(KernelDone(call.call, call.fs, call.number, 0, "", self._spaces.journals(call.fs)))
             elif not certain:
                 done.append(KernelDone(call.call, call.fs, call.number, 0, ""))
         return done

@@ -23,7 +23,7 @@ from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import recovery, stagger
+from ocfs2_controld.drivers.dlm import recovery, replay_hold, stagger
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
@@ -164,7 +164,7 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
         return EAGAIN, fence_wait(state, pending[0], now).why
     if join.deadline <= now:
         after = "" if votes.unacknowledged(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
-        return ETIMEDOUT, f"gave up{after}: {mount_wait(state, join.fs, now).why}"
+        return ETIMEDOUT, f"gave up{after}: {mount_wait(state, join.fs, now).why}{replay_hold.hint(state, join.fs)}"
     return None
 
 
@@ -222,6 +222,8 @@ def kernel_done(s: Step, event: KernelDone) -> None:
             s.do(log(Event.KERNEL_REFUSED, "error", fs=fs, call="answer", errno=event.errno, cause=event.why))
             leave(s, fs)
         return
+    if event.call is Call.MAKE_REGION and fs in s.state.locals:
+        s.local(fs).gfs2 = event.journals is not None
     if event.call is Call.START and event.errno in (0, EUCLEAN):
         # The group takes the START of a held lockspace as made, so nobody is expelled, and the failed
         # node may return to other lockspaces. No member's kernel finishes its recovery without this one.
@@ -290,7 +292,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str], entries: frozenset
         return
     local = set_usage(s, fs, Usage.USED)
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
-    local.held = space.held
+    local.held, local.gfs2 = space.held, space.gfs2
     local.found_running = space.running in (Running.STARTING, Running.RUNNING)
     local.driver_state = SinceStart(inherited=frozenset(space.links), unlinked=entries.difference(space.links))
     local.stopped_at = s.now

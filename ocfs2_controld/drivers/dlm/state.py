@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from libo2cb.kernel.dlm.port import Journals
 from ocfs2_controld.core.filesystem import Local, RefusedJoin
 from ocfs2_controld.core.state import State
 from protocol.backing import Backing
@@ -92,6 +93,22 @@ class Reading:
 
 
 @frozen
+class HeldJoin:
+    """Another node's join of a GFS2 volume, for which this member looks at its journals (replay_hold.py).
+
+    Attributes:
+        until: when the join is refused, if it is still held.
+        poll_at: when the kernel is asked again.
+        journals: its last answer; None before the first.
+    """
+
+    joiner: Life
+    until: float
+    poll_at: float
+    journals: Journals | None = None
+
+
+@frozen
 class Mounter:
     """A client's mount request that waits until a join would succeed: the volume's cluster and label, a deadline."""
 
@@ -115,6 +132,7 @@ class DlmState:
             nodeid.
         reads_backings: the plugin that identifies the disks under a volume is running.
         readings: that plugin's pending or finished work for the joins in progress, by lockspace.
+        held_joins: by lockspace.
     """
 
     join: WaitingJoin | None = None
@@ -125,6 +143,7 @@ class DlmState:
     removing: frozenset[tuple[str, int]] = frozenset()
     reads_backings: bool = False
     readings: FrozenMap[str, Reading] = EMPTY
+    held_joins: FrozenMap[str, HeldJoin] = EMPTY
 
 
 _INITIAL: Final = DlmState()

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from errno import ENOENT
 from socket import inet_aton, inet_ntoa
 
+from libo2cb.kernel.dlm.journals import Replays
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.kernel.dlm.slots import Slots
 from libo2cb.kernel.port import NodeEntry
@@ -35,6 +36,29 @@ class Program:
 
 
 @dataclass(frozen=True, slots=True)
+class Gfs2Mount:
+    """What GFS2 does with the journals of a volume (replays.py).
+
+    Attributes:
+        members: of its last START.
+        first: it is in its first mount.
+        blocked: from a STOP to the end of its recovery.
+        lost: a member with a dirty journal has been unlinked since that START.
+        replay: "due" or "running"; otherwise empty.
+        writes_until: when the last write of its last replay has reached the disk.
+        watched: what the daemon's JournalWatch has in its memory.
+    """
+
+    members: frozenset[int] = frozenset()
+    first: bool = False
+    blocked: bool = True
+    lost: bool = False
+    replay: str = ""
+    writes_until: float = 0.0
+    watched: FrozenMap[str, Replays] = EMPTY
+
+
+@dataclass(frozen=True, slots=True)
 class StockKernel(KernelModel):
     """The kernel's state. Nodes, regions and links mirror `dlm`, for checks that work with any driver.
 
@@ -42,7 +66,8 @@ class StockKernel(KernelModel):
         dlm: fs/dlm.
         programs: the first is in progress or next; the others wait for it.
         uevent: one was sent, and has been neither read nor answered.
-        log: with GFS2, the kernel's recent lines about slots.
+        log: with GFS2, the kernel's recent lines about slots or journals.
+        gfs2: in the model of its replays, the volume F.
         slots: with GFS2, what the daemon's SlotGuard has in its memory.
         contacted: the peers with which a lockspace has started since their entries were created.
         cancelled: those after which the last lockspace has ended. That may have cancelled a connect for good.
@@ -54,6 +79,7 @@ class StockKernel(KernelModel):
     uevent: bool = False
     log: tuple[str, ...] = ()
     slots: FrozenMap[str, Slots] = EMPTY
+    gfs2: Gfs2Mount | None = None
     contacted: frozenset[int] = frozenset()
     cancelled: frozenset[int] = frozenset()
 

@@ -9,7 +9,7 @@ from errno import EEXIST, ENOENT
 
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
-from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
+from libo2cb.kernel.dlm.port import DlmNode, Journals, Lockspace, Running, Waits
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import Space
 from protocol.frozen import EMPTY
@@ -46,6 +46,9 @@ class ModelPort:
 
     def waiting(self) -> tuple[str, Waits] | None:
         return next(((name, space.waits) for name, space in self.dlm.spaces.items() if space.waits), None)
+
+    def journals(self, _lockspace: str) -> Journals | None:
+        return None
 
     def begin_link(self, lockspace: str, number: int) -> None:
         """Create only the directory, as a daemon does that is killed in the middle of `link`."""

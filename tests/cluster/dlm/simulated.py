@@ -31,6 +31,7 @@ _CALL_LINES = {
     Call.STOP: "{fs} control=0",
     Call.START: "{fs} control=1",
     Call.ANSWER: "{fs} event_done={result}",
+    Call.READ_JOURNALS: "{fs} has its journals looked at",
 }
 
 

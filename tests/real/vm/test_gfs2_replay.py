@@ -1,17 +1,21 @@
-"""A fault of the kernel: a GFS2 mount that replays its own journal fails if the disk is slow to write.
+"""A fault of the kernel: GFS2 does not wait for the write that marks a replayed journal as clean.
 
-clean_journal submits the log header that marks the journal as clean, and nothing waits for it. gfs2_make_fs_rw then
-reads the journal again, finds it dirty, and withdraws.
+If the disk is slow to write, whoever reads that journal next still finds it dirty. Another node replays it again, over
+newer data; the daemons keep such a node from mounting. The node that has replayed its own journal withdraws.
 """
+
+import shlex
 
 import pytest
 
 from tests.failures.volumes import Volume
-from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.corosync import NAME, OCFS2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
-
-pytestmark = pytest.mark.apart
+from tests.real.vm.scsi.lab import Storage
+from tests.support import replayed_files
+from tests.support.stock_guests import typed
+from tests.support.without_hold import source_without_hold
 
 VOLUME = Volume("gfs2", "/dev/vda", "/mnt/0")
 MOUNT = "mount -t gfs2 /dev/vda /mnt/0"
@@ -21,8 +25,98 @@ dmsetup create --noudevsync lun --table "0 $(blockdev --getsz /dev/vda) delay /d
 dmsetup mknodes
 """
 WITHDRAWN = "dmesg | grep -q 'consistency error - function = gfs2_make_fs_rw'"
+MKFS = f"mkfs.gfs2 -O -q -K -t {NAME}:web -j 3"
+MOUNT_LUN = "mount -t gfs2 /dev/sda /mnt/0"
+FILES = "/mnt/0/files"
 
 
+def on_an_array(nodes, **more):
+    return stock(Rig(nodes, 0, 1, 250, suite=FASTEST, storage=Storage(), packages=("gfs2-utils",), **more))
+
+
+def fill_the_last_journal(cluster):
+    cluster.run(1, f"{MKFS} -J 32 /dev/sda").check()
+    for node in cluster.on:
+        cluster.run(node, MOUNT_LUN).check()
+    cluster.run(cluster.on[-1], f"{replayed_files.create(FILES)} && {replayed_files.leave_in_journal(FILES)}").check()
+
+
+def begin_appends(cluster, node, first="true"):
+    script = f"{first} && {{ {replayed_files.append(FILES)}; }}; echo ended"
+    return cluster.begin(node, shlex.join(("bash", "-c", script)), "appends")
+
+
+def replays_and_losses(cluster, journal, *outputs):
+    cluster.until("the appends have ended", lambda: all("ended" in each.read_text() for each in outputs))
+    cluster.target.slow_down(0)
+    synced = sum(each.read_text().count("synced") for each in outputs)
+    assert synced == replayed_files.APPENDS * len(outputs)
+    logs = [typed(cluster, node, f"dmesg | grep 'jid={journal}' || true") for node in cluster.on]
+    cluster.each(lambda node: cluster.run(node, "umount /mnt/0").check(), cluster.on)
+    kept = cluster.run(1, f"{MOUNT_LUN} && {replayed_files.read(FILES)}").check().count("new")
+    return "".join(logs).count("Replaying journal"), synced - kept
+
+
+@pytest.mark.long
+def test_a_mount_is_held_back_after_a_replay_even_if_the_daemon_restarts():
+    with stock(Rig(2, 0, 1, suite=FASTEST, packages=("gfs2-utils",), fencing='kind = "manual"')) as cluster:
+        cluster.run(1, f"{MKFS} -J 8 /dev/vda && {MOUNT}").check()
+        cluster.run(2, f"{MOUNT} && printf kept | dd of=/mnt/0/file conv=fsync").check()
+        cluster.power_off(2)
+        cluster.power_on(2)
+        cluster.wait(1, "dmesg | grep 'Journal replayed'")
+        cluster.stop(1, OCFS2)
+        cluster.start(1, OCFS2)
+        if cluster.run(2, MOUNT).code:  # on a very slow host the hold is over by now
+            assert "try again" in typed(cluster, 2, "ours ocfs2_ctl status || true")
+            cluster.run(2, f"until {MOUNT}; do sleep 5; done").check()
+        lines = typed(cluster, 1, "dmesg | grep -E 'Journal replayed|add member 2' | tail -n 2").splitlines()
+        replayed, joined = (float(line[1:].partition("]")[0]) for line in lines)
+        assert joined - replayed > 29
+        assert cluster.run(2, "cat /mnt/0/file").check() == "kept"
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize(
+    ("failed", "holds"), [((1, 2), True), ((2,), True), ((1, 2), False)], ids=["power_cut", "return", "without_hold"]
+)
+def test_a_journal_is_replayed_twice_only_without_the_hold(failed, holds):
+    with on_an_array(2, fencing='kind = "manual"') as cluster:
+        fill_the_last_journal(cluster)
+        cluster.each(cluster.power_off, failed)
+        cluster.target.slow_down(1500)
+        cluster.power_on(*failed)
+        if not holds:
+            cluster.run(1, f"ours replace {OCFS2} from {source_without_hold()}").check()
+            cluster.wait(1, "ours ocfs2_ctl status")
+        cluster.run(2, "modprobe gfs2").check()
+        appends = begin_appends(cluster, 1, MOUNT_LUN if 1 in failed else "true")
+        cluster.wait(1, "dmesg | grep 'first mounter'")
+        typed(cluster, 2, f"until {MOUNT_LUN}; do sleep 3; done")
+        replays, lost = replays_and_losses(cluster, 1, appends)
+        assert (replays, bool(lost)) == ((1, False) if holds else (2, True))
+
+
+@pytest.mark.apart
+def test_two_survivors_replay_a_journal_once():
+    with on_an_array(3) as cluster:
+        fill_the_last_journal(cluster)
+        cluster.power_off(3)
+        cluster.target.slow_down(3000)
+        assert replays_and_losses(cluster, 2, *(begin_appends(cluster, node) for node in cluster.on)) == (1, 0)
+
+
+@pytest.mark.apart
+def test_a_spectator_that_waits_for_a_replay_keeps_nobody_out():
+    with stock(Rig(2, 0, 1, packages=("gfs2-utils",))) as cluster:
+        cluster.run(1, f"{MKFS} -J 8 /dev/vda").check()
+        cluster.begin(1, f"{MOUNT} -o spectator", "mount")
+        cluster.wait(1, "dmesg | grep 'dlm_recover 1 generation'")
+        typed(cluster, 2, MOUNT)
+        cluster.wait(1, "mountpoint /mnt/0")
+
+
+@pytest.mark.apart
 @pytest.mark.parametrize(("suite", "fails"), [("bookworm", True), (STABLE, True), (FASTEST, False)])
 def test_the_first_mount_after_a_power_cut_withdraws_and_nothing_is_lost(suite, fails):
     packages = ("gfs2-utils", "dmsetup", "libdevmapper1.02.1")

@@ -72,7 +72,13 @@ def _filesystems(kernel: DlmKernel, path: Path) -> Files | None:
             return gfs2
         case ("gfs2", name) if name in gfs2:
             slots = kernel.spaces[name.removeprefix(f"{kernel.name}:")].slots
-            return {"status": _line(f"No Journal ID: {int(slots is not None and not slots.assigned)}")}
+            return {
+                "status": _line(f"No Journal ID: {int(slots is not None and not slots.assigned)}"),
+                "lock_module": None,
+            }
+        case ("gfs2", name, "lock_module") if name in gfs2:
+            running = kernel.spaces[name.removeprefix(f"{kernel.name}:")].running
+            return {"block": _line(int(not running)), "first": _line(0)}
     return None
 
 

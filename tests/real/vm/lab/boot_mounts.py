@@ -2,13 +2,15 @@
 
 ours boot-mounts POINT COMMAND [POINT COMMAND ...]
 
-Unlike a boot it gives up, so that a test reports a mount that keeps failing in a cluster that admits it.
+Unlike a boot it gives up, so that a test reports a mount that keeps failing in a cluster that admits it. A refusal
+that says to try again, as GFS2 gets after a replay, is no reason for that.
 """
 
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from errno import EAGAIN
 
 from libo2cb.volumes.boot import PAUSE, ask_daemon
 from libo2cb.volumes.retry import Attempt, Watch, cluster_obstacle, decide, is_fenced
@@ -30,7 +32,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         time.sleep(PAUSE)
         report = ask_daemon()
-        if is_fenced(report) or any(watch.repeats >= MAX_REPEATS for watch in watched.values()):
+        is_held = report is not None and any(join.errno == EAGAIN for join in report.refused_joins)
+        if is_fenced(report) or (not is_held and any(watch.repeats >= MAX_REPEATS for watch in watched.values())):
             return 1
         watched, start = decide(watched, attempts, time.monotonic(), held=commands if cluster_obstacle(report) else ())
 

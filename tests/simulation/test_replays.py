@@ -1,0 +1,23 @@
+"""Seeded runs in which nodes mount GFS2 while its journals are replayed."""
+
+import pytest
+
+from tests.search.mutate import apply_mutations
+from tests.simulation.many import everywhere
+from tests.simulation.replays import ReplayRun
+from tests.simulation.shrink import failure_of
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_no_journal_is_replayed_twice(seed):
+    assert failure_of(ReplayRun(seed)) is None
+
+
+def test_without_the_hold_one_is(monkeypatch):
+    apply_mutations(monkeypatch, ["join-right-after-a-replay"])
+    assert any("may repeat the replay" in str(failure_of(ReplayRun(seed))) for seed in range(1, 100, 2))
+
+
+@pytest.mark.apart
+def test_five_hundred_seeds_violate_no_invariant():
+    assert list(everywhere(0, 500, ReplayRun)) == [], "python -m tests.simulation --driver replays --seed N"
