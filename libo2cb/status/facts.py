@@ -6,7 +6,7 @@ tools/common.py collects the facts, verdict.py judges them, and screens.py rende
 from dataclasses import field
 
 from libo2cb.drivers import traits
-from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner
+from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner, short_name
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from protocol.frozen import frozen
@@ -125,7 +125,7 @@ class Facts:
 
     def short(self, fs: str) -> str:
         """The start of a UUID; the whole name of any other lockspace."""
-        return fs if self.dlm and not is_volume(fs) else fs[:8]
+        return short_name(fs) if self.dlm or is_volume(fs) else fs[:8]
 
     def group(self, fs: str) -> Group | None:
         """The group of a filesystem, by UUID; of another lockspace by its exact name."""

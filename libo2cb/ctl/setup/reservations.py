@@ -205,7 +205,8 @@ def configured_disks(fencing: Fencing, kind: Kind | None = None) -> list[str]:
 
 def _block_device(path: str) -> Path:
     if (device := block.in_sysfs(path)) is None:
-        raise Failure(f"{path} is not a block device" if Path(path).exists() else f"there is no device {path}")
+        missing = f"there is no device {path}: connect the disk to this node first, and check its name with lsblk"
+        raise Failure(f"{path} is not a block device" if Path(path).exists() else missing)
     return device
 
 

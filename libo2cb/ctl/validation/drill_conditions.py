@@ -64,7 +64,8 @@ def _require_method(config: Config) -> None:
 def _only_mount(point: str) -> FstabLine:
     mount, info = table.mounted().get(point), Path(MOUNTINFO).read_bytes()
     if mount is None or mount.fstype not in CLUSTER_TYPES or mount.lockless:
-        raise Failure(f"{point} is not the mount point of an OCFS2 or GFS2 volume of this cluster")
+        what = f"{point} is not the mount point of an OCFS2 or GFS2 volume of this cluster"
+        raise Failure(f"{what}: mount it, or add it with ocfs2_ctl setup volume")
     if "rw" not in mount.options:
         raise Failure(f"{point} is mounted read-only, and the drill has to write to it")
     # Another mount of the same volume counts too: this one could be an empty directory of it.

@@ -1,5 +1,7 @@
 """What status shows while fencing is deferred. It never advises powering off a node that may be healthy."""
 
+import re
+
 import pytest
 
 from libo2cb.status.facts import Facts
@@ -111,3 +113,15 @@ def test_a_waiting_mount_shows_what_the_manual_says():
     cluster.wait(7)
     lines = joining(Facts(ocfs2=report(cluster, 1)), uuid("F"), 7)
     assert lines == dict(blocks(DOCS / "commands.md"))["text waiting"].splitlines()
+
+
+def test_the_request_of_a_boot_is_not_shown_as_a_volume_of_zeroes():
+    cluster = running(mounted=(3,))
+    cluster.power_off(3)
+    cluster.wait(40)
+    found = report(cluster, 1)
+    facts = Facts(ocfs2=found.model_validate_json(found.model_dump_json().replace(uuid("F"), NO_VOLUME)))
+    for details in (False, True):
+        text = "\n".join(status(facts, details=details))
+        assert "the volumes: n3 " in text
+        assert not re.search(r"\b0{8}", text)

@@ -19,8 +19,13 @@ def steps(tmp_path, monkeypatch):
     def config(delay):
         return parse(f'engine.kind="corosync"\nkernel.driver="dlm"\nsockets.run="{tmp_path}"\nfencing.delay={delay}')
 
-    def added(change, *, delay=5, pid=None, path=DEFAULT_PATH, conflict=None):
-        monkeypatch.setattr(restart, "unit_property", lambda *_: str(os.getpid()) if pid is None else pid)
+    def added(change, *, delay=5, pid=None, path=DEFAULT_PATH, conflict=None, **states):
+        def unit_property(unit, name):
+            if name == "ActiveState":
+                return states.get(unit.removesuffix(".service"), "active")
+            return str(os.getpid()) if pid is None else pid
+
+        monkeypatch.setattr(restart, "unit_property", unit_property)
         monkeypatch.setattr(restart.running_stack, "conflict", lambda _: conflict)
         plan, advice = restart.with_restart([change], config(delay), path)
         return [" ".join(step.words) for step in plan[1:]], advice
@@ -32,9 +37,12 @@ def steps(tmp_path, monkeypatch):
 def test_the_daemons_are_restarted_if_they_have_not_loaded_the_new_file(steps):
     restarted = (["systemctl try-restart o2cb_controld ocfs2_controld"], "ocfs2_ctl check")
     assert steps(EDIT) == steps(NO_EDIT, delay=9) == steps(NO_EDIT, pid="1") == restarted
+    assert steps(EDIT, pid="0", o2cb_controld="activating") == restarted
     assert steps(NO_EDIT) == ([], "ocfs2_ctl check")
 
 
-@pytest.mark.parametrize("case", [{"pid": ""}, {"pid": "0"}, {"path": DEFAULT_PATH.parent}, {"conflict": "a driver"}])
+@pytest.mark.parametrize(
+    "case", [{"pid": ""}, {"pid": "0"}, {"path": DEFAULT_PATH.parent}, {"conflict": "a driver"}, {"corosync": "failed"}]
+)
 def test_daemons_that_systemd_would_not_restart_are_left_to_the_operator(steps, case):
     assert steps(EDIT, **case) == ([], "ocfs2_ctl replace; ocfs2_ctl check")
