@@ -32,6 +32,7 @@ from o2cb_controld.events import (
     LockBusy,
     LockCancelled,
     LockRequested,
+    LockspacesGone,
     LockTaken,
     NodeMade,
     NodeRemoved,
@@ -116,6 +117,8 @@ def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, 
             s.state.peers |= {connection}
             s.state.granted -= {(connection, number)}
             changes.dispatch(s, number, changes.Input.RETRY)
+        case LockspacesGone():
+            DRIVERS[s.state.driver].lockspaces_gone(s)
         case ConnectionClosed(connection):
             lock_requests.handle_disconnect(s, connection)
         case Signal(name):

@@ -201,6 +201,11 @@ class UsersFound:
 
 
 @frozen
+class LockspacesGone:
+    """The kernel has no lockspace, and has closed its connections. This event is optional."""
+
+
+@frozen
 class Replace:
     """REPLACE: a successor is about to start; exit at once and leave the kernel as it is."""
 
@@ -231,6 +236,7 @@ ControllerEvent: TypeAlias = (
     | Signal
     | ServiceLockResult
     | UsersFound
+    | LockspacesGone
     | Replace
     | Tick
 )

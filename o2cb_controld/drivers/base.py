@@ -51,6 +51,9 @@ class Driver:
     def lock_asked(self, s: Step, number: int) -> None:
         """A lock request has arrived, and is not recorded yet."""
 
+    def lockspaces_gone(self, s: Step) -> None:
+        """The kernel's last lockspace has ended."""
+
     def listing_links(self, s: Step, number: int) -> None:
         """The links to this node are about to be listed."""
 

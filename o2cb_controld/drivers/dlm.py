@@ -5,7 +5,7 @@ recreated when the lockspace starts. So an entry that looks correct may have to 
 
     to forget   ocfs2_controld is about to start a lockspace without a failed boot, and has sent FORGET.
     to renew    this run has not created the entry since the node last joined: it may be that of a previous boot.
-                Or the kernel may no longer send through it (`lock_asked`).
+                Or the kernel may no longer send through it (`_renew_used`).
 
 Either way it is removed like any entry: under its lock, with no links. If the node is a member, it is recreated.
 
@@ -78,16 +78,25 @@ class DlmDriver(Driver):
         _mark_stale(s, _entry_boots(s.state).made)
 
     def lock_asked(self, s: Step, number: int) -> None:
-        """For a node's first lockspace, renew the entries that its earlier lockspaces have used.
+        """A node's first lockspace has to wait for the renewal, unless that has happened since the last one ended."""
+        self._renew_used(s)
+        boots = _entry_boots(s.state)
+        s.state.entry_boots = replace(boots, used=(boots.used | {number}) - {s.state.engine.local})
+
+    def lockspaces_gone(self, s: Step) -> None:
+        """Renew now, while nobody waits: it takes some 13 ms for each peer."""
+        self._renew_used(s)
+
+    def _renew_used(self, s: Step) -> None:
+        """If no lock is held or wanted, renew the entries that earlier lockspaces have used.
 
         The end of the last lockspace cancels any connect that the kernel is repeating. It then never sends to that peer
-        again, until the entry is recreated. To do that at the unmount could cut the DLM's closing handshake short.
+        again, until the entry is recreated. To do that during the unmount could cut the DLM's closing handshake short.
         """
         used = _entry_boots(s.state).used
-        if not s.state.requests and not s.state.granted:
+        if used and not s.state.requests and not s.state.granted:
             _mark_stale(s, used)
-            used = frozenset()
-        s.state.entry_boots = replace(_entry_boots(s.state), used=(used | {number}) - {s.state.engine.local})
+            s.state.entry_boots = replace(_entry_boots(s.state), used=frozenset())
 
     def listing_links(self, s: Step, number: int) -> None:
         """Mark the lock requests received so far as covered by this listing."""

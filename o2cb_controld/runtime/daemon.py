@@ -47,6 +47,7 @@ from o2cb_controld.runtime import local_node
 from o2cb_controld.runtime.detour import DetourRunner
 from o2cb_controld.runtime.dirty_limit import keep_dirty_limits
 from o2cb_controld.runtime.heartbeat import HeartbeatWatch
+from o2cb_controld.runtime.idle import IdleWatch
 from o2cb_controld.runtime.kernel import KernelExecutor, describe_call
 from o2cb_controld.runtime.ordering_server import OrderingServer
 from o2cb_controld.runtime.queries import QueryHandler
@@ -125,6 +126,8 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self._started_as: local_node.LocalNode | None = None
         self._config = config
         self._limiting: asyncio.Task[None] | None = None
+        has_real_dlm = traits(config.kernel.driver).lockspaces and not in_sandbox(config)
+        self._idle = self._queries.idle = IdleWatch(lambda: self._state, self.post) if has_real_dlm else None
 
     # Startup and shutdown.
 
@@ -152,6 +155,8 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         for task in filter(None, (self._serving, self._limiting)):
             task.cancel()
         self._manager.close()
+        if self._idle is not None:
+            self._idle.close()
         if self._ports.heartbeat is not None:
             await self._ports.heartbeat.close()
         await self._ports.membership.close()
@@ -214,6 +219,8 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
     def think(self, events: list[ev.ControllerEvent], now: float) -> Iterable[do.Action | SendRecords]:
         """Run one step of the state machine."""
         self._state, actions = step(self._state, now, events[0])
+        if self._idle is not None and isinstance(events[0], ev.HintUnlocked) and not self._state.granted:
+            self._idle.begin()
         self._manager.schedule_update()
         return batch_messages(actions)
 

@@ -25,6 +25,7 @@ from libo2cb.status import schema
 from libo2cb.status.process import DaemonRun
 from libo2cb.threads import Worker
 from o2cb_controld.runtime.heartbeat import HeartbeatWatch
+from o2cb_controld.runtime.idle import IdleWatch
 from o2cb_controld.runtime.kernel import KernelExecutor
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts, build
@@ -72,10 +73,12 @@ class QueryHandler:
         last_cost: seconds of processor time that the last REPORT took.
         cuts: failures of the corosync link that the DLM uses, each with when it was first seen.
         heartbeat: the watch of the disk heartbeat, if there is one.
+        idle: the watch for the end of the last lockspace, if there is one.
     """
 
     server: RecordServer
     heartbeat: HeartbeatWatch | None = None
+    idle: IdleWatch | None = None
 
     def __init__(
         self,
@@ -157,6 +160,8 @@ class QueryHandler:
         began = time.process_time()
         if isinstance(asked, client.Report):
             await self._refresh_snapshot(self._state().engine.cluster)
+            if self.idle is not None:
+                await self.idle.renewed()
         try:
             return self._send(connection, asked)
         except Exception as error:  # noqa: BLE001 (a bug here must not affect the next client)

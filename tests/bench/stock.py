@@ -2,8 +2,8 @@
 
 The last node joins and leaves; the others keep their volumes mounted. No figure comes from a daemon's log. The rows:
 
-    mount           mount(2) and umount(2) of one volume, and the pause of the other nodes for that join: from a
-                    kernel's STOP to the end of its recovery, by kprobes
+    mount           mount(2) and umount(2) of one volume, and the pause of the other nodes for that join and that
+                    leave: from a kernel's STOP to the end of its recovery, by kprobes
     freeze-N        the last node is killed with a lock on each of N volumes: from corosync's new membership on n1 until
                     a write has returned there on all of them. The fence command returns at once.
     ping_pong...    locks per second, as CTDB's ping_pong reports them, with these options: on two nodes, or alone
@@ -95,8 +95,8 @@ def _timed(cluster: StockCluster, number: int, what: str, count: int) -> list[fl
     return [float(each) for each in output.split()]
 
 
-def join_pauses(trace: str) -> Iterator[float]:
-    """Seconds from STOP to the end of recovery, for those changes of a lockspace that added a member."""
+def pauses(trace: str, *, joins: bool) -> Iterator[float]:
+    """Seconds from STOP to the end of recovery, for those changes of a lockspace that added a member, or did not."""
     stopped, joined = None, False
     for at, what in re.findall(r" ([\d.]+): (stop|join|done): ", trace):
         if what == "stop":
@@ -104,7 +104,7 @@ def join_pauses(trace: str) -> Iterator[float]:
         elif what == "join":
             joined = True
         else:
-            if stopped and joined:
+            if stopped and joined == joins:
                 yield float(at) - stopped
             stopped, joined = None, False
 
@@ -118,8 +118,10 @@ def visits(cluster: StockCluster, runs: int) -> Samples:
         cluster.run(number, f"busybox adjtimex -q -f {(number * 370 % 1000 - 500) << 16}").check()
     cluster.each(lambda number: cluster.run(number, f": >{_TRACE}/trace").check(), members)
     seconds = _timed(cluster, visitor, "visit", runs + 1)[2:]
-    pauses = [list(join_pauses(cluster.run(number, f"cat {_TRACE}/trace").check()))[1:] for number in members]
-    found = {"mount": seconds[::2], "pause": map(mean, zip(*pauses, strict=True)), "umount": seconds[1::2]}
+    traces = [cluster.run(number, f"cat {_TRACE}/trace").check() for number in members]
+    found = {"mount": seconds[::2], "umount": seconds[1::2]}
+    for row, joins in (("pause", True), ("pause for the leave", False)):
+        found[row] = map(mean, zip(*(list(pauses(trace, joins=joins))[1:] for trace in traces), strict=True))
     return {f"{what}, ms": [1000 * it for it in each] for what, each in found.items()}
 
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
+from o2cb_controld.events import LockspacesGone
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, SignalReceived, Tick
 from ocfs2_controld.drivers.dlm import replay_hold, stagger
@@ -73,6 +74,8 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
             yield Option(("umount", me), False, "umount")
         if b.down and state is not None and not (state.locals or programs or node.ocfs2_todo):
             yield Option(("down", me), False, "down")
+        if b.idle and node.o2cb is not None and not node.kernel.dlm.spaces:
+            yield Option(("idle", me), False, "idle")
         if b.client and joins:
             yield Option(("client dies", me), False, "client")
         if b.deadline and state is not None and dlm_state(state).join is not None and not node.ocfs2_todo:
@@ -99,6 +102,8 @@ class DlmSearchModel(SearchModel, DlmInvariantCluster):
             case "down":
                 self.ocfs2(n, SignalReceived("SIGTERM"))
                 self.power_off(n)
+            case "idle":
+                self.o2cb(n, LockspacesGone())
             case "client dies":
                 self.kill_mount(n, self.scenario.wanted)
             case "delay ends":

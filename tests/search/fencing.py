@@ -117,11 +117,6 @@ class ReservationsModel(Reservations, OperatorModel):
                 super()._take(choice)
         self._let_kernels_go_on()
 
-    def _register(self, number, names):
-        """A node whose fence was undone by a storage restart is no longer exempt once it has a key again."""
-        self.falsely_fenced.discard(self.life(number))
-        super()._register(number, names)
-
     def at_rest(self) -> bool:
         return not self.san.calls and not self.choices() and super().at_rest()
 

@@ -31,6 +31,7 @@ class Budget(NamedTuple):
         wipe: the storage loses its reservations; operators then do what status advises.
         down: a node without a filesystem is shut down cleanly.
         reload: the configuration gives a running node a new address.
+        idle: o2cb_controld notices that its kernel has no lockspace left.
     """
 
     off: int = 0
@@ -54,6 +55,7 @@ class Budget(NamedTuple):
     wipe: int = 0
     down: int = 0
     reload: int = 0
+    idle: int = 0
 
     def spend(self, name: str) -> "Budget":
         """Return the budget with one use of this event deducted."""

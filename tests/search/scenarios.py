@@ -327,6 +327,16 @@ _ONLY_DLM = (
         victims=(2,),
     ),
     Scenario(
+        "renewed-idle",
+        "the same, and o2cb_controld may renew it at any time between the mounts",
+        2,
+        Budget(mount=1, umount=1, idle=1),
+        (1, 2),
+        full=(2,),
+        careful=(2,),
+        victims=(2,),
+    ),
+    Scenario(
         "again",
         "n2's join runs out of time, or it unmounts; it mounts again",
         2,

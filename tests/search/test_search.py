@@ -139,6 +139,7 @@ def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
     assert "invariant 6" in _first("dlm-group3-cut-one-side", mounted=(3,))
 
 
+@pytest.mark.basic
 def test_a_removal_that_ignores_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     real = changes.dispatch
 

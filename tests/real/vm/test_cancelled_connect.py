@@ -2,7 +2,7 @@
 
 The DLM repeats a refused connect every second. If the node leaves its last lockspace meanwhile, the send worker is
 cancelled, but close_connection() leaves CF_SEND_PENDING set, because there is no socket. So the worker is never queued
-again, until the peer's entry in configfs is removed. o2cb_controld does that before the next first mount.
+again, until the peer's entry in configfs is removed. o2cb_controld does that after the last lockspace.
 """
 
 import re
@@ -60,6 +60,7 @@ def test_with_dlm_controld_the_next_mount_beside_that_peer_hangs():
 def test_with_our_daemons_it_works():
     with stock(Rig(nodes=2, volumes=1, kind="uml", suite=FASTEST)) as cluster:
         cancel_a_connect(cluster)
+        cluster.wait(2, "grep node_removed /out/o2cb_controld.jsonl")
         cluster.mount(1).check()
         cluster.mount(2).check()
         cluster.run(2, "touch /mnt/0/file").check()
