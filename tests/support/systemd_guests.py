@@ -5,12 +5,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from libo2cb.daemon.units import UNITS
-from tests.real.vm.lab.pair import DISK, run
-from tests.real.vm.lab.system import System
+from tests.real.vm.lab.pair import DISK, both, run, types
+from tests.real.vm.lab.system import PATIENCE, System
 
 O2CB, OCFS2 = UNITS
 POINT = "/srv/vm"
 MOUNT = "srv-vm.mount"
+EMULATED_TIMEOUTS = "[timeouts]\n" + "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart"))
+"""On a busy host an emulated processor takes that long to start a daemon."""
 
 
 @contextmanager
@@ -44,6 +46,19 @@ def write(*nodes: System) -> None:
     for node in nodes:
         before = int(run(node, "touch /run/writes; wc -l </run/writes"))
         node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")
+
+
+def set_up_volume(pair: Pair) -> None:
+    """Create and mount the volume as in the manual, and wait until both writers write."""
+    both(pair, lambda node: run(node, "systemctl enable --no-reload writer"))
+    both(pair, lambda node: node.until("sleep 2; ocfs2_ctl status --strict"))
+    n1, n2 = pair
+    types(n1, "format")
+    types(n2, "volume")
+    for node in pair:
+        if node.emulated:
+            run(node, f"echo '{EMULATED_TIMEOUTS}' >>/etc/ocfs2/controld.toml")
+    write(*pair)
 
 
 def in_order(output: str, *units: str) -> None:

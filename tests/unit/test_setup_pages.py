@@ -69,6 +69,8 @@ def test_fstab_line_and_modules_match_the_units() -> None:
 def test_each_block_of_commands_is_run_by_a_test() -> None:
     tests = ("real/vm/test_package.py", "real/vm/lab/pair.py", "real/vm/test_system.py", "package/chroot.py")
     tests += (
+        "real/vm/test_package_emulated.py",
+        "support/systemd_guests.py",
         "real/vm/test_setup_o2cb.py",
         "real/vm/test_sbd_unit.py",
         "real/vm/scsi/test_manual.py",
