@@ -17,12 +17,16 @@ _FREESTANDING: Final = (
 _NUMBERS: Final = itertools.count(4000)
 
 
+def kernel() -> Path:
+    """guest.c, compiled."""
+    return cache.program(Path(__file__).with_name("guest.c"), *_FREESTANDING)
+
+
 def command(suite: str) -> str:
     """QEMU of a release of Debian, with all arguments but the disk's file."""
     tree = cache.with_dependencies(suite, "qemu-system-x86")
-    kernel = cache.program(Path(__file__).with_name("guest.c"), *_FREESTANDING)
     words = (
-        *("-L", f"{tree}/usr/share/qemu", "-L", f"{tree}/usr/share/seabios", "-kernel", str(kernel)),
+        *("-L", f"{tree}/usr/share/qemu", "-L", f"{tree}/usr/share/seabios", "-kernel", str(kernel())),
         *("-accel", "tcg,tb-size=8", "-m", "4", "-nodefaults", "-display", "none", "-qmp", "stdio"),
         *("-device", "virtio-blk-pci,drive=disk,addr=4,disable-modern=on,queue-size=1024"),
     )
