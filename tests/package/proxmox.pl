@@ -81,6 +81,9 @@ sub PVE::Storage::DirPlugin::add { $_[0]->on_add_hook($_[1], $_[2]); $_[2]{forma
 sub PVE::Storage::DirPlugin::filesystem_path { touch_volume(); "$HOME/$_[2]" }
 sub PVE::Storage::DirPlugin::deactivate_volume { }
 
+sub PVE::Storage::DirPlugin::volume_import { "$_[2]:" . decode_json($ENV{SETTINGS})->{volume} }
+sub PVE::Storage::DirPlugin::receive { $_[0]->volume_import($_[2], $_[1], \*STDIN, '100/taken.raw', 'raw+size') }
+
 # As Proxmox VE's tasks do, this goes on after an error.
 sub PVE::Storage::DirPlugin::finish_task {
     my ($class, $id, $scfg) = @_;

@@ -237,6 +237,21 @@ def test_a_task_flushes_the_image_and_a_move_ends_if_that_fails(host, name):
         assert re.fullmatch("TASK ERROR: .*No space left.*\n", move.stdout.read())
 
 
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+@pytest.mark.parametrize(
+    ("volume", "make", "call"), [(IMAGE, Path.touch, "fsync"), ("100/subvol-100-disk-0.subvol", Path.mkdir, "syncfs")]
+)
+def test_an_import_succeeds_only_once_it_is_flushed_under_its_final_name(host, volume, make, call):
+    image, trace = host.home / volume, host.home / "trace"
+    image.parent.mkdir()
+    make(image)
+    host.tracer = ("strace", "-fy", "-o", trace, "-e", f"trace={call}")
+    assert host.call("receive", volume=volume) == [f"vm:{volume}"]
+    assert f"<{image}>" in trace.read_text()
+    host.tracer += ("-e", f"inject={call}:error=EIO")
+    assert f"the import of vm:{volume} may be incomplete" in host.call("receive", volume=volume)
+
+
 def test_nothing_is_flushed_outside_a_task_or_a_volume_and_a_deleted_image_is_no_error(host):
     assert host.call("finish_task", task="", volume=IMAGE) == [""]
     assert host.call("finish_task", "task", task="qmstop", volume=IMAGE, path="/srv/unmounted") == [""]

@@ -370,6 +370,11 @@ sub sync_image {
     my ($path) = @_;
     # The move of a template's disk renames the copy, and then deactivates it under its former name.
     $path =~ s{/vm-([^/]+)$}{/base-$1} if !-e $path && $!{ENOENT};
+    # A container's subvolume is a whole tree of files.
+    if (-d $path) {
+        local $ENV{PATH} = '/usr/bin:/bin';
+        return system('sync', '--file-system', '--', $path =~ /(.*)/s) == 0 || die "cannot flush $path\n";
+    }
     for my $each ($path, dirname($path)) {
         my $file;
         (open($file, '<', $each) && $file->sync) || $!{ENOENT} or die "cannot flush $each: $!\n";
@@ -426,6 +431,16 @@ sub deactivate_volume {
         POSIX::_exit(1);
     }
     return $class->SUPER::deactivate_volume($storeid, $scfg, $volname, @rest);
+}
+
+# dd does not flush an imported image either, and an offline migration deletes the source once this has returned.
+sub volume_import {
+    my ($class, $scfg, $storeid, @rest) = @_;
+    my $volid = $class->SUPER::volume_import($scfg, $storeid, @rest);
+    # The image may have got another name than the one asked for.
+    eval { flush_volume($class, $storeid, $scfg, $volid =~ s/^[^:]*://r); 1 }
+        or die "the import of $volid may be incomplete; remove it with 'pvesm free', and try again: $@";
+    return $volid;
 }
 
 sub status {
