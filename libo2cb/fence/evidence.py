@@ -22,6 +22,8 @@ class Trust(Enum):
 
 _unsaved_doubts: set[Path] = set()
 """Doubts that could not be written, as on a full disk. They hold for as long as this process runs."""
+_unsaved_proofs: set[Path] = set()
+"""Likewise the answers "on". Without them, the recovery after a power failure would wait for an operator."""
 
 
 class Evidence:
@@ -45,7 +47,7 @@ class Evidence:
             return Trust.UNKNOWN
         if self.doubt_file in _unsaved_doubts or os.path.lexists(self.doubt_file):
             return Trust.OFF_WHILE_RUNNING
-        return Trust.SEEN_ON if os.path.lexists(self._on_file) else Trust.UNKNOWN
+        return Trust.SEEN_ON if self._on_file in _unsaved_proofs or os.path.lexists(self._on_file) else Trust.UNKNOWN
 
     def saw_on(self, *, forgive: bool) -> str:
         """The device has reported the node on; returns why that could not be recorded, or "".
@@ -55,10 +57,14 @@ class Evidence:
         """
         if forgive:
             _unsaved_doubts.discard(self.doubt_file)
-        return self._change(self._on_file, self.doubt_file if forgive else None)
+        _unsaved_proofs.discard(self._on_file)
+        if error := self._change(self._on_file, self.doubt_file if forgive else None):
+            _unsaved_proofs.add(self._on_file)
+        return error
 
     def saw_off_while_running(self) -> None:
         """The device has reported the node off while it was a member."""
+        _unsaved_proofs.discard(self._on_file)
         if self._change(self.doubt_file, self._on_file):
             _unsaved_doubts.add(self.doubt_file)
 

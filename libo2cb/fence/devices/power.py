@@ -115,7 +115,8 @@ class PowerDevice(Device):
             raise DeviceError(why, self.off_while_running())
         answer = f"{agent.name} answers: {node} is {status}"
         if status == "on" and (error := evidence.saw_on(forgive=self.off_at_boot)):
-            return Caveat(f"{answer}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack")
+            then = f"if the daemon restarts during a power failure of {node}, that needs fence ack"
+            return Caveat(f"{answer}; that cannot be recorded ({error}), so {then}")
         if evidence.read() is Trust.OFF_WHILE_RUNNING and not self.off_at_boot:
             doubt = f"it once reported off while {node} was running, so a power failure of {node} needs fence ack"
             return Caveat(f"{answer}; {doubt} (after a repair, remove {evidence.doubt_file})")

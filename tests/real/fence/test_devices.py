@@ -42,6 +42,14 @@ def test_already_off_counts_only_from_a_device_that_was_right_about_the_node(age
     assert "also reported that while the node was running" in fence(tmp_path, table).summary
 
 
+def test_that_is_remembered_even_if_it_cannot_be_written(agents, tmp_path):
+    (tmp_path / "fence-evidence").touch()
+    table = device("n2", agents["dummy"], status_file=plug(tmp_path / "plug"))
+    assert "cannot be recorded" in trial(tmp_path, table).text
+    plug(tmp_path / "plug", "off")
+    assert fence(tmp_path, table).ok
+
+
 def test_a_call_outlasts_the_agents_waits_and_a_retry_waits_too(agents, tmp_path):
     table = device("n2", agents["dummy"], status_file=plug(tmp_path / "plug"), delay=1, power_wait=1)
     limit = FenceAgent(fencing(table).device[0], 60).timing.limit
