@@ -18,12 +18,17 @@ from libo2cb.volumes.table import read_table
 
 def advised_here(disks: Iterable[str] = ()) -> int:
     """The least timeouts.stuck for these disks, and for the volumes that are mounted or in fstab. It reads no disk."""
-    devices = list(disks)
+    return advised_seconds([*disks, *volume_devices()])
+
+
+def volume_devices() -> list[str]:
+    """The devices of the volumes that are mounted or in fstab."""
+    devices: list[str] = []
     with suppress(OSError):
         devices += (x.source for x in parse_mountinfo(Path("/proc/self/mountinfo").read_bytes(), CLUSTER_TYPES))
     with suppress(ConfigError):
         devices += volumes.fstab_devices(line for line in read_table() if line.is_cluster_volume)
-    return advised_seconds(devices)
+    return devices
 
 
 def check_stuck(config: Config) -> Iterator[CheckLine]:

@@ -18,6 +18,7 @@ from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
 from libo2cb.check.mounts import check_mounts
 from libo2cb.check.panic import check_panic
+from libo2cb.check.paths import check_paths
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.stuck import check_stuck
@@ -104,6 +105,8 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
                 device_votes = device.grade is Grade.FINE
             yield from asyncio.run(check_peers(config, engine, members.members, facts.nodes))
     yield from cluster.check_daemons(facts, engine_told=known is None or not known[1].quorate)
+    names = {node.number: node.name for node in engine.nodes} if engine else {}
+    local = names.get(engine.local if engine else 0) or socket.gethostname()
     if traits(config.kernel.driver).disk_heartbeat:
         yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
     elif o2cb.has_reservations(config):
@@ -114,14 +117,13 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from fence_test.device_lines(config, known) if is_testable(config.fencing) else ()
         yield from fencing.check_reservations(config.fencing)
         yield from check_panic(config)
-        names = {node.number: node.name for node in engine.nodes} if engine else {}
-        local = names.get(engine.local if engine else 0) or socket.gethostname()
         yield from check_fence_disks(config.fencing, local, config.sockets.run)
         yield from check_keys(config.fencing, local, config.sockets.run)
         yield from check_validated(config, local, names.values()) if engine and answers_peer_check(config) else ()
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
+    yield from () if in_sandbox(config) else check_paths(config.fencing, local)
     yield from _check_volumes(config, engine, damage=bool(facts.ocfs2 and facts.ocfs2.damaged_volumes))
 
 

@@ -1,0 +1,52 @@
+"""Finds the dead paths to the volumes and the fence disks. Multipath hides them until the last one fails."""
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.check.stuck import volume_devices
+from libo2cb.config import Fencing
+from libo2cb.fence.scsi.disk import agents_of, disks_of, named_disks
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
+from libo2cb.programs import run_program
+from libo2cb.status.check_line import CheckLine, failed
+
+TIMEOUT: Final = 10.0
+_WORKING: Final = frozenset({"", "running", "live"})
+_FAILED_PATH: Final = re.compile(r" (\d+:\d+) F \d")
+_SCSI: Final = "repair that connection; these show its state: multipath -ll; iscsiadm -m session -P 1"
+_NVME: Final = "repair that connection; this shows its state: nvme list-subsys"
+
+
+def check_paths(fencing: Fencing, node: str) -> Iterator[CheckLine]:
+    """A line for each dead path of this node. It sends no command to a disk."""
+    disks = [disk for table in fencing.devices_of(node) for disk in named_disks(dict(table.options))]
+    with suppress(DeviceError):  # the tests of the devices report that
+        disks += (disk.path for disk in disks_of(agents_of(fencing, node), fencing.timeout))
+    devices = [(disk, device) for disk in (*disks, *volume_devices()) if (device := block.in_sysfs(disk))]
+    status = ""
+    if any(block.below(device) for _, device in devices):
+        with suppress(OSError):
+            status = run_program(("dmsetup", "status", "--noflush", "--target", "multipath"), TIMEOUT).stdout
+    yield from dead_paths(devices, status)
+
+
+def dead_paths(devices: Iterable[tuple[str, Path]], multipath_status: str) -> Iterator[CheckLine]:
+    """The lines for these devices, given by name and directory in sysfs. A path that several share is named once."""
+    given_up, seen = set(_FAILED_PATH.findall(multipath_status)), set[Path]()
+    for name, device in devices:
+        for leaf in sorted(set(block.leaves(device)) - seen):
+            seen.add(leaf)
+            states = {f"/dev/{leaf.name}": block.attribute(leaf, "device/state")}
+            if block.attribute(leaf, "dev") in given_up and _WORKING.issuperset(states.values()):
+                states = dict.fromkeys(states, "multipath has marked it as failed")
+            # With NVMe's own multipath, the device is a subsystem, and each of its controllers is a path.
+            controllers = sorted(file.parent for file in leaf.glob("device/nvme*/state"))
+            states |= {each.name: block.attribute(each, "state") for each in controllers}
+            for path, state in states.items():
+                if state not in _WORKING:
+                    do = _NVME if leaf.name.startswith("nvme") else _SCSI
+                    yield failed("volumes", f"the path {path} to {name} is down ({state})", do)
