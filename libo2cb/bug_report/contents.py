@@ -27,7 +27,7 @@ def own_commands(config: Path) -> dict[str, str]:
     """The output of ocfs2_ctl itself."""
     option = f"--config {shlex.quote(str(config))}"
     return {
-        "status.txt": _ctl(f"status --details {option}"),
+        "status.txt": _ctl(f"status --details --lock-time 10 {option}"),
         "status.json": _ctl(f"status --json {option}"),
         "check.txt": _ctl(f"check {option}"),
         "versions.txt": f"{_ctl('--version')}; {shlex.quote(sys.executable)} --version; uname -srvm",

@@ -14,7 +14,7 @@ from libo2cb.tools import common
 def run(options: argparse.Namespace) -> int:
     """Print or write the metrics."""
     registry = CollectorRegistry()
-    # Counting DLM locks walks the kernel's lock tables, which is too costly to do on a timer.
+    # The search for waits walks the kernel's lock tables once. No metric needs a second walk that counts the locks.
     registry.register(StatusCollector(status.gatherer(options.config, count_locks=False)(), time.time()))
     if options.output is None:
         common.print_result(generate_latest(registry).decode().rstrip("\n"))

@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import sys
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -11,7 +12,7 @@ from functools import partial
 
 from libo2cb.choose import choose_refs, in_sandbox
 from libo2cb.config import STATE_DIR, Config, ConfigError
-from libo2cb.ctl import operands, watch
+from libo2cb.ctl import lock_tables, operands, watch
 from libo2cb.ctl.directories import unwritable
 from libo2cb.ctl.lockspaces import with_uses
 from libo2cb.ctl.parser import COMMAND
@@ -56,17 +57,18 @@ def show(command: str, options: argparse.Namespace) -> int:
     """
     if options.count:
         return _count(command, common.configuration(options.config))
+    details, lock_time = getattr(options, "details", False), getattr(options, "lock_time", None)
     if options.device is not None or options.uuid is not None:
         config = common.configuration(options.config)
         fs = filesystem(options, config)
-        picture = partial(_filesystem, config, fs)
+        picture = partial(_filesystem, config, fs, lock_time)
     else:
-        ask = gatherer(options.config)
+        ask = gatherer(options.config, details=details, lock_time=lock_time)
         if options.json:
             facts = ask()
             common.print_result(document(facts, strict=options.strict))
             return _exit_code(facts, strict=options.strict)
-        picture = partial(_everything, ask, strict=options.strict, details=getattr(options, "details", False))
+        picture = partial(_everything, ask, strict=options.strict, details=details)
     if options.watch is not None:
         return watch.watch(command, picture, options.watch)
     lines, code = picture()
@@ -83,11 +85,13 @@ def filesystem(options: argparse.Namespace, config: Config | None = None) -> str
     return common.uuid(options.uuid) if config is None else operands.volume(config, options.uuid)
 
 
-def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Facts]:
+def gatherer(
+    option: str | None, *, count_locks: bool = True, details: bool = False, lock_time: float | None = None
+) -> Callable[[], Facts]:
     """Return a function that gathers the facts, even if the configuration (--config is `option`) has errors."""
 
     def ask(config: Config) -> Facts:
-        return _with_mounts(config, _ask(config) if count_locks else common.facts(config, common.REPORT_TIMEOUT))
+        return _with_mounts(config, _ask(config, lock_time, count_locks=count_locks, details=details))
 
     try:
         config = common.configuration(option)
@@ -120,8 +124,17 @@ def _with_changed_keys(config: Config, facts: Facts) -> Facts:
     return replace(facts, changed_keys=tuple(dict.fromkeys(keys)))
 
 
-def _ask(config: Config) -> Facts:
-    return with_uses(config, common.facts(config, common.REPORT_TIMEOUT))
+def _ask(config: Config, lock_time: float | None, *, count_locks: bool, details: bool) -> Facts:
+    facts, begun = common.facts(config, common.REPORT_TIMEOUT), time.monotonic()
+    facts = with_uses(config, facts) if count_locks else facts
+    if not facts.dlm or in_sandbox(config):
+        return facts
+    facts = lock_tables.with_waits(facts, lock_time or lock_tables.SECONDS - (time.monotonic() - begun))
+    if details:
+        from libo2cb.ctl.posix_waits import with_posix_waits  # noqa: PLC0415 (a plain status starts faster without it)
+
+        return with_posix_waits(facts)
+    return facts
 
 
 def _exit_code(facts: Facts, *, strict: bool) -> int:
@@ -133,8 +146,8 @@ def _everything(ask: Callable[[], Facts], *, strict: bool, details: bool) -> wat
     return screens.status(facts, details=details), _exit_code(facts, strict=strict)
 
 
-def _filesystem(config: Config, fs: str) -> watch.Screen:
-    facts = _ask(config)
+def _filesystem(config: Config, fs: str, lock_time: float | None) -> watch.Screen:
+    facts = _ask(config, lock_time, count_locks=True, details=True)
     ours = tuple(f for f in findings(facts) if f.concerns(fs) or f.verdict is Verdict.SILENT)
     return screens.filesystem(facts, fs, _references(config, fs)), exit_code(ours)
 
@@ -163,6 +176,8 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "unmounted": facts.unmounted,
             "pending_mounts": dict(facts.pending_mounts),
             "node_states": node_states(facts),
+            "lock_waits": [wait._asdict() for wait in facts.lock_waits],
+            "unread_lock_tables": {fs: why for fs, why in facts.lock_tables if why},
             "changed_keys": facts.changed_keys,
             "findings": [asdict(finding) for finding in found],
             "silent": [asdict(silent) for silent in facts.silent],

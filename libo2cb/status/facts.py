@@ -6,6 +6,7 @@ tools/common.py collects the facts, verdict.py judges them, and screens.py rende
 from dataclasses import field
 
 from libo2cb.drivers import traits
+from libo2cb.status.lock_waits import LockWait
 from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner, short_name
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
@@ -73,6 +74,8 @@ class Facts:
         lockless_mounts: device and mount point of each cluster volume that is mounted without cluster locks.
         pending_mounts: the mount point of each volume that the boot is still trying to mount, and what is missing.
         unwritable: each directory that the daemons cannot write to, and the state of its filesystem.
+        lock_tables: each lockspace that was searched for waits, and why not to the end; empty if it was.
+        lock_waits: those that were found.
     """
 
     o2cb: O2cbReport | None = None
@@ -87,6 +90,8 @@ class Facts:
     lockless_mounts: tuple[tuple[str, str], ...] = ()
     pending_mounts: tuple[tuple[str, str], ...] = ()
     unwritable: tuple[tuple[str, str], ...] = ()
+    lock_tables: tuple[tuple[str, str], ...] = ()
+    lock_waits: tuple[LockWait, ...] = ()
 
     @property
     def unmounted(self) -> list[str]:

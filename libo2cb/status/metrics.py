@@ -13,6 +13,7 @@ from prometheus_client.registry import Collector
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean
+from libo2cb.status.lock_waits import FILESYSTEM
 from libo2cb.status.redundancy import NodeState, degraded, member_detours, node_states
 from libo2cb.status.schema import Group, Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings
@@ -42,6 +43,7 @@ class StatusCollector(Collector):
             metrics += [
                 *_fencing(facts.ocfs2),
                 *_lockspaces(facts),
+                *_lock_waits(facts, facts.ocfs2.local),
                 _kernel_problems(facts.ocfs2),
                 *_lockspace_totals(facts, facts.ocfs2),
             ]
@@ -128,6 +130,17 @@ def _lockspaces(facts: Facts) -> Iterator[Metric]:
     yield _metric("lockspace_members", "Nodes in the lockspace.", members, _LOCKSPACE)
     stopped = {key: group.stopped_for or 0 for key, group in groups.items()}
     yield _metric("lockspace_current_stop_seconds", "How long it has been stopped; 0 if it runs.", stopped, _LOCKSPACE)
+
+
+def _lock_waits(facts: Facts, local: int | None) -> Iterator[Metric]:
+    longest = {fs: 0.0 for fs, why in facts.lock_tables if not why}
+    for wait in facts.lock_waits:
+        if wait.kind == FILESYSTEM and wait.waiter == local:
+            longest[wait.lockspace] = max(longest.get(wait.lockspace, 0.0), wait.seconds or 0.0)
+    seconds = {_labels(facts, fs): value for fs, value in longest.items()}
+    yield _metric("lock_wait_seconds", "This node's longest current wait for a filesystem's lock.", seconds, _LOCKSPACE)
+    whole = {_labels(facts, fs): not why for fs, why in facts.lock_tables}
+    yield _metric("lock_table_read", "Whether all its locks could be searched for waits.", whole, _LOCKSPACE)
 
 
 def _lockspace_totals(facts: Facts, report: Ocfs2Report) -> Iterator[Metric]:

@@ -8,7 +8,7 @@ import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
-from libo2cb.status import findings_heartbeat, screens_dlm
+from libo2cb.status import findings_heartbeat, findings_locks, screens_dlm
 from libo2cb.status.causes import causes
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.findings_kernel import replayed
@@ -67,12 +67,13 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
     if not brief:
         lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)
         lines += findings_heartbeat.regions(facts)
+    lines += findings_locks.table(facts) if details else ()
     lines += screens_dlm.refused_joins(facts)
     if details or not stopped:
         lines += _past(facts, details=details)
     else:
         lines += replayed(facts, within=MINUTE)
-    lines += _notes(facts)
+    lines += _notes(facts) + findings_locks.notes(facts)
     if facts.kernel is not None and not brief:
         lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")
     return [*lines, "for each volume's state: ocfs2_ctl status --details"] if brief else lines
@@ -125,7 +126,7 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
     ]
     if facts.dlm:
         rows += [["  owner", facts.use(group).owner], ["  locks", screens_dlm.locks(facts, group)]]
-    return lines + columns(rows)
+    return lines + columns(rows) + findings_locks.table(facts, group.fs) + findings_locks.notes(facts, group.fs)
 
 
 def paint(lines: Sequence[str]) -> list[str]:

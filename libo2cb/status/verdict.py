@@ -17,6 +17,7 @@ from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict, finding_fo
 from libo2cb.status.findings_groups import group_finding, unseen_findings
 from libo2cb.status.findings_heartbeat import timeout_findings
 from libo2cb.status.findings_kernel import kernel_findings
+from libo2cb.status.findings_locks import lock_findings
 from libo2cb.status.findings_nodes import engine_findings, node_findings, readiness_findings, unreachable_findings
 from libo2cb.status.older_daemons import UNKNOWN, wait_reason, wait_summary
 from libo2cb.status.reason import DAEMON_ABSENT, FENCE_HELD, Reason, action
@@ -55,6 +56,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += timeout_findings(facts)
     found += _other_waits(facts, tuple(found), explained)
     found += kernel_findings(facts)
+    found += lock_findings(facts, tuple(found))
     if not any(group.state in {"stopped", "starting"} for group in facts.groups):
         # A recovery has deadlines of its own, and the age of what it holds up includes the wait for the fence.
         found = [_overdue(finding) for finding in found]

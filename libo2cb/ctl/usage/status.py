@@ -4,7 +4,7 @@ With --details, CHANGE has each condition of a volume's restart, with OK or
 WAIT. ENTRY compares a node's entry in the kernel with the nodelist, REFS counts
 the volumes that refer to it, and QUEUE says what its change waits for. "signals
 refused" counts attempts to end a daemon that was needed, and "protocol
-violations" counts bad messages.
+violations" counts bad messages. The table LOCK OF has all waits for locks.
 
 For one VOLUME, the first line is "UUID: N refs", as in ocfs2-tools; it counts
 references taken by hand. --count asks the kernel if the daemon does not answer.
@@ -26,7 +26,7 @@ MAX_SECONDS: Final = 3600.0
 
 
 def seconds(text: str) -> float:
-    """Parse the argument of --watch, or raise ArgumentTypeError."""
+    """Parse the argument of --watch or --lock-time, or raise ArgumentTypeError."""
     try:
         value = float(text)
     except ValueError:
@@ -55,6 +55,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--strict", action="store_true", help="exit with 1 instead of 0 if degraded, or a volume is not mounted"
     )
     parser.add_argument("--details", action="store_true", help="show every volume, and the daemons' internal state")
+    parser.add_argument(
+        "--lock-time", metavar="SECONDS", type=seconds, help="search this long for waits for locks (default: about 1)"
+    )
     form = parser.add_mutually_exclusive_group()
     add_json(form)
     form.add_argument(

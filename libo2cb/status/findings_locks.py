@@ -1,0 +1,109 @@
+"""What status says about waits for locks. Pure."""
+
+import shlex
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from libo2cb.status.facts import Facts
+from libo2cb.status.finding import Finding, Verdict, finding_for
+from libo2cb.status.human import clean, columns, counted, listed, since, some
+from libo2cb.status.lock_waits import FILESYSTEM, LVM, LockWait
+from libo2cb.status.lockspaces import is_volume
+from libo2cb.status.reason import action
+
+LONG_SECONDS: Final = 60.0
+MAX_ROWS: Final = 100
+_EXPLAINING: Final = frozenset({"disk_failed", "journal_aborted", "journal_replay", "withdrawn"})
+"""Like a frozen volume, these say better why its locks wait."""
+_BLOCKED: Final = "ps -eLo stat,pid,wchan:32,comm | grep ^D"
+
+
+def lock_findings(facts: Facts, others: Sequence[Finding]) -> Iterator[Finding]:
+    """The longest wait for each volume and holder, unless one of the other findings explains it."""
+    causes = [it for it in others if it.verdict in {Verdict.FROZEN, Verdict.STOPPED} or it.code in _EXPLAINING]
+    alike: defaultdict[object, list[LockWait]] = defaultdict(list)
+    for wait in _longest_first(facts):
+        is_long = wait.kind == FILESYSTEM and (wait.seconds or 0.0) > LONG_SECONDS
+        if is_long and not any(cause.concerns(wait.lockspace) for cause in causes):
+            alike[wait.lockspace, wait.holders or wait.master, wait.waiter == _local(facts)].append(wait)
+    for first, *more in alike.values():
+        found = _finding(facts, first).about((facts.fs_name(first.lockspace),), first.lockspace)
+        if command := _path_command(facts, first):
+            found = found.plus(("do", f"to find the file: {command}"))
+        further = f"{counted(len(more), 'more such wait')}: ocfs2_ctl status --details"
+        yield found.plus(("and", further)) if more else found
+
+
+def _finding(facts: Facts, wait: LockWait) -> Finding:
+    waiter, holders = _waiter(facts, wait), listed([_name(facts, node) for node in wait.holders])
+    remedy = "look for a job with slow or throttled I/O, and let it finish or end it"
+    if _local(facts) in wait.holders and wait.waiter != _local(facts):
+        why = "this node is the cause: some operation here has not finished, so the lock cannot be handed over"
+        head = f"this node holds the lock of {wait.subject}, for which {waiter} waits"
+        return finding_for(action("lock_held", why, f"{remedy}: {_BLOCKED}"), head, wait.seconds)
+    head = f"{waiter} waits for the lock of {wait.subject}"
+    if wait.holders:
+        head += f", held by {holders}"
+        why, do = f"some operation on {holders} has not finished", f"on {holders}, {remedy}: {_BLOCKED}"
+    elif wait.master == _local(facts):
+        why, do = "no node holds it at this moment", "run ocfs2_ctl status on the other nodes, and here again"
+    else:
+        master = _name(facts, wait.master)
+        why, do = f"only {master}, the lock's master, knows which node holds it", f"on {master}: ocfs2_ctl status"
+    return finding_for(action("lock_wait", why, do), head, wait.seconds)
+
+
+def _path_command(facts: Facts, wait: LockWait) -> str:
+    """debugfs.ocfs2 reads the disk without cluster locks, so it cannot hang on this one."""
+    if wait.inode is None or (group := facts.group(wait.lockspace)) is None:
+        return ""
+    point = shlex.quote(next(iter(facts.use(group).mount_points), "MOUNT_POINT"))
+    if not is_volume(group.fs):
+        return f"find {point} -xdev -inum {wait.inode} -print -quit"
+    device = shlex.quote(group.device) if group.device else f"$(findmnt -nvo SOURCE {point})"
+    return f"debugfs.ocfs2 -R 'findpath <{wait.inode}>' {device}"
+
+
+def table(facts: Facts, only: str | None = None) -> list[str]:
+    """All waits, however short or intended, of all lockspaces or of one."""
+    waits = [wait for wait in _longest_first(facts) if only in {None, wait.lockspace}]
+    rows = [["LOCK OF", "IN", "KIND", "FOR", "WAITER", "HOLDER"]]
+    for wait in waits[:MAX_ROWS]:
+        unknown = "?" if wait.master in {None, _local(facts)} else f"see status on {_name(facts, wait.master)}"
+        holders = " ".join(_name(facts, node) for node in wait.holders) or unknown
+        time = "-" if wait.seconds is None else since(wait.seconds)
+        waiter = "-" if wait.kind == LVM else _waiter(facts, wait)
+        rows.append([wait.subject, facts.fs_name(wait.lockspace), wait.kind, time, waiter, holders])
+    more = [f"and {len(waits) - MAX_ROWS} more: ocfs2_ctl status --json"] if len(waits) > MAX_ROWS else []
+    return [*columns(rows), *more] if waits else []
+
+
+def notes(facts: Facts, only: str | None = None) -> list[str]:
+    """A line for each reason why waits may have been missed."""
+    by_reason = defaultdict(list)
+    for lockspace, why in facts.lock_tables:
+        if why and only in {None, lockspace}:
+            by_reason[why].append(facts.fs_name(lockspace))
+    return [
+        clean(f"note: a wait for a lock of {some(names)} may be missing: {why}") for why, names in by_reason.items()
+    ]
+
+
+def _longest_first(facts: Facts) -> list[LockWait]:
+    return sorted(facts.lock_waits, key=lambda wait: -(wait.seconds or 0.0))
+
+
+def _local(facts: Facts) -> int | None:
+    return facts.ocfs2.local if facts.ocfs2 else None
+
+
+def _name(facts: Facts, node: int | None) -> str:
+    if node is None:
+        return "another node"
+    return peer.name if (peer := facts.peer(node)) else f"nodeid {node}"
+
+
+def _waiter(facts: Facts, wait: LockWait) -> str:
+    node = _name(facts, wait.waiter)
+    return f"{wait.program} (pid {wait.pid}) on {node}" if wait.pid else node

@@ -1,0 +1,180 @@
+"""Finds out who waits for whom in the DLM's table of locks, which is LOCKSPACE_all in debugfs. Pure.
+
+Each resource has a line "rsb", followed by a line "lkb" for each lock on it. A node lists its own locks, and those of
+the other nodes only where it is the resource's master. Elsewhere a holder still shows when the master has last asked it
+to give the lock up.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+FILESYSTEM, FLOCK, POSIX, LVM = "filesystem", "flock", "posix", "lvm"
+"""The kinds of locks. Programs ask for all but the first, so a long wait for those may be intended."""
+NEXT_RESOURCE: Final = b"\nrsb "
+
+# The patterns are compiled at their first use, which most commands never get to.
+_WAITS_OR_WAS_ASKED: Final = rb"\nlkb \S+ \S+ \S+ \S+ \S+ \S+ \S+ (?:[13] |2 [1-5] \S+ [1-5] )"
+_OF_LVM_COMMANDS: Final = rb" str (?:VGLK|GLLK)\n"
+_RESOURCE: Final = rb"\nrsb \S+ (\d{1,10}) (?:\S+ ){6}(?:str (.*)|hex((?: [0-9a-f]{2})+))"
+_LOCK: Final = (
+    rb"\nlkb \S+ (\d{1,10}) \S+ (\d{1,10}) \S+ \S+ ([0-9a-f]+) ([123]) (-?\d) (-?\d) (-?\d) \S+ \S+ \S+"
+    rb" (\d{1,20}) (\d{1,20})"
+)
+_MASTER_COPY: Final = 0x10000
+_CONFLICTS: Final = {1: {5}, 2: {3, 4, 5}, 3: {2, 4, 5}, 4: {2, 3, 4, 5}, 5: {1, 2, 3, 4, 5}}
+"""For the modes CR, CW, PR, PW and EX, those that cannot be granted beside it."""
+_OCFS2_INODES: Final = {b"M": FILESYSTEM, b"W": FILESYSTEM, b"D": FILESYSTEM, b"O": FILESYSTEM, b"F": FLOCK}
+_OCFS2_OTHERS: Final = {
+    b"S": "the superblock",
+    b"R": "the renaming of directories",
+    b"Q": "the quotas",
+    b"Y": "the NFS export",
+    b"P": "the search for deleted files",
+    b"T": "the shared extents of cloned files",
+    b"I": "fstrim",
+}
+_GFS2_INODES: Final = {2: FILESYSTEM, 6: FLOCK}
+_GFS2_OTHERS: Final = {3: "a resource group", 4: "the superblock", 8: "a quota"}
+_GFS2_OPEN_FILE, _GFS2_RENAME = 5, (1, 3)
+_LVM: Final = {b"VGLK": "the volume group", b"GLLK": "all volume groups"}
+
+
+class LockWait(NamedTuple):
+    """A wait for a lock. Nodes are given by their ids.
+
+    Attributes:
+        subject: what the lock protects, in words.
+        inode: of the file or directory; None if the lock belongs to none.
+        seconds: None if that is not known.
+        waiter: None if it is another node that only the master knows. Also None with LVM, whose commands repeat their
+            request instead of waiting in the DLM; `seconds` is then for how long the lock has been held.
+        holders: empty if they are not known here.
+        master: the node that knows them; None for a POSIX lock.
+        pid: of the waiting process, if that runs on this node and is known for certain.
+        program: its name.
+    """
+
+    lockspace: str
+    kind: str
+    subject: str
+    inode: int | None
+    seconds: float | None
+    waiter: int | None
+    holders: tuple[int, ...]
+    master: int | None
+    pid: int | None = None
+    program: str | None = None
+
+
+class _Subject(NamedTuple):
+    """What a resource's name says. `must_yield` is false if a holder may ignore a request to give it up."""
+
+    kind: str
+    text: str
+    inode: int | None = None
+    must_yield: bool = True
+
+
+class _Lock(NamedTuple):
+    """A line "lkb". It has been in its state for `seconds`, and was asked `asked_ago` to make way for `asked_for`."""
+
+    node: int
+    pid: int
+    waits: bool
+    mode: int
+    wanted: int
+    asked_for: int
+    seconds: float
+    asked_ago: float
+
+
+class Table(NamedTuple):
+    """One lockspace's table on the node `local`. `peers` are its other members."""
+
+    lockspace: str
+    local: int
+    peers: tuple[int, ...]
+
+    def waits(self, text: bytes, now: float) -> Iterator[LockWait]:
+        """The waits in some whole resources, each beginning with NEXT_RESOURCE. `now` is the monotonic time."""
+        # Hardly any of a volume's many resources matter, so only those are parsed.
+        pattern, end = re.compile(_OF_LVM_COMMANDS if self.lockspace.startswith("lvm_") else _WAITS_OR_WAS_ASKED), 0
+        while found := pattern.search(text, end):
+            start = max(end, text.rfind(NEXT_RESOURCE, end, found.start()))
+            following = text.find(NEXT_RESOURCE, found.start())
+            end = len(text) if following < 0 else following
+            yield from self._of_resource(text[start:end], now)
+
+    def _of_resource(self, text: bytes, now: float) -> Iterator[LockWait]:
+        head = re.match(_RESOURCE, text)
+        if not head or not (subject := _subject(bytes.fromhex(head[3].decode()) if head[3] else head[2])):
+            return
+        master, locks = int(head[1]) or self.local, [self._lock(each, now) for each in re.findall(_LOCK, text)]
+        base = LockWait(self.lockspace, subject.kind, subject.text, subject.inode, None, None, (), master)
+        if subject.kind == LVM:
+            held = [lock for lock in locks if lock.mode in _CONFLICTS]
+            if held or master != self.local:
+                yield base._replace(seconds=max((it.seconds for it in held), default=None), holders=_nodes(held))
+            return
+        only_peer = self.peers[0] if len(self.peers) == 1 else None
+        for lock in locks:
+            if lock.waits:
+                holders = _holders(lock, locks)
+                if not holders and master != self.local and only_peer:
+                    holders = (only_peer,)
+                # The master keeps the pid of a node's first request, whoever converts the lock later.
+                pid = lock.pid if lock.node == self.local else None
+                yield base._replace(seconds=lock.seconds, waiter=lock.node, holders=holders, pid=pid)
+            elif master != self.local and subject.must_yield and _has_not_yielded(lock):
+                yield base._replace(seconds=lock.asked_ago, waiter=only_peer, holders=(self.local,))
+
+    def _lock(self, fields: Sequence[bytes], now: float) -> _Lock:
+        node, pid, flags, status, mode, wanted, asked_for, since, asked = fields
+        owner = int(node) if int(flags, 16) & _MASTER_COPY else self.local
+        ages = now - int(since) / 1e9, now - int(asked) / 1e9
+        return _Lock(owner, int(pid), status != b"2", int(mode), int(wanted), int(asked_for), *ages)
+
+
+def _has_not_yielded(lock: _Lock) -> bool:
+    return lock.asked_ago < lock.seconds and lock.asked_for in _CONFLICTS.get(lock.mode, ())
+
+
+def _holders(waiter: _Lock, locks: Sequence[_Lock]) -> tuple[int, ...]:
+    """The nodes whose locks conflict with a request. If none does, it is queued behind one that waits for them all."""
+    held = [lock for lock in locks if lock.mode in _CONFLICTS and lock is not waiter]
+    conflicting = [lock for lock in held if waiter.wanted in _CONFLICTS[lock.mode]]
+    return _nodes(conflicting or [lock for lock in held if not lock.waits])
+
+
+def _nodes(locks: Sequence[_Lock]) -> tuple[int, ...]:
+    return tuple(sorted({lock.node for lock in locks}))
+
+
+def _subject(name: bytes) -> _Subject | None:
+    """None for an unknown lock, or one for which a filesystem waits on purpose, as GFS2 does while it is frozen."""
+    if found := re.fullmatch(rb"([A-Z])0{6}([0-9a-f]{16})[0-9a-f]{8}", name):
+        if kind := _OCFS2_INODES.get(found[1]):
+            return _of_inode(kind, int(found[2], 16))
+        return _Subject(FILESYSTEM, _OCFS2_OTHERS[found[1]]) if found[1] in _OCFS2_OTHERS else None
+    if found := re.match(rb"(?s)N[0-9a-f]{16}\0(.{8})", name):  # a directory entry: the parent, then the file
+        return _of_inode(FILESYSTEM, int.from_bytes(found[1]))
+    if found := re.fullmatch(rb" {7}(\d) *([0-9a-f]{1,16})", name):
+        return _of_glock(int(found[1]), int(found[2], 16))
+    return _Subject(LVM, _LVM[name]) if name in _LVM else None
+
+
+def _of_inode(kind: str, inode: int) -> _Subject:
+    return _Subject(kind, f"inode {inode}", inode, must_yield=kind == FILESYSTEM)
+
+
+def _of_glock(type_: int, number: int) -> _Subject | None:
+    if type_ in _GFS2_INODES:
+        return _of_inode(_GFS2_INODES[type_], number)
+    if (
+        type_ == _GFS2_OPEN_FILE
+    ):  # a node that deletes a file asks for it, and the others keep it while the file is open
+        return _of_inode(FILESYSTEM, number)._replace(must_yield=False)
+    if (type_, number) == _GFS2_RENAME:
+        return _Subject(FILESYSTEM, "the renaming of files")
+    return _Subject(FILESYSTEM, _GFS2_OTHERS[type_]) if type_ in _GFS2_OTHERS else None

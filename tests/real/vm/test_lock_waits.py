@@ -1,0 +1,111 @@
+"""Status names who waits for a lock and who holds it. This needs QEMU, because User-Mode Linux has no debugfs."""
+
+import json
+import re
+import shlex
+import sys
+
+import pytest
+
+from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.rig import emulated
+from tests.support.stock_guests import LVMLOCKD, PACKAGES, everywhere, typed
+
+pytestmark = pytest.mark.apart
+STATUS = "ours ocfs2_ctl status"
+POINTS = ("/mnt/0", "/mnt/web")
+THROTTLE = """
+    mountpoint -q /sys/fs/cgroup || mount -t cgroup2 none /sys/fs/cgroup; cd /sys/fs/cgroup
+    echo +io >cgroup.subtree_control; mkdir -p job
+    for disk in vda vdb; do echo "$(cat /sys/block/$disk/dev) wbps={}" >job/io.max; done
+"""
+JOB = "echo $$ >/sys/fs/cgroup/job/cgroup.procs; exec dd if=/dev/zero of={} bs=8M count=1 oflag=direct conv=notrunc"
+POSIX = "import fcntl, sys, time; fcntl.lockf(file := open(sys.argv[1], 'a'), fcntl.LOCK_EX); time.sleep(9999)"
+READER = """
+import os, pathlib, time
+from libo2cb.ctl.lock_tables import Table, _Reader
+while True:
+    tables = [Table(it[:-4], 1, (2,)) for it in os.listdir("/sys/kernel/debug/dlm") if it.endswith("_all")]
+    (reader := _Reader(pathlib.Path("/"), tables)).run(time.monotonic() + 9)
+    if "" in reader.unread.values() and not os.path.exists("/run/read"):
+        pathlib.Path("/run/read").touch()
+"""
+
+
+def with_both_filesystems(boot, **more):
+    cluster = boot(emulated("debugfs", token=30_000, blank=2, packages=PACKAGES, **more))
+    cluster.mount_all()
+    typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:web -j 3 -J 8 -r 32 /dev/vdb")
+    for node in cluster.on:
+        typed(cluster, node, "mkdir /mnt/web; mount -t gfs2 /dev/vdb /mnt/web")
+    return cluster
+
+
+def begin(cluster, node, command):
+    cluster.begin(node, shlex.join(("sh", "-c", command)), "job")
+
+
+def alarms(cluster, node):
+    return [it for it in json.loads(cluster.run(node, f"{STATUS} --json").out)["findings"] if "lock" in it["code"]]
+
+
+@pytest.mark.parametrize("suite", ["", "trixie"])
+def test_the_waiter_the_holder_and_the_master_each_say_what_they_know(boot, suite):
+    """n3 creates the files, and so becomes the master of their locks. n1 holds them, and n2 waits."""
+    cluster = with_both_filesystems(boot, nodes=3, suite=suite)
+    everywhere(cluster, LVMLOCKD)
+    typed(cluster, 3, "vgcreate --shared vg /dev/vdc; lvcreate -l 1 -n old vg")
+    typed(cluster, 1, f"vgchange --lock-start; {THROTTLE.format(5000)}")
+    begin(cluster, 3, "sleep 9999 | lvremove vg/old")  # it waits at its question
+    for point in POINTS:
+        typed(cluster, 3, f"cd {point}; dd if=/dev/zero of=backup bs=8M count=1; touch flock posix deleted; sync")
+        begin(cluster, 3, f"flock {point}/flock sleep 9999")
+        begin(cluster, 1, shlex.join((sys.executable, "-Sc", POSIX, f"{point}/posix")) + f" <{point}/deleted")
+    inodes = [int(typed(cluster, 1, f"stat -c %i {point}/backup")) for point in POINTS]
+    for point in POINTS:
+        begin(cluster, 1, JOB.format(f"{point}/backup"))
+    cluster.wait(1, "[ $(for p in $(pidof dd); do grep -l -e _dio_ -e direct_IO /proc/$p/stack; done | wc -l) = 2 ]")
+    cluster.wait(1, "[ $(grep -c 'POSIX.* f[de]:' /proc/locks) = 2 ]")
+    for point in POINTS:
+        typed(cluster, 2, f"rm {point}/deleted")  # n1 rightly keeps a lock of this open file
+        begin(cluster, 2, f"flock {point}/flock true")
+        begin(cluster, 2, shlex.join((sys.executable, "-Sc", POSIX, f"{point}/posix")))
+    for point in POINTS:
+        begin(cluster, 2, f"echo more | tee -a {point}/backup")
+
+    cluster.until("both waits are long", lambda: len(alarms(cluster, 2)) == 2, 400)
+    holder, waiter, master = (typed(cluster, node, f"{STATUS} --details", fails=True) for node in cluster.on)
+    for inode in inodes:
+        assert re.search(rf"tee \(pid \d+\) on n2 waits for the lock of inode {inode} .*\n.*only n3,", waiter)
+        assert f"n2 waits for the lock of inode {inode}, held by n1" in master
+        assert f"this node holds the lock of inode {inode}" in holder
+    assert [len(alarms(cluster, node)) for node in cluster.on] == [2, 2, 2]
+    assert "more such wait" not in holder + waiter + master
+    assert len(re.findall(r"(?m) flock .* n2 +n3$", master)) == 2
+    assert len(re.findall(r"(?m) posix .*\(pid \d+\) on n2 +n1$", waiter)) == 2
+    assert re.search(r"(?m)^the volume group +lvm_vg .* n3$", master)
+    paths = [typed(cluster, 2, command) for command in re.findall("to find the file: (.*)", waiter)]
+    assert ["/backup" in path for path in paths] == [True, True]
+    longest = typed(cluster, 2, "ours ocfs2_ctl metrics | grep ^ocfs2_lock_wait_seconds")
+    assert sum(float(line.split()[-1]) > 60 for line in longest.splitlines()) == 2
+
+    typed(cluster, 1, THROTTLE.format("max"))
+    for node in cluster.on:
+        cluster.wait(node, f"{STATUS} --strict")
+    assert not cluster.fenced
+
+
+@pytest.mark.parametrize("suite", ["", "trixie"])
+def test_the_tables_can_be_read_during_mounts_unmounts_and_a_recovery(boot, suite):
+    cluster = with_both_filesystems(boot, suite=suite, processors=2, kernel_options="slub_debug=P")
+    cluster.begin(1, shlex.join(("taskset", "2", sys.executable, "-c", READER)), "reader")
+    cluster.wait(1, "test -e /run/read")
+    touch = "touch /mnt/{0,web}/{1..30}"
+    typed(cluster, 2, touch)
+    for _ in range(5):
+        typed(cluster, 1, f"umount /mnt/0 /mnt/web; mount /dev/vda /mnt/0; mount /dev/vdb /mnt/web; {touch}")
+    typed(cluster, 2, touch)
+    cluster.power_off(2)
+    typed(cluster, 1, f"{touch}; rm /run/read")
+    cluster.wait(1, "test -e /run/read")
+    cluster.check_kernel_log()
