@@ -146,6 +146,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "        if not passes:\n            return waiting",
         "        if False:\n            return waiting",
     ),
+    _m("a-new-address-keeps-a-successor-unready", "invariant 24", REASONS, "return is_pinned and", "return False and"),
     _m(
         "o2cb-does-not-report-waits",
         "invariant 17",

@@ -200,6 +200,15 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "an-empty-answer-is-a-fence", "invariant 24", RULES, "if not each.keys and not each.reserved}", "if False}"
     ),
+    Mutation("a-former-key-is-a-strangers", "invariant 24", RULES, "_abandoned(cluster.former_keys, cluster)", "set()"),
+    Mutation("a-former-key-has-no-new-owner", "invariant 23", RULES, " - {node.key for node in cluster.nodes}\n", "\n"),
+    Mutation(
+        "a-record-is-never-outdated",
+        "invariant 23",
+        "ocfs2_controld/plugins/reservations/view.py",
+        "if known.shifted:",
+        "if True:",
+    ),
     Mutation("a-returned-key-stays", "invariant 23", RETURNED_KEYS, "if not (current and ", "if not (False and "),
     Mutation(
         "a-key-is-removed-again-after-one-round-trip",

@@ -24,7 +24,9 @@ FINE = "nothing"
 HERE = Path(__file__).parents[2]
 UNITS = (
     "o2cb_controld/test_lock_requests",
+    "o2cb_controld/test_takeover",
     "o2cb_controld/test_topology",
+    "ocfs2_controld/plugins/test_former_keys",
     "ocfs2_controld/runtime/test_client_server",
     "ocfs2_controld/mount/test_requests",
     "ocfs2_controld/test_controller",

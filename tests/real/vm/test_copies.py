@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.real.vm.lab.corosync import NAME
-from tests.real.vm.lab.recipes import follow
+from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.support.manual import DOCS, section
 from tests.support.stock_guests import everywhere, typed
@@ -116,6 +116,7 @@ def test_replicas_of_another_cluster_are_taken_over():
                 assert "Taking over a replica" in typed(cluster, 1, command, fails=True)
             prose = {3: lambda node: cluster.wait(node, "ocfs2_ctl status")}
             follow(cluster, "Taking over a replica", prose, names={"REPLICA": replica}, fstype=fstype)
+            survives_restarts(cluster, 1)
             typed(cluster, 1, f"seq 20000 | cmp - /srv/vm/ledger; touch /srv/vm/new; {FORGET}; wipefs -a {replica}")
             if fstype == "ocfs2":
                 typed(cluster, 1, f"ocfs2_ctl fence setup scsi --yes {lost}; {UNTIL_READY}")

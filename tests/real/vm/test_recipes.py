@@ -5,14 +5,16 @@ The tests supply what a step says in prose, such as the edit of a file. Guests h
 
 import re
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from libo2cb.fence.scsi.keys import hashed
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME
-from tests.real.vm.lab.recipes import follow
+from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.support.manual import DOCS, section
@@ -64,6 +66,7 @@ def test_a_node_is_added_and_removed_and_each_forgotten_step_is_named():
         prose = {1: cluster.write_corosync_conf, 3: lambda node: new_machine(cluster, node), 4: forget_fencing}
         follow(cluster, "Adding a node", prose, subject=3)
         all_share_the_volume(cluster, 1, 2, 3)
+        survives_restarts(cluster, 3)
 
         def read_keys(node):
             assert "keeps its SCSI key" in typed(cluster, node, "ocfs2_ctl fence now n3", fails=True)
@@ -77,6 +80,36 @@ def test_a_node_is_added_and_removed_and_each_forgotten_step_is_named():
         follow(cluster, "Removing a node", prose, subject=3, names=keys)
         typed(cluster, 3, f"dd if=/dev/zero of={disk} count=1 oflag=direct", fails=True)
         all_share_the_volume(cluster, 1, 2)
+        survives_restarts(cluster, 2)
+
+
+def test_a_node_gets_a_new_address_and_a_new_name():
+    with site(nodes=2) as cluster:
+        install(cluster)
+        writer = SlowWriter(cluster, 1, "/srv/vm")
+
+        def is_back(node):
+            cluster.wait(node, "ocfs2_ctl status --strict")
+
+        cluster.members[2] = replace(cluster.members[2], addresses=("10.9.0.22",))
+        delete = r"sed -zi 's/node {\s*name: n2[^}]*}//' /etc/corosync/corosync.conf"
+        prose = {2: delete, 4: cluster.write_corosync_conf, 7: is_back}
+        assert "10.9.0.22:7777" in follow(cluster, "Changing a node's address", prose, subject=2)
+        survives_restarts(cluster, 2)
+
+        def is_renamed(node):
+            cluster.run(2, "hostname web2").check()  # each boot in the lab sets the old one
+            is_back(node)
+
+        cluster.members[2] = replace(cluster.members[2], name="web2")
+        follow(cluster, "Renaming a node", {1: cluster.write_corosync_conf, 5: is_renamed}, subject=2)
+        keys = re.findall(r"(?m)^ *(0x.*)", typed(cluster, 1, f"sg_persist -n -k {cluster.disks[0].device}"))
+        assert {int(key, 16) for key in keys} == {hashed(NAME, "n1"), hashed(NAME, "web2")}
+        survives_restarts(cluster, 2)
+        writer.goes_on()
+        writer.end()
+        writer.is_whole_on(2)
+        typed(cluster, 1, "! journalctl -u ocfs2_controld | grep fence_begun")
 
 
 def test_the_cluster_is_shut_down_and_started_and_its_key_is_changed_under_a_writer():
@@ -104,6 +137,7 @@ def test_the_cluster_is_shut_down_and_started_and_its_key_is_changed_under_a_wri
         writer.end()
         writer.is_whole_on(3)
         everywhere(cluster, "! journalctl -u ocfs2_controld | grep fence_begun")
+        survives_restarts(cluster, 2)
 
 
 def test_a_dead_node_is_replaced():
@@ -116,6 +150,7 @@ def test_a_dead_node_is_replaced():
         }
         follow(cluster, "Replacing a dead node", prose, subject=2)
         all_share_the_volume(cluster, 1, 2)
+        survives_restarts(cluster, 2)
 
 
 def test_one_of_two_nodes_goes_on_alone_after_a_power_cut_and_the_other_joins_later():
@@ -160,6 +195,7 @@ def test_volumes_are_removed_and_a_missing_journal_is_named():
         everywhere(cluster, "touch /srv/web/$HOSTNAME; sync /srv/web")
         follow(cluster, "Removing a volume on shared LVM", {1: "sed -i /web/d /etc/fstab"})
         assert everywhere(cluster, "lvs --noheadings; ! grep -Ew 'ocfs2|gfs2' /proc/mounts") == ["", ""]
+        survives_restarts(cluster, 2)
 
 
 def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
@@ -181,6 +217,7 @@ def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
         everywhere(cluster, "findmnt -no OPTIONS /srv/vm | grep barrier=1")
         all_share_the_volume(cluster, 1, 2)
         typed(cluster, 2, f"{cache.program(APPEND_DIO, '-pthread')} /srv/vm/grown")
+        survives_restarts(cluster, 2)
 
 
 DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails here

@@ -12,7 +12,7 @@ def follow(cluster, title, by_hand=None, *, subject=0, names=None, fstype="ocfs2
 
     Args:
         by_hand: for a step's number, what is done on each of its nodes before its commands: a command or a function.
-        subject: the new or the old node.
+        subject: the new or the old node, or "that node".
         names: what to type for words of the page.
         fstype: selects among the lines that are marked with a filesystem.
     """
@@ -24,6 +24,7 @@ def follow(cluster, title, by_hand=None, *, subject=0, names=None, fstype="ocfs2
         others = [node for node in cluster.on if node != subject]
         places = {"every node": cluster.on, "the other nodes": others, "one node": others[:1]}
         places |= {"one other node": others[:1], "the new node": [subject], "the old node": [subject]}
+        places["that node"] = [subject]
         nodes, prose = places[step.where], (by_hand or {}).get(step.number)
         for node in nodes if prose else ():
             prose(node) if callable(prose) else typed(cluster, node, prose)
@@ -40,6 +41,20 @@ def follow(cluster, title, by_hand=None, *, subject=0, names=None, fstype="ocfs2
             else:
                 output = cluster.each(lambda node, command=command: typed(cluster, node, command), nodes)
     return "".join(output)
+
+
+def survives_restarts(cluster, node):
+    """End the test of each recipe that changes a node's configuration with this: a change may work only until then."""
+    volumes = "findmnt -rno TARGET -t ocfs2,gfs2 | sort"
+    before, on = typed(cluster, node, volumes), cluster.on
+    typed(cluster, node, "ocfs2_ctl replace")
+    cluster.wait(node, "ocfs2_ctl status --strict")
+    cluster.reboot(node)
+    cluster.preload(node)
+    cluster.wait(node, "ocfs2_ctl status --strict")
+    assert (typed(cluster, node, volumes), cluster.on) == (before, on)
+    for point in before.split():
+        typed(cluster, node, f"date | dd of={point}/restarted conv=fsync")
 
 
 def renamed(cluster, line, names):

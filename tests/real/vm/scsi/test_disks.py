@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.real.vm.lab.corosync import NAME
-from tests.real.vm.lab.recipes import follow
+from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import stock
 from tests.real.vm.scsi import lio
@@ -82,6 +82,7 @@ def test_a_lun_is_replaced_under_ocfs2_and_under_gfs2():
             follow(cluster, "Replacing a LUN", prose, names={"OLD": old, "NEW": new}, fstype=fstype)
             everywhere(cluster, f"grep {fstype} /srv/vm/file; grep {new} /etc/fstab; touch /srv/vm/$HOSTNAME")
             assert "NO registered" in typed(cluster, 1, f"sg_persist -n -i -k {old}")
+        survives_restarts(cluster, 2)
 
 
 def test_the_steps_for_iscsi_and_multipath():

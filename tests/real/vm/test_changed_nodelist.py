@@ -1,0 +1,47 @@
+"""corosync.conf is changed under mounts, and the daemons are then restarted, as an update does. That costs no node."""
+
+import pytest
+
+from tests.real.vm.lab.parts import Disks
+from tests.real.vm.lab.rig import Rig
+from tests.real.vm.lab.site import site
+from tests.real.vm.lab.uml import FASTEST
+from tests.support.stock_guests import everywhere, typed
+
+pytestmark = pytest.mark.apart
+CONF = "/etc/corosync/corosync.conf"
+EDITS = (
+    r"s/ring0_addr: 10.9.0.\(.\)/&\ndlm_addr: 10.7.0.\1/",
+    r"s/name: n2/&\ndlm_addr: nonsense/",
+    "s/name: n2/name: n1/",
+    "s/nodeid: 2/nodeid: 7/",
+)
+
+
+def test_systemd_starts_both_successors_after_corosync_has_moved_to_another_network():
+    with site(nodes=2, storage=Disks()) as cluster:
+        for node, flags in ((1, "--format"), (2, "")):
+            cluster.run(node, f"ocfs2_ctl setup volume --yes {flags} /dev/vda /srv/vm; mountpoint /srv/vm").check()
+        for node in cluster.on:
+            typed(cluster, node, f"ip address add 10.7.0.{node}/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
+        everywhere(cluster, "systemctl restart corosync; date >>/srv/vm/log")
+        typed(cluster, 2, "systemctl try-restart o2cb_controld ocfs2_controld")
+        cluster.wait(1, "ocfs2_ctl status --details | grep 'running  *n1 n2'")
+        assert "[restart_needed]" in typed(cluster, 2, "ocfs2_ctl status", fails=True)
+        everywhere(cluster, "date >>/srv/vm/log")
+
+
+def test_successors_take_over_whatever_a_reload_has_done_to_their_node(boot):
+    cluster = boot(Rig(suite=FASTEST))
+    cluster.mount_all()
+    for edit in EDITS:
+        everywhere(cluster, f"sed -i.good '{edit}' {CONF}")
+        typed(cluster, 1, "corosync-cfgtool -R")
+        for daemon in ("o2cb_controld", "ocfs2_controld"):
+            cluster.stop(2, daemon, "USR1")
+            cluster.start(2, daemon)  # waits until it is ready
+        print(cluster.run(2, "ours ocfs2_ctl status").out)
+        everywhere(cluster, f"date >>/mnt/0/log; mv {CONF}.good {CONF}")
+        typed(cluster, 1, "corosync-cfgtool -R")
+        cluster.wait(2, "ours ocfs2_ctl status --strict")
+    assert not cluster.fenced
