@@ -119,7 +119,7 @@ def test_the_request_of_a_boot_is_not_shown_as_a_volume_of_zeroes():
     cluster = running(mounted=(3,))
     cluster.power_off(3)
     cluster.wait(40)
-    found = report(cluster, 1)
+    found = report(cluster, 1).model_copy(update={"driver": "dlm"})
     facts = Facts(ocfs2=found.model_validate_json(found.model_dump_json().replace(uuid("F"), NO_VOLUME)))
     for details in (False, True):
         text = "\n".join(status(facts, details=details))
