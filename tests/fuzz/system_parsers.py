@@ -16,6 +16,7 @@ from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import keys, multipath, record, topology
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.dlm import real
+from libo2cb.status.lock_waits import Table
 from libo2cb.status.lockspaces import LockCount, counted_on
 from libo2cb.tools.common import Failure
 from libo2cb.tools.mount_dlm import kernel_errors_of
@@ -131,6 +132,10 @@ SYSTEM_PARSERS: Final = {
         ],
     ),
     "kernel files": Parser(as_text(_kernel_files), [b"4f\n|2\n|AF_INET\t10.9.0.2\n|7777\n|" + TCP_TABLE]),
+    "dlm waits": Parser(
+        lambda data: list(Table("vm", 1, (2,)).waits(data, 99.0)),
+        [b"\nrsb 1f 2 0 0 0 0 0 24 str        2            1234\nlkb 1 2 3 77 0 4 0 3 0 5 -1 0 0 1 7000 0\n"],
+    ),
     "dlm locks": Parser(
         lambda data: counted_on(LockCount(0, 0), data.split(b"\n")), [b'1 2 3 77 0 0 10000 2 5 -1 0 0 0 "name"\n']
     ),

@@ -6,7 +6,7 @@ that the volume is being mounted again just as it opens the file.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from ocfs2_controld.plugins.health.sample import Disk, Filesystem, ReplayFailure
@@ -17,6 +17,9 @@ _FAILED_WRITE: Final = re.compile(r"JBD2 has aborted our journal|A previous atte
 _MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
 _REPLAY: Final = re.compile(r"ocfs2: (Begin|End) replay journal \(node (\d+), slot (\d+)\) on device \((\d+),(\d+)\)")
 _REPLAY_ERROR: Final = re.compile(r"\(ocfs2rec.* ERROR: Error -(\d+) recovering node (\d+) on device \((\d+),(\d+)\)!")
+_GIVEN_UP: Final = re.compile(r"\(ocfs2rec-([0-9A-F]+),\d+,\d+\):ocfs2_super_lock:\d+ ERROR")
+"""The recovery thread exits after this error, without a replay. Its name has the start of the volume's UUID."""
+_JOIN: Final = re.compile(r"dlm: (\w+): joining the lockspace ")
 
 
 def corrupt_device(line: str) -> str:
@@ -36,6 +39,7 @@ class Ocfs2Log:
         self._replaying: dict[str, int] = {}
         self._failures: dict[str, ReplayFailure] = {}
         self._replays: list[tuple[str, int]] = []
+        self._given_up: set[str] = set()
 
     def read(self, line: str) -> None:
         """Take in one message."""
@@ -49,6 +53,10 @@ class Ocfs2Log:
             self._mounted[device] = self._lines
             self._replaying.pop(device, None)
             self._failures.pop(device, None)
+        elif found := _GIVEN_UP.match(line):
+            self._given_up.add(found[1])
+        elif self._given_up and (found := _JOIN.match(line)):
+            self._given_up = {start for start in self._given_up if not found[1].startswith(start)}
         elif found := _REPLAY_ERROR.match(line):
             device = f"{found[3]}:{found[4]}"
             self._replaying.pop(device, None)
@@ -66,6 +74,10 @@ class Ocfs2Log:
         """Device and slot of each replay that has ended since the last call."""
         replays, self._replays = self._replays, []
         return replays
+
+    def has_given_up(self, lockspaces: Iterable[str]) -> bool:
+        """Whether a recovery of one of these volumes has ended without a replay since it was mounted."""
+        return any(name.startswith(start) for start in self._given_up for name in lockspaces)
 
     def aborted(self, disks: Mapping[str, Disk]) -> frozenset[str]:
         """Those of these devices whose journal was aborted after their last mount."""

@@ -123,6 +123,7 @@ class Sample:
         changing: the lockspaces of the filesystems whose mount or unmount is under way.
         refused: the findings writes_refused.
         full: the lockspaces for whose disks the kernel has reported a lack of space.
+        replay_given_up: a recovery of OCFS2 has ended without replaying the failed node's journal.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -136,6 +137,7 @@ class Sample:
     changing: frozenset[str] = frozenset()
     refused: tuple[Problem, ...] = ()
     full: frozenset[str] = frozenset()
+    replay_given_up: bool = False
 
 
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:

@@ -33,7 +33,7 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
         spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if b"spectator" in x.options),
         flowing=_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
-        replaying=_has_recovery_thread(root / "proc"),
+        replaying=sample.replay_given_up or _has_recovery_thread(root / "proc"),
     )
 
 

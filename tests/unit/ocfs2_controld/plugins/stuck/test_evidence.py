@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
 from ocfs2_controld.plugins.health.problems import DiskProbe, Observation
 from ocfs2_controld.plugins.health.sample import Disk, Endpoints, Filesystem, Sample
 from ocfs2_controld.plugins.stuck.kernel import read_details
@@ -115,3 +116,12 @@ def test_only_the_kernels_own_thread_shows_a_pending_replay(tmp_path, stat, repl
         (tmp_path / "proc" / name).parent.mkdir(parents=True)
         (tmp_path / "proc" / name).write_text(text)
     assert read_details(Sample(), tmp_path).replaying is replaying
+    assert read_details(Sample(replay_given_up=True), tmp_path).replaying
+
+
+def test_a_recovery_that_has_given_up_counts_until_the_next_mount():
+    log = Ocfs2Log()
+    log.read("(ocfs2rec-8F2914,812,0):ocfs2_super_lock:2777 ERROR: status = -5")
+    assert (log.has_given_up(["8F291498"]), log.has_given_up(["7B61593D"])) == (True, False)
+    log.read("dlm: 8F291498: joining the lockspace group...")
+    assert not log.has_given_up(["8F291498"])
