@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.support.manual import DOCS, section
@@ -20,7 +21,7 @@ def make_volume(cluster, fstype, *nodes):
     """On the first LUN, with a file that only the journal has in full."""
     disk = cluster.disks[0].device
     if fstype == "gfs2":  # the setup's journals would not fit
-        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:vm -j 2 -J 8 {disk}")
+        typed(cluster, 1, f"{mkfs_gfs2('vm', journals=2)} {disk}")
     for node in nodes:
         typed(cluster, node, f"{SETUP} {'--format' * (node == 1 and fstype == 'ocfs2')} {disk} /srv/vm")
     typed(cluster, 1, "seq 20000 | dd of=/srv/vm/ledger conv=fsync")
@@ -94,7 +95,7 @@ def test_a_logical_volume_mounts_after_pvmove_and_its_snapshot_does_not():
         lvm = "--config 'global {use_lvmlockd=0}' --devices"
         both = f"{lvm} {first},{second}"
         typed(cluster, 1, f"vgcreate {both} vg {first} {second}; lvcreate {both} -L 64M -n vm vg {first}")
-        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:vm -j 2 -J 8 /dev/vg/vm; mount --mkdir /dev/vg/vm /srv/vm")
+        typed(cluster, 1, f"{mkfs_gfs2('vm', journals=2)} /dev/vg/vm; mount --mkdir /dev/vg/vm /srv/vm")
         mount = "mount --mkdir /dev/vg/vm /srv/vm"
         leave = f"umount /srv/vm; vgchange {both} -an vg"
         typed(cluster, 2, f"vgchange {both} -ay vg; {mount}; {leave}")

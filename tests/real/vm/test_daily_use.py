@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import typed
 
@@ -27,7 +27,7 @@ def test_a_short_path_a_bare_mount_point_and_a_mount_without_locks():
         show, place, hide = re.search(r"/srv/vm/upload; do: (.*); move them from (\S+) .*; (.*)", hidden).groups()
         assert "upload" not in typed(cluster, 1, f"{show}; mv {place}/* /srv/vm; {hide}; ocfs2_ctl check")
 
-        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:web -j 2 -J 8 {second}")
+        typed(cluster, 1, f"{mkfs_gfs2('web', journals=2)} {second}")
         typed(cluster, 1, f"mount --mkdir -o lockproto=lock_nolock {second} /mnt/web")
         for hide in ("true", "mount -t tmpfs none /mnt/web"):
             for command in ("status", "check"):

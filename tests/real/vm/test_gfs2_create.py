@@ -10,7 +10,7 @@ A deleted file is likewise freed only in a second transaction. The replay of the
 import pytest
 
 from tests.failures.volumes import Volume
-from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST
 
@@ -37,7 +37,7 @@ FAULTS = {"creates": INTERRUPTED_CREATE, "deletes": INTERRUPTED_DELETE}
 def test_a_failure_during_a_call_leaks_a_block(control, calls):
     rig = Rig(nodes=2, volumes=0, blank=1, kind="uml", suite=FASTEST, control=control, packages=("gfs2-utils",))
     with stock(rig) as cluster:
-        cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vda").check()
+        cluster.run(1, f"{mkfs_gfs2('web', journals=2)} -K -r 32 /dev/vda").check()
         for number in (1, 2):
             cluster.run(number, "mount -t gfs2 /dev/vda /mnt/0").check()
         cluster.run(2, FAULTS[calls]).check()

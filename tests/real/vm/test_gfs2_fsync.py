@@ -11,7 +11,7 @@ import pytest
 
 from libo2cb.check import barriers
 from tests.failures.volumes import PACKAGES
-from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.gfs2_journal import BLOCK, log_headers
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.rig import emulated
@@ -102,7 +102,7 @@ def test_errors_panic_costs_the_node_when_the_whole_array_fails():
         cluster.install(1, "gfs2-utils")
         cluster.mount_all()  # waits for the registrations
         cluster.umount_all()
-        cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 {disk}").check()
+        cluster.run(1, f"{mkfs_gfs2('web', journals=2)} -K -r 32 {disk}").check()
         for number, errors in ((1, "panic"), (2, "withdraw")):
             cluster.run(number, f"mount -t gfs2 -o errors={errors} {disk} /mnt/0; date >/mnt/0/{number}; sync").check()
         cluster.target.cut((1, 2))

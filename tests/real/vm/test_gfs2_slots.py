@@ -15,6 +15,7 @@ import pytest
 from tests.failures.volumes import Volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME, OCFS2
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.simulation import older
@@ -34,7 +35,7 @@ def three_nodes(suite, **more):
 
 def write_a_file(cluster, survivor="rw"):
     """Afterwards it is only in the journal of n2."""
-    cluster.run(2, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 3 -J 8 -r 32 /dev/vda").check()
+    cluster.run(2, f"{mkfs_gfs2('web', journals=3)} -K -r 32 /dev/vda").check()
     for number, options in ((1, "rw"), (2, "rw"), (3, survivor)):
         cluster.run(number, f"{MOUNT} -o {options}").check()
     cluster.umount(1).check()  # it gets its own journal back; if it got that of n2, it would replay it

@@ -5,7 +5,8 @@ import time
 import pytest
 
 from ocfs2_controld.plugins.health.problems import MOUNT_SECONDS
-from tests.real.vm.lab.corosync import NAME, OCFS2
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.stock import Rig, stock
 
 pytestmark = pytest.mark.apart
@@ -27,7 +28,7 @@ def mount(cluster, filesystem, numbers):
     for number in numbers:
         cluster.run(number, LINEAR).check()
     if filesystem == "gfs2":
-        cluster.run(numbers[0], f"mkfs.gfs2 -O -j 3 -J 8 -r 32 -t {NAME}:vm /dev/mapper/vol").check()
+        cluster.run(numbers[0], f"{mkfs_gfs2('vm', journals=3)} -r 32 /dev/mapper/vol").check()
     for number in numbers:
         cluster.run(number, f"modprobe {filesystem}; mount -t {filesystem} /dev/mapper/vol /mnt/0").check()
 

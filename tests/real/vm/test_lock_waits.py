@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.rig import emulated
 from tests.support.stock_guests import LVMLOCKD, PACKAGES, everywhere, typed
 
@@ -35,7 +35,7 @@ while True:
 def with_both_filesystems(boot, **more):
     cluster = boot(emulated("debugfs", token=30_000, blank=2, packages=PACKAGES, **more))
     cluster.mount_all()
-    typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:web -j 3 -J 8 -r 32 /dev/vdb")
+    typed(cluster, 1, f"{mkfs_gfs2('web', journals=3)} -r 32 /dev/vdb")
     for node in cluster.on:
         typed(cluster, node, "mkdir /mnt/web; mount -t gfs2 /dev/vdb /mnt/web")
     return cluster

@@ -14,6 +14,7 @@ from libo2cb.fence.scsi.keys import hashed
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.uml import FASTEST, STABLE
@@ -183,7 +184,7 @@ def test_volumes_are_removed_and_a_missing_journal_is_named():
         typed(cluster, 1, f"{SETUP} --format {old} /srv/old")
         typed(cluster, 2, f"{SETUP} LABEL=old /srv/old")
         typed(cluster, 1, f"systemctl start lvmlocks; vgcreate --shared vg {kept}; lvcreate -l 100%FREE -n web vg")
-        typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:web -j 1 -J 8 /dev/vg/web; {SETUP} /dev/vg/web /srv/web")
+        typed(cluster, 1, f"{mkfs_gfs2('web', journals=1)} /dev/vg/web; {SETUP} /dev/vg/web /srv/web")
         refusal = typed(cluster, 2, f"{SETUP} /dev/vg/web /srv/web", fails=True)
         typed(cluster, 1, re.findall(r"gfs2_jadd .*", refusal)[-1].replace("-j", "-J 32 -j"))
         typed(cluster, 2, f"{SETUP} /dev/vg/web /srv/web")

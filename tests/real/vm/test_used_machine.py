@@ -5,6 +5,7 @@ import shlex
 import pytest
 
 from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.site import site
 from tests.support.stock_guests import typed
 
@@ -138,7 +139,7 @@ def test_a_4k_disk_is_formatted_beside_an_unmounted_pcmk_volume(node):
 def test_a_mount_unit_is_named_until_it_waits_and_is_then_enabled(node):
     disk, unit = node.disk(), "/etc/systemd/system/srv-vm.mount"
     node.put(unit, f"[Unit]\nRequires=dlm.service\nAfter=dlm.service\n[Mount]\nWhat={disk}\nWhere=/srv/vm\nType=gfs2\n")
-    node(f"mkfs.gfs2 -O -q -t demo:web -j 1 -J 8 {disk}")
+    node(f"{mkfs_gfs2('web', journals=1)} {disk}")
     assert f"{unit}: at boot the mount would not wait" in node(f"{SETUP} {disk} /srv/vm", fails=True)
     node(f"sed -i s/dlm/ocfs2-cluster/ {unit}; mount --mkdir -o lockproto=lock_nolock {disk} /srv/vm")
     assert "without the cluster's locks" in node(f"{SETUP} {disk} /srv/vm", fails=True)

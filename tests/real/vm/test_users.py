@@ -13,6 +13,7 @@ import pytest
 from tests.real.vm.lab import heap
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import StockCluster, stock
 from tests.support.stock_guests import LVMLOCKD, PACKAGES, SlowWriter, everywhere, typed
@@ -43,7 +44,7 @@ def sizes(cluster: StockCluster, node: int) -> tuple[int, ...]:
 
 MKFS = f"""
     mkfs.ocfs2 -q -b 4096 -C 4096 -N 2 -J size=8M --cluster-stack=cman --cluster-name={NAME} /dev/my-vg/vm
-    mkfs.gfs2 -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/my-vg/web
+    {mkfs_gfs2("web", journals=2)} -r 32 /dev/my-vg/web
 """
 ACTIVATE = "vgchange --lock-start my-vg; lvchange -asy my-vg/vm my-vg/web"
 MOUNT = "mount -t ocfs2 /dev/my-vg/vm /mnt/1; mount -t gfs2 /dev/my-vg/web /mnt/2"

@@ -19,6 +19,7 @@ from typing import Final
 
 from tests.real.fence.agents import agent, device
 from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.rig import emulated
@@ -32,7 +33,7 @@ _CONFIGURATION: Final = f"""engine = {{ kind = "o2cb", volume = "{CONTROL}" }}
 kernel.driver = "dlm"
 log.format = "json"
 """
-MKFS_GFS2: Final = f"mkfs.gfs2 -O -q -p lock_dlm -t {NAME}:web -j 3 -J 8 -r 32"
+MKFS_GFS2: Final = f"{mkfs_gfs2('web', journals=3)} -r 32"
 GFS2_OPTIONS: Final = "statfs_quantum=2"
 """Never 0: with it, df has hit a BUG in gfs2_statfs of Linux 6.1."""
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm.lab.corosync import NAME
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import stock
@@ -73,7 +73,7 @@ def test_a_lun_is_replaced_under_ocfs2_and_under_gfs2():
             if fstype == "gfs2":  # and back to the first LUN, which was dropped in this boot
                 everywhere(cluster, "systemctl stop /srv/vm; : >/etc/fstab; systemctl daemon-reload")
                 old, new = new, old
-                typed(cluster, 1, f"mkfs.gfs2 -O -q -t {NAME}:vm -j 2 -J 8 {old}")
+                typed(cluster, 1, f"{mkfs_gfs2('vm', journals=2)} {old}")
             for node in cluster.on:
                 typed(cluster, node, f"{SETUP} {'--format' * (node == 1 and fstype == 'ocfs2')} {old} /srv/vm")
             typed(cluster, 2, f"echo {fstype} >/srv/vm/file")
