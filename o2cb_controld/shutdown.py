@@ -293,7 +293,7 @@ def run_timers(s: Step) -> None:
 
 def deadlines(state: State) -> list[float]:
     """Return the times at which `run_timers` has work."""
-    return [state.give_up_at] * _has_timeout(state) + [state.retry_at] * _retries(state)
+    return ([state.give_up_at] if _has_timeout(state) else []) + ([state.retry_at] if _retries(state) else [])
 
 
 def _has_timeout(state: State) -> bool:

@@ -72,7 +72,7 @@ def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
     if not _on_multipath(device):
         return None
     what = "GFS2 has barriers on multipath, so a node's failure can damage its journal"
-    first = "make sure that the array's write cache is off or survives a power loss; then " * volatile
+    first = "make sure that the array's write cache is off or survives a power loss; then " if volatile else ""
     return what, f"{first}turn barriers off as {_MANUAL} describes"
 
 

@@ -15,6 +15,7 @@ from libo2cb.fence.scsi.tools import NVME_CLI, SG_PERSIST
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.status.human import counted
 
 
 def check_keys(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[CheckLine]:
@@ -52,7 +53,7 @@ def _check_registrations(disk: Disk, reading: Reading, key: int, node: str) -> I
     """
     count, paths = reading.listed.count(key), len(block.paths(disk.path))
     if count > paths:
-        what = f"{disk.path} has {count} registrations of this node, which has {paths} path{'s' * (paths > 1)} to it"
+        what = f"{disk.path} has {count} registrations of this node, which has {counted(paths, 'path')} to it"
         do = "once ocfs2_ctl ok-to-stop agrees, move this node's guests away, "
         do += f"unmount its volumes, run `ocfs2_ctl fence now {shlex.quote(node)}` on another node, and reboot this one"
         yield note("fencing", f"{what}: old ones pile up until the storage refuses a new one", do)

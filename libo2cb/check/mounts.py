@@ -21,7 +21,7 @@ def check_mounts(entries: Sequence[FstabLine], *, damage: bool = False) -> Itera
     written = {point: bare.listing(found) for point, entry in volumes.items() if (found := _bare_files(entry, mounts))}
     uncovered = {point: files for point, files in written.items() if point not in mounts}
     expected = table.expected_mounts(entries, mounts)
-    first = "if it is the damaged volume, first run ocfs2_ctl fsck; then " * damage
+    first = "if it is the damaged volume, first run ocfs2_ctl fsck; then " if damage else ""
     yield from (replace(line, do=first + line.do) for line in check_mounted(expected, uncovered))
     due = {entry.mount_point for entry, _ in expected}
     for point, files in sorted(written.items()):

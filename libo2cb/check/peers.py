@@ -205,7 +205,11 @@ def _views(
             failed(
                 "peers",
                 f"{name} runs with {key} {view.settings[key]}, but the file here has {value}",
-                "on a new node, repeat the cluster's `ocfs2_ctl fence setup`; otherwise " * (key == "fencing.kind")
+                (
+                    "on a new node, repeat the cluster's `ocfs2_ctl fence setup`; otherwise "
+                    if key == "fencing.kind"
+                    else ""
+                )
                 + "make controld.toml the same on all nodes; where it was changed: "
                 + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all),
             )

@@ -84,7 +84,7 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
     """Reword a pydantic error for the person who edits the file."""
     found = detail["input"]
     if isinstance(found, str):
-        found = found[:_MAX_QUOTED] + "..." * (len(found) > _MAX_QUOTED)
+        found = found[:_MAX_QUOTED] + ("..." if len(found) > _MAX_QUOTED else "")
     match detail["type"]:
         case "extra_forbidden":
             return _unknown(key, root)

@@ -159,7 +159,8 @@ def _advice(line: str, kind_of: Callable[[Key], Kind | None]) -> str:
     def repairs(cause: str, correct: Callable[[str], str]) -> bool:
         nonlocal line
         before, line = line, correct(line)
-        causes.extend([cause] * (line != before))
+        if line != before:
+            causes.append(cause)
         return line != before and _parses(line)
 
     line = line.replace("\t", " ")

@@ -75,7 +75,7 @@ def _set_up(
     request = volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
     plan, wanted, entry, adopts = volume.plan(request, _this_node(config, engine, storage))
     if type_of(wanted.volume) == "gfs2":
-        of_options = [*errors_panic.remarks(config.fencing, entry), *[barriers.WHY] * wanted.drops_barriers]
+        of_options = [*errors_panic.remarks(config.fencing, entry), *([barriers.WHY] if wanted.drops_barriers else [])]
     else:
         of_options = barriers.ocfs2_remarks(entry, table.mounted().get(str(point)))
     for remark in (*_remarks(config, report, engine, disk), *of_options):
@@ -211,7 +211,7 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
 
 
 def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted) -> list[str]:
-    command = (COMMAND, "setup", "volume", *[errors_panic.FLAG] * request.panics)
+    command = (COMMAND, "setup", "volume", *([errors_panic.FLAG] if request.panics else []))
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if (kind := engine_kind(config.engine.kind)).classic_volumes:

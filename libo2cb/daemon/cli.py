@@ -87,7 +87,8 @@ def configure_from_text(options: Options) -> tuple[Config, str]:
 
 def overridden(options: Options) -> list[str]:
     """The keys that `configure` takes from the options instead of the file."""
-    return ["cluster.port"] * (options.port is not None) + ["log.format", "log.level"] * options.debug
+    port = ["cluster.port"] if options.port is not None else []
+    return [*port, "log.format", "log.level"] if options.debug else port
 
 
 def fail(daemon: str, error: Exception | str) -> NoReturn:

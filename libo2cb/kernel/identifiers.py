@@ -91,7 +91,8 @@ def known_to_kernel(disk: Path) -> tuple[str, ...]:
         return parse_page((disk / "device/vpd_pg83").read_bytes())
     # The attribute "uuid" falls back to the NGUID, and "wwid" to a serial number.
     kind, _, value = block.attribute(disk, "wwid").partition(".")
-    found = [("uuid", value)] * (kind == "uuid") + [("eui", block.attribute(disk, name)) for name in ("nguid", "eui")]
+    found = [("uuid", value)] if kind == "uuid" else []
+    found += [("eui", block.attribute(disk, name)) for name in ("nguid", "eui")]
     digits = ((kind, re.sub(r"[- ]", "", value).lower()) for kind, value in found)
     return tuple(f"{kind}.{value}" for kind, value in digits if value.strip("0"))
 

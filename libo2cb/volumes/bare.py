@@ -49,7 +49,7 @@ def _files(directory: str, top: int | None) -> Iterator[str]:
 
 def listing(files: Collection[str]) -> str:
     """Name some of these files, for a message."""
-    return ", ".join([*files][:NAMED]) + " and more" * (len(files) > NAMED)
+    return ", ".join([*files][:NAMED]) + (" and more" if len(files) > NAMED else "")
 
 
 def how_to_move(point: str) -> str:

@@ -90,9 +90,9 @@ class MountUnits:
         options = [each for each in given if each not in {"", "auto", "noauto"} and not each.startswith("x-systemd.")]
         options += [each for each in base.options if each.startswith("x-systemd.")]
         options += _dependencies(settings)
-        options += ["_netdev"] * bool(own and fstype in fstab.CLUSTER_TYPES)  # systemd knows that of these types
-        options += ["noauto"] * (line.noauto and not enabled)
-        options += [fstab.AUTOMOUNT] * (on_access or line.on_access)
+        options += ["_netdev"] if own and fstype in fstab.CLUSTER_TYPES else []  # systemd knows that of these types
+        options += ["noauto"] if line.noauto and not enabled else []
+        options += [fstab.AUTOMOUNT] if on_access or line.on_access else []
         return replace(
             base,
             source=fstab.normal_source(mount.get("What", base.source)),

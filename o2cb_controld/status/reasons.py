@@ -167,7 +167,7 @@ def local_node_problem(state: State) -> Reason | None:
     engine = state.engine
     if engine.renumbered:
         why = f"this node is running as number {engine.local}, but the nodelist now has {engine.renumbered}"
-        leave = "unmount here" + " and leave all other lockspaces" * state.setup.traits.lockspaces
+        leave = "unmount here" + (" and leave all other lockspaces" if state.setup.traits.lockspaces else "")
         return action(_NODELIST, why, f"{leave}, then systemctl restart corosync: {_NO_RELOAD}")
     here = next((c for c in engine.configured if c.number == engine.local), None)
     if here is None:

@@ -168,7 +168,7 @@ def main() -> None:
                 script(root / program, f'exec {array.tool("n1")} "$@"')
             disks, delay, source = len(array.files), milliseconds / 1000, root / "old" if who == "0.4.0" else None
             # With many disks, silent paths would hold the old release up for many minutes.
-            figures = {"rest", *["silent"] * (source is None or disks <= 3)}.difference(options.without)
+            figures = {"rest", *(["silent"] if source is None or disks <= 3 else [])}.difference(options.without)
             if who == "fence_mpath":
                 found = agent(array, delay)
             else:

@@ -61,9 +61,9 @@ def _options() -> argparse.Namespace:
 
 def _repeat_command(plan: Plan, names: list[str]) -> str:
     words = ["--repeat", plan.seed, "--suite", plan.suite, "--nodes", plan.nodes, "--methods", plan.method]
-    words += ["--unsafe-images"] * plan.unsafe_images
-    words += ["--barriers"] * (plan.method == "mpath" and plan.barriers)
-    words += [*["--no-panic"] * (plan.reservations and not plan.panics and not plan.is_site), "--play", *names]
+    words += ["--unsafe-images"] if plan.unsafe_images else []
+    words += ["--barriers"] if plan.method == "mpath" and plan.barriers else []
+    words += [*(["--no-panic"] if plan.reservations and not plan.panics and not plan.is_site else []), "--play", *names]
     return f"python -m tests.failures {shlex.join(map(str, words))}"
 
 
@@ -149,7 +149,7 @@ def main() -> int:
         tables.publish(ledger.present(options.ledger))
         return 0
     try:
-        for suite in {options.suite, *[uml.STABLE] * options.quotas}:
+        for suite in {options.suite, *([uml.STABLE] if options.quotas else [])}:
             with VmLab.up("uml", suite):
                 pass
     except Unavailable as why:

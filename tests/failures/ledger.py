@@ -102,7 +102,7 @@ def commit() -> str:
         command = ("git", "-C", SOURCE, *words, "--", *PROJECT)
         return subprocess.run(command, check=False, capture_output=True, text=True).stdout.strip()
 
-    return (git("log", "-1", "--format=%h") or "unknown") + "+" * bool(git("status", "--porcelain"))
+    return (git("log", "-1", "--format=%h") or "unknown") + ("+" if git("status", "--porcelain") else "")
 
 
 def append(ledger: Path, record: SeriesRecord) -> None:

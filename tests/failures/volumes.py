@@ -64,8 +64,8 @@ class Volume:
     @property
     def options(self) -> str:
         """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
-        of_gfs2 = ",errors=panic" * self.panics + f",{barriers.TURN_OFF}" * (not self.barriers)
-        of_ocfs2 = ",localalloc=4" + f",{profile.BARRIER}" * self.barriers
+        of_gfs2 = (",errors=panic" if self.panics else "") + ("" if self.barriers else f",{barriers.TURN_OFF}")
+        of_ocfs2 = ",localalloc=4" + (f",{profile.BARRIER}" if self.barriers else "")
         own = of_ocfs2 if self.filesystem == "ocfs2" else of_gfs2
         return f"noatime,X-mount.mkdir{own}"
 
@@ -142,8 +142,8 @@ class Volumes:
 
     def activate(self) -> str:
         """Make their devices appear. It may be repeated after a failure, and so may `mount`."""
-        return (
-            f"set -e\n{self._lvmlockd}\n" + f"vgchange --lock-start {GROUP}; vgchange -asy {GROUP}\n" * self._plan.lvm
+        return f"set -e\n{self._lvmlockd}\n" + (
+            f"vgchange --lock-start {GROUP}; vgchange -asy {GROUP}\n" if self._plan.lvm else ""
         )
 
     def mount(self) -> str:

@@ -70,7 +70,7 @@ def test_a_volume_that_only_a_container_holds_is_busy(node, mounted_on_the_host)
     done = node.run("unmount")
     assert done.returncode == 1
     assert f"still busy after 0 s: {UUID}" in done.stderr
-    assert node.calls("systemctl") == ["stop -- /srv/a b"] * mounted_on_the_host
+    assert node.calls("systemctl") == (["stop -- /srv/a b"] if mounted_on_the_host else [])
 
 
 def test_a_gfs2_volume_that_was_made_local_stays_mounted(node):

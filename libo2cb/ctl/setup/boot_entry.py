@@ -99,7 +99,13 @@ def require_working(entries: Sequence[FstabLine], wanted: Wanted) -> FstabLine:
 def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     unit = f"ocfs2-lvm@{wanted.group}.service" if wanted.group else fstab.CLUSTER_UNIT
     patience = [_WAIT_FOR_DEVICE] if wanted.group or wanted.late else []
-    ours = ("_netdev", "nofail", *patience, f"x-systemd.requires={unit}", *[errors_panic.OPTION] * wanted.panics)
+    ours = (
+        "_netdev",
+        "nofail",
+        *patience,
+        f"x-systemd.requires={unit}",
+        *([errors_panic.OPTION] if wanted.panics else []),
+    )
     if own is None:
         new = (*ours, *_barrier_options(wanted))
         return fstab_edit.with_line(text, wanted.source, wanted.mount_point, type_of(wanted.volume), new)
@@ -117,4 +123,4 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
 def _barrier_options(wanted: Wanted, *present: FstabLine) -> list[str]:
     if type_of(wanted.volume) == "ocfs2":
         return profile.missing_options(*present)
-    return [barriers.TURN_OFF] * wanted.drops_barriers
+    return [barriers.TURN_OFF] if wanted.drops_barriers else []

@@ -112,7 +112,9 @@ def _control_volume(device: str, cluster: str, nodes: int, *, global_heartbeat: 
         volume = read_superblock(device)
     except NotOcfs2 as error:
         options = ("-L", "control", "-N", str(max(nodes, 4)), "-J", "size=16M")
-        mkfs = profile.mkfs_advice("o2cb", cluster, device, *options, *["--global-heartbeat"] * global_heartbeat)
+        mkfs = profile.mkfs_advice(
+            "o2cb", cluster, device, *options, *(["--global-heartbeat"] if global_heartbeat else [])
+        )
         raise Failure(f"{device} holds no OCFS2 volume. If nothing else uses it, run on one node: {mkfs}") from error
     if volume.stack != "o2cb" or volume.cluster not in {"", cluster}:
         raise Failure(f"{device} is not a volume of the O2CB cluster {cluster}: name one that all its nodes can mount")

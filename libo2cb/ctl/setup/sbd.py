@@ -169,7 +169,10 @@ def with_settings(text: str, settings: Mapping[str, str], header: sbd.Header = _
             retired = [f"#{line}".rstrip("\\") for line in typed.split("\n")]
             pieces += [before, typed if new is None else "\n".join((*retired, *new))]
     kept = "".join((*pieces, text[end:]))
-    kept += "\n" * (bool(kept) and not kept.endswith("\n")) + "\n" * kept.rstrip("\n").endswith("\\")
+    if kept and not kept.endswith("\n"):
+        kept += "\n"
+    if kept.rstrip("\n").endswith("\\"):
+        kept += "\n"
     return kept + "".join(f"{_line(name, value)}\n" for name, value in settings.items() if name not in in_force)
 
 

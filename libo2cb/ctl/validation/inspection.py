@@ -60,7 +60,9 @@ def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterat
     if others := list(_remaining(node, "check", [line for line in lines if line.topic != "fencing"])):
         yield from others
     elif not devices:
-        yield passed("check", f"ocfs2_ctl check passes on {node}" + f", with {counted(notes, 'note')}" * bool(notes))
+        yield passed(
+            "check", f"ocfs2_ctl check passes on {node}" + (f", with {counted(notes, 'note')}" if notes else "")
+        )
 
 
 def _remaining(node: str, topic: str, lines: Sequence[CheckLine]) -> Iterator[CheckLine]:

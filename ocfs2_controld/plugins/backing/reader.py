@@ -86,7 +86,7 @@ def _backing(device: Path, seconds: float) -> Backing:
         return identifiers.known_to_kernel(disk) if disk else ()
 
     found = [BackingDisk(identify(disk), partition) for disk, partition in disks]
-    found += [BackingDisk()] * (len(stack.disks) > MAX_DISKS)
+    found += [BackingDisk()] if len(stack.disks) > MAX_DISKS else []
     return Backing(block.title(device), tuple(dict.fromkeys(found)), stack.logical_volume)
 
 

@@ -204,7 +204,8 @@ def _lock_lines(locks: Iterable[ListedLock], silent: Iterable[int]) -> Iterator[
         yield f"(nodeid {node} does not answer: its locks are missing)"
     for lock in locks:
         what = f"{lock.number} {'WR' if lock.exclusive else 'RD'} {lock.start}-{lock.end}"
-        yield f"{what} nodeid {lock.node} pid {lock.pid} owner {lock.owner:x} rown 0{' WAITING' * lock.waiting}"
+        state = " WAITING" if lock.waiting else ""
+        yield f"{what} nodeid {lock.node} pid {lock.pid} owner {lock.owner:x} rown 0{state}"
 
 
 def _tail(text: bytes) -> bytes:

@@ -41,7 +41,7 @@ def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
     name = engine.name(node)
     if not has_device:
         return f"power {name} off, then see ocfs2_ctl status on another node"
-    return "on another node, " * (node == engine.local) + f"ocfs2_ctl fence now {shlex.quote(name)}"
+    return ("on another node, " if node == engine.local else "") + f"ocfs2_ctl fence now {shlex.quote(name)}"
 
 
 def _sentences(  # noqa: C901, PLR0912 (one case per kind)

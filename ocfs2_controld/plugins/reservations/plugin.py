@@ -105,7 +105,8 @@ class Reservations(Plugin):
         fencing = report.fencing.model_copy(update={"tests": (*report.fencing.tests, *tests)})
         if self._survey is not None:
             plain = self._survey.without_abort
-            way = abort.command_name(aborts=not plain) + f" and {abort.UNSEEN_ABORT_SECONDS:g} s wait" * bool(plain)
+            way = abort.command_name(aborts=not plain)
+            way += f" and {abort.UNSEEN_ABORT_SECONDS:g} s wait" if plain else ""
             fencing = fencing.model_copy(update={"preemption": way, "plain_preempt": plain})
         return report.model_copy(update={"fencing": fencing})
 

@@ -29,14 +29,14 @@ def test_mount_table_decides_the_outcome_of_a_killed_mount(
         client = node.begin("mount.ocfs2", device, a)
         stop.wait()
         client.kill()
-    assert [entry.mount_point for entry in node.mounts.entries()] == [a] * mounted
+    assert [entry.mount_point for entry in node.mounts.entries()] == ([a] if mounted else [])
     if mounted:
         node.in_use(vm, [a], ["ocfs2"])
     else:
         node.unused()
     assert node.run("mount.ocfs2", device, b).code == 0, "the next mount should work"
-    node.in_use(vm, [*[a] * mounted, b], ["ocfs2"])
-    for point in [a] * mounted:
+    node.in_use(vm, [*([a] if mounted else []), b], ["ocfs2"])
+    for point in [a] if mounted else []:
         assert node.unmount(point) is None
     umount = node.unmount(b)
     assert umount is not None

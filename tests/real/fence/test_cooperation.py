@@ -49,7 +49,7 @@ def test_a_node_asks_its_own_switch_port_before_it_closes_another(tmp_path, own,
 )
 def test_a_switch_port_stays_open_if_its_node_would_fence_back(tmp_path, port, known, fenced):
     outlet = plug(tmp_path / "p2")
-    table = device("n2", agent("fence_dummy", tmp_path), "unfence = true" * port, status_file=outlet)
+    table = device("n2", agent("fence_dummy", tmp_path), "unfence = true" if port else "", status_file=outlet)
     result = method(tmp_path, table, **known).fence(Target("n2"))
     assert (result.ok, outlet.read_text()) == (fenced, "off" if fenced else "on")
     assert ("ocfs2_ctl fence ack n2" in result.text) is not fenced

@@ -183,7 +183,7 @@ def test_the_check_asks_the_running_multipathd(machine, agent, setting, stored, 
     script(machine.programs / "multipathd", f"[ $1 = show ] && printf 'defaults {{\n{setting}\n}}' || echo {stored}")
     table = device("*", agent, devices=lun.path, key="1")
     machine.config.write_text(machine.config.read_text().replace('"manual"', f'"agents"\n{table}'))
-    assert [fault in what for grade, what in machine.check() if grade == "wrong"] == [True] * bool(fault)
+    assert [fault in what for grade, what in machine.check() if grade == "wrong"] == ([True] if fault else [])
 
 
 def test_setup_and_check_warn_of_keys_that_do_not_survive_a_restart_of_the_storage(machine):
@@ -345,4 +345,4 @@ def test_the_check_finds_a_multipathd_that_has_stopped_registering(machine, stat
     machine.config.write_text(machine.config.read_text().replace('"manual"', '"agents"') + table)
     answers = f"getprkey) echo 0x1;; getprstatus) echo {status};; *) printf 'defaults {{\\nreservation_key file\\n}}';;"
     script(machine.programs / "multipathd", f"case $1 in {answers} esac")
-    assert ["has stopped registering" in what for _, what in machine.check()] == [True] * fails
+    assert ["has stopped registering" in what for _, what in machine.check()] == ([True] if fails else [])

@@ -214,7 +214,7 @@ def kills(c: StockCluster) -> None:
         if at >= device[0] and (name != "clock_gettime" or at > answered):
             killed = "killed by" in attempt(f"--inject={name}:signal=KILL:when={seen[name]}")
             print(f"{name} {seen[name]}: {'killed' if killed else 'did not come again'}", flush=True)
-            hit += [name] * killed
+            hit += [name] if killed else []
     assert {"read", "writev"} <= set(hit)
     _end(holder, waiter, refused, granted)
 

@@ -23,7 +23,7 @@ def make_volume(cluster, fstype, *nodes):
     if fstype == "gfs2":  # the setup's journals would not fit
         typed(cluster, 1, f"{mkfs_gfs2('vm', journals=2)} {disk}")
     for node in nodes:
-        typed(cluster, node, f"{SETUP} {'--format' * (node == 1 and fstype == 'ocfs2')} {disk} /srv/vm")
+        typed(cluster, node, f"{SETUP} {'--format' if node == 1 and fstype == 'ocfs2' else ''} {disk} /srv/vm")
     typed(cluster, 1, "seq 20000 | dd of=/srv/vm/ledger conv=fsync")
 
 
@@ -49,7 +49,7 @@ def test_a_snapshot_is_refused_until_it_is_treated_as_the_check_or_the_recipe_sa
         typed(cluster, 2, "test ! -s /etc/fstab")
         # The restarted daemon has not seen its node's mount, and without a mount helper no client names the device.
         everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {original}; {UNTIL_READY}")
-        bare = f"mount --mkdir -i {'-o cluster_stack=cman' * (fstype == 'ocfs2')}"
+        bare = f"mount --mkdir -i {'-o cluster_stack=cman' if fstype == 'ocfs2' else ''}"
         why = is_refused(cluster, 2, f"{bare} {copy} /mnt/restore")
         assert all(f"naa.{disk.rpartition('0x')[2]}" in why for disk in (original, copy))
 

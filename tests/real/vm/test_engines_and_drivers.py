@@ -144,7 +144,7 @@ def _try_all(setup, ocfs2_ctl, scratch):
         expected = next((said for setups, said in others.items() if setup in setups.split()), usual)
         said = ocfs2_ctl(line.format(scratch=scratch).split())
         print(f"{setup}# ocfs2_ctl {line}\n{said[:2500]}")
-        wrong += [line] * ("Traceback" in said or not re.search(expected, said, re.MULTILINE))
+        wrong += [line] if "Traceback" in said or not re.search(expected, said, re.MULTILINE) else []
     assert wrong == []
 
 

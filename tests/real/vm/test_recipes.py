@@ -31,7 +31,7 @@ def install(cluster):
     """Steps 4 and 5 of the installation, and a file on the volume."""
     everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {' '.join(disk.device for disk in cluster.disks)}")
     for node in cluster.on:
-        typed(cluster, node, f"{SETUP} {'--format' * (node == 1)} {cluster.disks[0].device} /srv/vm")
+        typed(cluster, node, f"{SETUP} {'--format' if node == 1 else ''} {cluster.disks[0].device} /srv/vm")
     typed(cluster, 1, "echo kept | dd of=/srv/vm/file conv=fsync")
 
 

@@ -118,7 +118,7 @@ class Image:
         self.add_ledger(guest.out / f"ledger{session}")
         server = self._server(f"--cache={self.qemu.cache} --aio={self.qemu.aio} --discard=unmap")
         writer = f"{_USER} write {session * _MOST_REQUESTS} {requests} {rest} /run/{self.ledger.name}.stop {server}"
-        writer = "DISCARDS=no " * (not discards) + "FORCES=yes " * self.qemu.forces + writer
+        writer = ("" if discards else "DISCARDS=no ") + ("FORCES=yes " if self.qemu.forces else "") + writer
         script, self._commands = " && ".join((*self._commands, writer)), []
         guest.run(f"{{ {script} || echo E exit $?; }} >>/out/{self.ledger.name} 2>&1 </dev/null &").check()
 

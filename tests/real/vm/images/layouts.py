@@ -32,7 +32,9 @@ def _requests() -> str:
     """For qemu-io. Each flush follows a batch of writes that were in flight together."""
     places = random.Random(0).sample(range(IMAGE_BYTES >> 12), WRITES)  # noqa: S311 (no secret)
     lines = (f"aio_write -q -P 7 {place << 12} 4k\n" for place in places)
-    return "".join(line + "aio_flush\nflush\n" * (at % BETWEEN_FLUSHES == 0) for at, line in enumerate(lines, 1))
+    return "".join(
+        line + ("aio_flush\nflush\n" if at % BETWEEN_FLUSHES == 0 else "") for at, line in enumerate(lines, 1)
+    )
 
 
 class Meter:

@@ -29,7 +29,7 @@ EXTEND = f"dmsetup load pool {POOL.format(512 << 11)}; dmsetup --noudevsync resu
 def thin_volume(*, remote):
     """Behind a loop device the pool is as hidden as an array's, and the block layer logs what it does for a LUN."""
     with stock(Rig(1, 0, 2, 1024, kind="uml", suite=uml.FASTEST, packages=("dmsetup",))) as cluster:
-        typed(cluster, 1, CREATE + "; losetup -o 1M --direct-io=on /dev/loop0 /dev/mapper/lun0" * remote)
+        typed(cluster, 1, CREATE + ("; losetup -o 1M --direct-io=on /dev/loop0 /dev/mapper/lun0" if remote else ""))
         set_up_volume(cluster, 1, "/dev/loop0" if remote else "/dev/mapper/lun0", "/srv/vm", "--format")
         yield cluster
 

@@ -48,7 +48,7 @@ class Vm:
         drive = f"file={image.path},format={image.form},if=none,id=disk,cache={qemu.cache},aio={qemu.aio}"
         # The guest polls for its requests. With a lower priority that leaves the processor to QEMU's own threads.
         words = f"nice {command(qemu.suite)} -drive {drive} -debugcon file:/out/{self.ledger.name}"
-        words += f" -incoming tcp:0:{self._port}" * incoming
+        words += f" -incoming tcp:0:{self._port}" if incoming else ""
         cluster.run(node, f"mkfifo {self._pipe}").check()
         self._output = cluster.begin(node, shlex.join(("sh", "-c", f"{words} <>{self._pipe}; echo ended")), name)
         self._ask("qmp_capabilities")

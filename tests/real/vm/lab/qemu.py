@@ -202,7 +202,7 @@ def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:
             "mount -t debugfs none /sys/kernel/debug",
             _MOUNT_KEPT if hardware.kept else "",
             copy_into_root(hardware.tree) if hardware.tree else "",
-            f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))} {THEN_SYSTEMD * hardware.systemd}",
+            f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))} {THEN_SYSTEMD if hardware.systemd else ''}",
             "echo o >/proc/sysrq-trigger",
             "sleep 60",
             "",

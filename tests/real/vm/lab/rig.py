@@ -84,7 +84,7 @@ class Rig:
 
     def __post_init__(self) -> None:
         usual, given = Timeouts().model_dump(exclude_none=True), tomllib.loads(self.timeouts)
-        raised = [key for key in usual if given.get(key, 0) > usual[key]] + ["token"] * (self.token > TOKEN)
+        raised = [key for key in usual if given.get(key, 0) > usual[key]] + (["token"] if self.token > TOKEN else [])
         assert self.why_patient or not raised, f"say in why_patient why this test raises {', '.join(raised)}"
         assert self.why_qemu or self.kind != "qemu", "say why this test needs QEMU: emulated(why, ...)"
 

@@ -21,7 +21,9 @@ class TwoSwitches(Network):
     def prepare(self, cluster, number):
         address = f"10.9.1.{number}/24"
         cluster.run(number, f"set -e; ip address del {address} dev eth0; ip address add {address} dev eth1").check()
-        cluster.run(number, "ip link set eth1 up" + "; modprobe sctp" * (cluster.rig.control == "dlm_controld")).check()
+        cluster.run(
+            number, "ip link set eth1 up" + ("; modprobe sctp" if cluster.rig.control == "dlm_controld" else "")
+        ).check()
 
     def configure(self, cluster, number):
         cluster.run(number, "sed -i '/^.cluster.$/a detour = true' /etc/ocfs2/controld.toml").check()

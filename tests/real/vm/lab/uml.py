@@ -246,5 +246,5 @@ def _begin(hardware: Hardware, kernel: Kernel, cards: range) -> str:
         {kept}
         modprobe configfs
         mount -t configfs none /sys/kernel/config
-        {shlex.quote(sys.executable)} -IS {shlex.quote(str(AGENT))} /dev/ttyS0 {THEN_SYSTEMD * hardware.systemd}
+        {shlex.join((sys.executable, "-IS", str(AGENT)))} /dev/ttyS0 {THEN_SYSTEMD if hardware.systemd else ""}
     """

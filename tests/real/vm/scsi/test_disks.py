@@ -75,7 +75,7 @@ def test_a_lun_is_replaced_under_ocfs2_and_under_gfs2():
                 old, new = new, old
                 typed(cluster, 1, f"{mkfs_gfs2('vm', journals=2)} {old}")
             for node in cluster.on:
-                typed(cluster, node, f"{SETUP} {'--format' * (node == 1 and fstype == 'ocfs2')} {old} /srv/vm")
+                typed(cluster, node, f"{SETUP} {'--format' if node == 1 and fstype == 'ocfs2' else ''} {old} /srv/vm")
             typed(cluster, 2, f"echo {fstype} >/srv/vm/file")
             prose = {1: ": >/etc/fstab", 4: lambda node: cluster.wait(node, "ocfs2_ctl status")}
             prose[5] = prose[4]

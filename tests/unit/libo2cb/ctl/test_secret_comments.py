@@ -22,5 +22,5 @@ def test_a_comment_after_a_password_stays_part_of_it_and_gets_a_note(tmp_path, t
     path.write_text(f"# a = b # c\npassword={typed}\n")
     devices = [{"node": node, "agent": "fence_ipmilan", "secrets": path} for node in ("n1", "n2")]
     notes = [str(line) for line in comment_notes(Fencing(kind="agents", device=devices))]
-    assert [f"{path} line 2" in line and "s3cret" not in line for line in notes] == [True] * noted
+    assert [f"{path} line 2" in line and "s3cret" not in line for line in notes] == ([True] if noted else [])
     assert read_secrets(path)[0].value == value

@@ -272,7 +272,7 @@ def test_a_mount_unit_without_barriers_is_named_and_left_alone(machine):
 def test_check_names_ocfs2_without_barriers_on_a_volatile_cache(machine, cache, options, noted):
     machine.attributes(queue__write_cache=cache)
     lines = check_barriers(fstab.parse(f"{machine.device} /srv/vm ocfs2 {options} 0 0"))
-    assert [(line.grade, "barrier=1" in line.do) for line in lines] == [(Grade.NOTE, True)] * noted
+    assert [(line.grade, "barrier=1" in line.do) for line in lines] == ([(Grade.NOTE, True)] if noted else [])
 
 
 def test_errors_panic_is_offered_with_its_price_and_applied_only_on_request(machine, monkeypatch):

@@ -47,7 +47,7 @@ def test_the_limit_follows_the_memory_the_key_and_the_mounts_across_restarts(nod
 @pytest.mark.parametrize("theirs", [("50000", "0"), ("50000", "1"), ("1000000", "1"), ("10000", "0")])
 @pytest.mark.parametrize("after_ours", [False, True])
 def test_an_administrators_limit_stays(node, theirs, after_ours):
-    node.after(*[node.disk] * after_ours)
+    node.after(*([node.disk] if after_ours else []))
     node.set(theirs)
     assert node.after(node.disk) == node.after() == theirs
 

@@ -21,7 +21,7 @@ class Group:
 
     def volumes(self, group):
         for name in CONTENTS:
-            attributes, tags = f"-wi-{'-a'[name in self.locks]}", ("ocfs2_shared",) * (name in self.tagged)
+            attributes, tags = f"-wi-{'-a'[name in self.locks]}", ("ocfs2_shared",) if name in self.tagged else ()
             yield LogicalVolume(group, name, name, attributes=attributes, tags=tags)
 
     def lvchange(self, *words):

@@ -17,7 +17,7 @@ def starts(seconds, disk_at=0, admitted_at=0):
     """When a mount is started that always fails within a second."""
     watched, found = {"m": Watch()}, []
     for now in range(seconds):
-        missing, held = ["m"] * (now < disk_at), ["m"] * (now < admitted_at)
+        missing, held = ["m"] if now < disk_at else [], ["m"] if now < admitted_at else []
         watched, start = decide(watched, {"m": FAILED}, now, without_disk=missing, held=held)
         found += [now] * len(start)
     return found

@@ -99,7 +99,7 @@ def test_a_volume_that_should_be_mounted_fails_only_the_strict_status_and_the_ch
     monkeypatch.setattr(common, "facts", lambda *_: samples.healthy())
     facts = status.gatherer(str(ROOT / "libo2cb/system/config/controld.toml"), count_locks=False)()
     plain, strict = (json.loads(status.document(facts, strict=it)) for it in (False, True))
-    assert (plain["exit"], strict["exit"], plain["unmounted"]) == (0, missing, ["/srv/vm"] * missing)
+    assert (plain["exit"], strict["exit"], plain["unmounted"]) == (0, missing, ["/srv/vm"] if missing else [])
     assert any(line.startswith("UNMOUNTED  /srv/vm") for line in screens.status(facts)) == missing
 
 

@@ -48,7 +48,7 @@ def test_a_quorum_device_may_vote_late():
 def test_quorum_from_a_device_holds_no_fence():
     state = cluster(4).nodes[1].ocfs2
     state = replace(state, settings=replace(state.settings, join_delay_seconds=30.0))
-    events = [Members(Ring(100, 1), quorate, (1, 2), (), (3, 4) * (not quorate)) for quorate in (False, True)]
+    events = [Members(Ring(100, 1), quorate, (1, 2), (), () if quorate else (3, 4)) for quorate in (False, True)]
     assert not controller.step(state, 10.0, events)[0].fencing.holds
 
 

@@ -90,7 +90,9 @@ def test_a_failed_plugin_shows_in_status_and_the_others_go_on(where, blocks_join
     assert [plugin.name for plugin in report.failed_plugins] == ["bad"]
     assert "private detail" not in report.model_dump_json()
     assert any(x.verdict is Verdict.ACTION and "plugin bad" in x.head for x in findings(Facts(ocfs2=report)))
-    assert posted == [JoinBlock("the plugin bad has failed, so nothing works", confirmed=True)] * blocks_joins
+    assert posted == (
+        [JoinBlock("the plugin bad has failed, so nothing works", confirmed=True)] if blocks_joins else []
+    )
 
 
 def test_a_failure_that_a_running_plugin_reports_itself_stays_beside_that_of_another(spec, tmp_path):

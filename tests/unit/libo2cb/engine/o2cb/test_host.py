@@ -64,7 +64,9 @@ def test_rule_9_no_needed_heartbeat_is_on_a_shared_logical_volume(kernels, host,
     put(kernels.root(2) / "sys/class/block" / device / "dm", name="my--vg-control", uuid="LVM-abc")
     put(kernels.root(2) / "sys/kernel/dlm" / lockspace)
     found = problems(host.setup(), 21064, 240)
-    assert [each.partition(",")[0] for each in found] == [f"/dev/{device[:3]} is on a shared logical volume"] * refused
+    assert [each.partition(",")[0] for each in found] == (
+        [f"/dev/{device[:3]} is on a shared logical volume"] if refused else []
+    )
 
 
 def test_the_last_log_is_known_after_a_reboot_and_a_damaged_file_is_not_taken_for_none(kernels, host):

@@ -30,7 +30,7 @@ def helpers():
     found = []
     for child in psutil.Process().children():
         try:
-            found += [child] * (child.cmdline()[-1:] == [disks._COMMAND[-1]])
+            found += [child] if child.cmdline()[-1:] == [disks._COMMAND[-1]] else []
         except psutil.Error:
             continue
     return found

@@ -159,7 +159,7 @@ def results(manager, *calls):
     """Make these calls, and return the results that the kernel got."""
     for call in calls:
         if manager.try_fast_path(raw := record(*call), 0.0):
-            manager.table.writes += [[raw]] * (call[0] != "c")
+            manager.table.writes += [[raw]] if call[0] != "c" else []
         else:
             drain(manager.handle_request(raw, 0.0))
     replies, manager.table.writes = manager.table.writes, []

@@ -116,7 +116,10 @@ def test_the_stalled_writes_that_an_older_node_reports_are_no_reason(monkeypatch
 def test_a_survivor_whose_unmount_waits_for_the_stuck_node_does_not_prevent_the_fence():
     it = Scene()
     waits = Problem(Kind.MOUNT_STUCK, (uuid("F"),))
-    it.cluster.tamper = lambda n, seen, details: (replace(seen, problems=seen.problems or (waits,) * (n < 3)), details)
+    it.cluster.tamper = lambda n, seen, details: (
+        replace(seen, problems=seen.problems or ((waits,) if n < 3 else ())),
+        details,
+    )
     assert it.on_one_node_is_stuck(3, "stalls")
 
 
@@ -186,7 +189,9 @@ def recovering(_, seen, details):
 
 
 def withdrawn(n, seen, details):
-    return replace(seen, problems=(*seen.problems, *[Problem(Kind.WITHDRAWN, (uuid("F"),))] * (n == 2))), details
+    return replace(
+        seen, problems=(*seen.problems, *([Problem(Kind.WITHDRAWN, (uuid("F"),))] if n == 2 else []))
+    ), details
 
 
 @pytest.mark.parametrize(

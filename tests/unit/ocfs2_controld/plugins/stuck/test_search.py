@@ -43,9 +43,9 @@ def test_two_fences_never_begin_together():
         nodes, log, begun = todo.pop()
         outcomes.add(begun)
         for n, (_, read, sampled) in nodes.items():
-            for takes_sample in [True] * (sampled < SAMPLES) + [False] * (read < len(log)):
+            for takes_sample in ([True] if sampled < SAMPLES else []) + ([False] if read < len(log) else []):
                 node, longer, begins = step(n, *nodes[n], log, takes_sample=takes_sample)
-                after = nodes | {n: node}, longer, begun + (n,) * begins
+                after = nodes | {n: node}, longer, begun + ((n,) if begins else ())
                 if (key := (*(each[1:] for each in after[0].values()), *after[1:])) not in known:
                     known.add(key)
                     todo.append(after)

@@ -32,7 +32,7 @@ def test_a_disk_passes_only_if_every_path_accepts_refuses_and_accepts(stages, gr
     test = DiskTest("naa.1", "/dev/mapper/a", False, *stages)
     (line,) = lines("n1", "n2", [test], Removed(1, 1, ("naa.1",)))
     assert (line.grade, text in line.what, bool(line.do)) == (grade, True, grade != "fine")
-    assert verdict([test]) == Verdict(("naa.1",) * (grade == "fine"), ("naa.1",) * ("accepts" in text))
+    assert verdict([test]) == Verdict(("naa.1",) if grade == "fine" else (), ("naa.1",) if "accepts" in text else ())
 
 
 def test_a_namespace_does_not_claim_paths_that_could_not_be_chosen():

@@ -76,7 +76,7 @@ def step(w, n, event):
 def remove(w, peer, action):
     assert w.node(action.victim).offered, "a key is removed that is not offered"
     confirmed = any(it.disk == action.disk and {peer, action.victim} <= it.keys for it in w.disks)
-    return w.keys([action.disk] * confirmed, lambda keys: keys - {action.victim}), confirmed
+    return w.keys([action.disk] if confirmed else [], lambda keys: keys - {action.victim}), confirmed
 
 
 def ordinary_rules(w, n):
@@ -161,7 +161,7 @@ def search(size, luns, kinds="", budget=1):
             assert not any(it.trial.turn or it.trial.removal or it.held for it in w.nodes) or "kill" in kinds
             final.add(w)
         for kind, after in faults(w) if w.budget else ():
-            found += [after._replace(budget=w.budget - 1, faults=w.faults - {kind})] * (kind in w.faults)
+            found += [after._replace(budget=w.budget - 1, faults=w.faults - {kind})] if kind in w.faults else []
         open_ += set(found) - seen
         seen.update(found)
     return final
