@@ -14,7 +14,7 @@ from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.dlm.port import Running, Waits
-from libo2cb.kernel.locks import Received, RecordReceiver
+from libo2cb.kernel.locks import LockDirectory, Received, RecordReceiver
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
@@ -209,6 +209,25 @@ def test_the_local_entry_goes_last_and_never_under_a_lockspace(dlm: Dlm) -> None
     dlm.n1.signal(O2CB, signal.SIGTERM)
     until("the daemon exits", lambda: not process.alive())
     assert dlm.calls()[-2:] == ["rmdir 2", "rmdir 1"]
+
+
+def test_a_successor_renews_an_outdated_local_entry_only_if_no_lockspace_can_use_it(dlm: Dlm) -> None:
+    def address_after_a_restart() -> str:
+        dlm.n1.kill(O2CB)
+        dlm.n1.start(O2CB)
+        dlm.n1.until_o2cb("it has read the kernel", lambda it: it.ready or any(node.queue for node in it.nodes))
+        return until("there is a local entry", lambda: dlm.entries().get(1))
+
+    old = dlm.entries()[1]
+    dlm.spaces.hold_monitor()
+    dlm.join(F, 1)
+    dlm.lab.hub("readdress", node="n1", address="10.0.0.21")
+    assert address_after_a_restart() == old
+    dlm.leave(F)
+    with LockDirectory(dlm.n1.home.run).hold_service():
+        assert address_after_a_restart() == old
+    dlm.spaces.close_monitor()
+    assert address_after_a_restart() == "10.0.0.21"
 
 
 def test_without_ocfs2_controld_a_mount_fails_at_once(dlm: Dlm) -> None:

@@ -34,3 +34,11 @@ def test_what_follows_an_io_error_does_not_count_until_the_next_mount():
     fault = "gfs2: fsid=demo:web.0: fatal: filesystem consistency error"
     error, mount = "gfs2: fsid=demo:web.0: Error 6 writing to journal", "gfs2: fsid=demo:web: Trying to join cluster"
     assert list(map(SignFinder().read, (error, fault, mount, fault))) == [None, None, None, Sign(table="demo:web")]
+
+
+def test_an_inode_that_may_only_be_deleted_is_doubtful_and_no_damage():
+    finder = SignFinder()
+    assert not finder.doubtful
+    cause = "Invalid dinode #70211: Corrupt state (nlink = 0 or mode = 0) detected!"
+    assert finder.read(f"(cat,812,0):ocfs2_validate_inode_block:1480 ERROR: {cause}") is None
+    assert finder.doubtful
