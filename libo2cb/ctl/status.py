@@ -110,13 +110,29 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
     if not in_sandbox(config):
         daemon = next((report.pid for report in facts.reports), 1)
         facts = replace(facts, unwritable=tuple(unwritable((config.sockets.run, STATE_DIR), daemon)))
-        facts = replace(facts, lockless_mounts=tuple(lockless_mounts()))
+        facts = _with_services(replace(facts, lockless_mounts=tuple(lockless_mounts())))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), table.mounted())
             facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
             tried = {mount.mount_point: mount.why for mount in pending.load()}
             return replace(facts, pending_mounts=tuple((it, tried[it]) for it in facts.unmounted if it in tried))
     return facts
+
+
+def _with_services(facts: Facts) -> Facts:
+    waiting, left = pending.load_services(pending.WAITING), pending.load_services(pending.LEFT_ALONE)
+    if left:
+        from libo2cb.volumes.systemd_mounts import started_since  # noqa: PLC0415 (seldom needed)
+
+        with suppress(OSError):
+            started = started_since({each.unit: each.at for each in left}, common.REPORT_TIMEOUT)
+            left = [each for each in left if each.unit not in started]
+    obstacles = {each.unit: each.obstacle for each in (*left, *waiting)}
+    return replace(
+        facts,
+        pending_services=tuple(unit for unit, why in obstacles.items() if not why),
+        services_left_alone=tuple((unit, why) for unit, why in obstacles.items() if why),
+    )
 
 
 def _with_changed_keys(config: Config, facts: Facts) -> Facts:
@@ -175,6 +191,8 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "degraded_reasons": reasons,
             "unmounted": facts.unmounted,
             "pending_mounts": dict(facts.pending_mounts),
+            "pending_services": facts.pending_services,
+            "services_left_alone": dict(facts.services_left_alone),
             "node_states": node_states(facts),
             "lock_waits": [wait._asdict() for wait in facts.lock_waits],
             "unread_lock_tables": {fs: why for fs, why in facts.lock_tables if why},

@@ -73,6 +73,8 @@ class Facts:
         expected_mounts: the mount point of each cluster volume that a boot mounts, and whether it is mounted.
         lockless_mounts: device and mount point of each cluster volume that is mounted without cluster locks.
         pending_mounts: the mount point of each volume that the boot is still trying to mount, and what is missing.
+        pending_services: the services that the boot is going to start once their volumes are mounted.
+        services_left_alone: those that it does not start, each with the reason.
         unwritable: each directory that the daemons cannot write to, and the state of its filesystem.
         lock_tables: each lockspace that was searched for waits, and why not to the end; empty if it was.
         lock_waits: those that were found.
@@ -89,6 +91,8 @@ class Facts:
     expected_mounts: tuple[tuple[str, bool], ...] = ()
     lockless_mounts: tuple[tuple[str, str], ...] = ()
     pending_mounts: tuple[tuple[str, str], ...] = ()
+    pending_services: tuple[str, ...] = ()
+    services_left_alone: tuple[tuple[str, str], ...] = ()
     unwritable: tuple[tuple[str, str], ...] = ()
     lock_tables: tuple[tuple[str, str], ...] = ()
     lock_waits: tuple[LockWait, ...] = ()

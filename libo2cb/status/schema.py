@@ -45,6 +45,7 @@ from libo2cb.status.schema_groups import (
     PeerDaemon,
 )
 from libo2cb.status.schema_health import (
+    CrashLoop,
     DamagedVolume,
     FailingCorosync,
     JournalReplay,
@@ -53,6 +54,7 @@ from libo2cb.status.schema_health import (
     QuorumDevice,
     StuckFencing,
     StuckNode,
+    VolumeCheck,
 )
 from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.status.schema_parts import Part, Seconds, Text
@@ -62,6 +64,7 @@ __all__ = [
     "Admission",
     "Change",
     "Condition",
+    "CrashLoop",
     "CutLink",
     "DamagedVolume",
     "Detour",
@@ -95,6 +98,7 @@ __all__ = [
     "StuckFencing",
     "StuckNode",
     "TreeNode",
+    "VolumeCheck",
     "Wait",
     "dump",
     "parse",
@@ -368,6 +372,8 @@ class Ocfs2Report(_Report):
         kernel_problems: what blocks I/O on this node, found here or on a node that shares a lockspace with it.
         journal_replays: those that run, and the last ones that have finished.
         damaged_volumes: what any node's kernel has reported, until the volume is checked or that is waived.
+        volume_checks: the runs of `ocfs2_ctl fsck` on all nodes.
+        crash_loops: the volumes that this node keeps unmounted, until they are checked or that is waived.
         failing_corosync: the members whose corosync would exit at the next change of membership.
     """
 
@@ -394,6 +400,8 @@ class Ocfs2Report(_Report):
     kernel_problems: tuple[KernelProblem, ...] = ()
     journal_replays: tuple[JournalReplay, ...] = ()
     damaged_volumes: tuple[DamagedVolume, ...] = ()
+    volume_checks: tuple[VolumeCheck, ...] = ()
+    crash_loops: tuple[CrashLoop, ...] = ()
     failing_corosync: tuple[FailingCorosync, ...] = ()
 
 

@@ -67,6 +67,7 @@ class DamagedVolume(Part):
         device: its path on that node; empty if it is not known.
         why: what the kernel has logged.
         at: UTC timestamp.
+        repair: it is no kernel's report, but a repair that has begun on that node and has not ended with a clean pass.
     """
 
     lockspace: Text
@@ -75,6 +76,41 @@ class DamagedVolume(Part):
     device: Text = ""
     why: Text
     at: Text
+    repair: bool = False
+
+
+class VolumeCheck(Part):
+    """A run of `ocfs2_ctl fsck`.
+
+    Attributes:
+        lockspace: of the filesystem.
+        label: empty if it has none.
+        node: name of the node where it runs.
+        device: its path on that node; empty if it is not known.
+        killed: the command has gone, and still keeps every node from mounting the volume.
+    """
+
+    lockspace: Text
+    label: Text = ""
+    node: Text
+    device: Text = ""
+    killed: bool = False
+
+
+class CrashLoop(Part):
+    """A volume with errors=panic that this node keeps unmounted, because its last boots have ended soon after a mount.
+
+    Attributes:
+        lockspace: of the filesystem.
+        label: empty if it has none.
+        device: its path; empty if it is not known.
+        crashes: how many boots in a row.
+    """
+
+    lockspace: Text
+    label: Text = ""
+    device: Text = ""
+    crashes: int
 
 
 class FailingCorosync(Part):

@@ -63,6 +63,7 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
         lines.append(clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check"))
         tried = facts.pending_mounts[: None if details else _PENDING_SHOWN]
         lines += (f"  why  {clean(point)}: {clean(why)}; the boot goes on trying" for point, why in tried)
+    lines += _services(facts)
     lines += _nodes(facts, details=details)
     if not brief:
         lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)
@@ -289,6 +290,16 @@ def _change(facts: Facts, group: Group) -> str:
 def _answers(done: Sequence[str], owing: Sequence[str]) -> str:
     parts = ([f"{names(done)} OK"] if done else []) + ([f"{names(owing)} WAIT"] if owing else [])
     return " ".join(parts) or "-"
+
+
+def _services(facts: Facts) -> list[str]:
+    """Every name is shown, because any one may be a service that now runs on another node."""
+    lines = []
+    if facts.pending_services and facts.unmounted:
+        lines.append(f"  then {clean(', '.join(facts.pending_services))} will be started")
+    if facts.services_left_alone:
+        lines.append("NOT STARTED  the boot leaves these services alone; use systemctl start for any that should run")
+    return lines + [f"  why  {clean(unit)}: {clean(why)}" for unit, why in facts.services_left_alone]
 
 
 def _still_running(facts: Facts, affected: set[str]) -> list[str]:

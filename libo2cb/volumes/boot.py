@@ -1,13 +1,13 @@
 """`python -m libo2cb.volumes.boot`: sees the mounts of a boot through. ocfs2-mount-retry.service runs it.
 
-retry.py has the rules. This ends when no unit is left to watch.
+retry.py and dependencies.py have the rules. This ends when no unit is left to watch.
 """
 
 import math
 import shlex
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -19,7 +19,7 @@ from libo2cb.tools import common
 from libo2cb.volumes import pending, table
 from libo2cb.volumes.fstab import CLUSTER_UNIT, FstabLine
 from libo2cb.volumes.mount_units import unit_name
-from libo2cb.volumes.pending import PendingMount
+from libo2cb.volumes.pending import PendingMount, Service
 from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, is_fenced
 from libo2cb.volumes.systemd_mounts import SystemdMounts
 
@@ -39,22 +39,60 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     if is_fenced(report):
         common.print_stderr(COMMAND, "this node has been fenced, so no mount is tried again before its next boot")
         return {}
-    volumes = {unit: entry for unit, entry in _volumes().items() if unit in watched and not entry.noauto}
+    configured = _volumes()
+    volumes = {unit: entry for unit, entry in configured.items() if unit in watched and not entry.noauto}
     without_disk = {unit for unit, entry in volumes.items() if table.device_of(entry.source) is None}
     obstacle = cluster_obstacle(report)
     held = {unit: obstacle for unit, entry in volumes.items() if obstacle and _needs_daemon(entry)}
     attempts = systemd.attempts({*watched, *(need for watch in watched.values() for need in watch.needs)})
     attempts |= {unit: Attempt.ENDED for unit, it in watched.items() if it.role is Role.MOUNT and unit not in volumes}
+    for unit, entry in volumes.items():
+        if attempts[unit] is Attempt.FAILED and _has_crashed(report, entry):
+            common.print_stderr(COMMAND, f"{entry.mount_point} has crashed the last boots; see ocfs2_ctl status")
+            attempts[unit] = Attempt.ENDED
+    # A unit whose job is still queued is started by systemd, whatever has been done to the others.
+    failed = [unit for unit in watched if attempts[unit] is Attempt.FAILED]
+    barred = systemd.obstacles(failed, _unusable(configured)) if failed else {}
+    for unit in barred.keys() - held.keys():
+        held[unit] = f"it is left alone for now, because {barred[unit]}"
     now = time.monotonic()
     left, start = decide(watched, attempts, now, without_disk=without_disk, held=held)
+    _leave_alone([Service(unit, barred[unit], now) for unit in start if unit in barred])
+    start = [unit for unit in start if unit not in barred]
     if start:
         names = (volumes[unit].mount_point if unit in volumes else unit for unit in start)
         common.print_stderr(COMMAND, f"trying again: {', '.join(names)}")
         systemd.start(start)
     mounts = [_pending(entry, left[unit], held.get(unit, ""), now) for unit, entry in volumes.items() if unit in left]
     pending.save(mounts)
+    services = (unit for unit, it in left.items() if it.role is Role.DEPENDENT and not unit.endswith(".target"))
+    pending.save_services(pending.WAITING, (Service(unit, barred.get(unit, ""), now) for unit in services))
     notify(f"STATUS={', '.join(mount.mount_point for mount in mounts)}")
     return left
+
+
+def _has_crashed(report: Ocfs2Report | None, entry: FstabLine) -> bool:
+    """Whether the daemon keeps this volume unmounted until an administrator has acted."""
+    held = {table.device_of(it.device) for it in report.crash_loops} if report and entry.panics else set()
+    return table.device_of(entry.source) in held - {None}
+
+
+def _unusable(volumes: Mapping[str, FstabLine]) -> dict[str, str]:
+    """Why no service may use these mount points. systemd takes any filesystem on one for the volume."""
+    mounts, found = table.mounted(), {}
+    for unit, entry in volumes.items():
+        mount, device = mounts.get(entry.mount_point), table.device_of(entry.source)
+        if mount and mount.fstype != "autofs" and (device is None or device != table.device_of(mount.source)):
+            found[unit] = f"{mount.source} is mounted on {entry.mount_point}, and fstab has {entry.source}"
+    return found
+
+
+def _leave_alone(services: Collection[Service]) -> None:
+    for each in services:
+        common.print_stderr(COMMAND, f"{each.unit} is not started, because {each.obstacle}")
+    if services:
+        by_unit = {each.unit: each for each in (*pending.load_services(pending.LEFT_ALONE), *services)}
+        pending.save_services(pending.LEFT_ALONE, by_unit.values())
 
 
 def _needs_daemon(entry: FstabLine) -> bool:

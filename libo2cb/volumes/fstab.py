@@ -106,6 +106,11 @@ class FstabLine:
         return [option for option in self.options if option in {"auto", "noauto"}][-1:] == ["noauto"]
 
     @property
+    def panics(self) -> bool:
+        """Whether it has errors=panic. Of several values, the last counts."""
+        return self.values("errors")[-1:] == ["panic"]
+
+    @property
     def lockless(self) -> str:
         """The option that turns off cluster locking; empty if it has none."""
         return next((option for option in self.options if option in LOCKLESS), "")

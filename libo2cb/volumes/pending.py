@@ -1,4 +1,4 @@
-"""The file in which ocfs2-mount-retry.service lists the mounts that it is still trying. It ends with that service."""
+"""The files in which ocfs2-mount-retry.service tells status what it is still trying, and what it has left alone."""
 
 import json
 from collections.abc import Iterable
@@ -9,6 +9,9 @@ from typing import Final, NamedTuple
 from libo2cb.files import replace_file
 
 FILE: Final = Path("/run/ocfs2-mount-retry/pending.json")
+WAITING: Final = FILE.with_name("services.json")
+"""Both end with that service."""
+LEFT_ALONE: Final = Path("/run/ocfs2-left-alone.json")
 
 
 class PendingMount(NamedTuple):
@@ -17,6 +20,32 @@ class PendingMount(NamedTuple):
     mount_point: str
     source: str
     why: str
+
+
+class Service(NamedTuple):
+    """A unit that has not started for lack of its volume.
+
+    Attributes:
+        obstacle: why the boot leaves it alone; empty if it is going to be started.
+        at: when that was decided, on the monotonic clock.
+    """
+
+    unit: str
+    obstacle: str
+    at: float
+
+
+def save_services(path: Path, services: Iterable[Service]) -> None:
+    """Write WAITING or LEFT_ALONE if that is possible."""
+    with suppress(OSError):
+        replace_file(path, json.dumps([each._asdict() for each in services]), mode=0o644)
+
+
+def load_services(path: Path) -> list[Service]:
+    """The services in WAITING or LEFT_ALONE."""
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        return [Service(str(it["unit"]), str(it["obstacle"]), float(it["at"])) for it in json.loads(path.read_bytes())]
+    return []
 
 
 def save(mounts: Iterable[PendingMount]) -> None:

@@ -75,7 +75,7 @@ def decide(
 
     Args:
         attempts: of the watched units, and of all that they need.
-        held: the mounts that the cluster would not admit now.
+        held: the mounts and prerequisites that must not be started now.
     """
     left = {name: it for name, it in watched.items() if attempts[name] in {Attempt.UNDER_WAY, Attempt.FAILED}}
     mounts = [name for name, it in left.items() if it.role is Role.MOUNT]

@@ -2,13 +2,18 @@
 
 A unit that was stopped while it waited looks the same as one whose disk systemd has given up. So each gets a *marker*,
 an instance of ocfs2-wanted@.target. systemd passes every stop on to the marker, even that of an inactive unit.
+The units that they would start, and those that want them, get one too (dependencies.py).
 """
 
+import os
+import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
+from pathlib import Path
 from typing import Final
 
 from libo2cb.programs import run_program
+from libo2cb.volumes.dependencies import Unit, obstacle
 from libo2cb.volumes.fstab import CLUSTER_UNIT, LVM_UNIT, FstabLine
 from libo2cb.volumes.retry import Attempt, Role, Watch
 
@@ -20,6 +25,12 @@ _PREREQUISITES: Final = frozenset({_COROSYNC, _QDEVICE, "sbd.service"})
 """They give up if an address, a name server or their disk is late."""
 _ALL_MOUNTS: Final = "remote-fs.target"
 _MAX_UNIT_NAME: Final = 255
+_STARTS: Final = ("Wants", "Requires", "BindsTo", "Upholds", "Triggers")
+_WANTED_BY: Final = ("WantedBy", "RequiredBy", "BoundBy")
+_CONFLICTS: Final = ("Conflicts", "ConflictedBy")
+_OF_SYSTEMD: Final = re.compile(r".*\.(device|slice)|-\.mount|(sysinit|basic)\.target|(systemd-fsck|blockdev)@.*")
+"""Only systemd starts and stops these. Leaving them out also spares a look at the whole early boot."""
+_OWN_UNITS: Final = (Path("/etc/systemd/system"), Path("/run/systemd/system"))
 
 
 class SystemdMounts:
@@ -52,13 +63,49 @@ class SystemdMounts:
         for unit in mounts:
             required[unit].update(_volume_groups(unit))
         self._markers = {unit: {*map(_marker, (unit, *required[unit]))} for unit in self._when_queued}
+        self._links, self._masked = _enabling_links(), _masked()
+        self._wanted_by = _wanted_by([unit for unit, role in roles.items() if role is Role.DEPENDENT], jobs)
+        related = {*_explore(roles, _STARTS, lambda it: _related(it, _STARTS)), *self._wanted_by}
+        self._marked = {unit for unit in related if len(_marker(unit)) <= _MAX_UNIT_NAME}
         if self.due:
-            _run("systemctl", "start", "--", *self._markers_of(self._markers))
+            _run("systemctl", "start", "--", *self._markers_of(self._markers).union(map(_marker, self._marked)))
 
     def attempts(self, units: Collection[str]) -> dict[str, Attempt]:
         """For each of these units, whether it is starting, has failed, is active, or was stopped."""
         shown = _show((*units, *self._markers_of(units)), "Job", "ActiveState", "LoadState", _ACTIVE_AT, _BEGUN_AT)
         return {unit: self._attempt(unit, shown) for unit in units}
+
+    def obstacles(self, names: Collection[str], unusable: Mapping[str, str]) -> dict[str, str]:
+        """Why each of these units has to be left alone now, if it has. `unusable` is that of `obstacle`."""
+        state = ("Job", "ActiveState", "LoadState", "StopWhenUnneeded", *_STARTS, *_CONFLICTS)
+        shown = _explore(names, state, lambda it: () if _is_active(it) else _related(it, _STARTS))
+        others = {each for unit in shown.values() for each in _related(unit, _CONFLICTS)} | self._wanted_by.keys()
+        shown |= _show(others - shown.keys(), *state)
+        acts = self._acts(shown)
+        units = {
+            name: Unit(
+                _is_active(unit),
+                _related(unit, _STARTS),
+                _related(unit, _CONFLICTS),
+                self._wanted_by.get(name, frozenset()),
+                acts.get(name, ""),
+                self.due.get(name, Watch()).needs,
+            )
+            for name, unit in shown.items()
+        }
+        # That target is started without its dependencies.
+        found = {name: obstacle(name, units, unusable) for name in names if name != _ALL_MOUNTS or name in acts}
+        return {name: why for name, why in found.items() if why}
+
+    def _acts(self, shown: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+        """What has been done to these units since the boot. The files are read, since systemd may not have done so."""
+        loaded = {name: it for name, it in shown.items() if it["LoadState"] == "loaded"}
+        idle = {name for name, it in loaded.items() if not _is_active(it) and it["StopWhenUnneeded"] != "yes"}
+        markers = _show([*map(_marker, idle & self._marked)], "Job", "ActiveState")
+        acts = dict.fromkeys(idle - self._marked, "was no part of the boot, and may have been stopped")
+        acts |= {name: "has been stopped" for name in idle & self._marked if _has_ended(markers[_marker(name)])}
+        acts |= {name: "has been disabled" for _, name in self._links - _enabling_links()}
+        return acts | dict.fromkeys(_masked() - self._masked, "has been masked")
 
     def start(self, units: Collection[str]) -> None:
         """Queue them in one transaction, so that they start in their order. No stop that is under way is cancelled."""
@@ -72,9 +119,9 @@ class SystemdMounts:
 
     def _attempt(self, name: str, shown: Mapping[str, Mapping[str, str]]) -> Attempt:
         unit, markers = shown[name], (shown[marker] for marker in self._markers[name])
-        if unit["ActiveState"] == "active" and not unit["Job"]:
+        if _is_active(unit):
             return Attempt.ACTIVE
-        if unit["LoadState"] != "loaded" or any(it["ActiveState"] != "active" and not it["Job"] for it in markers):
+        if unit["LoadState"] != "loaded" or any(map(_has_ended, markers)):
             return Attempt.ENDED
         if unit["Job"] or unit["ActiveState"] not in {"inactive", "failed"}:
             return Attempt.UNDER_WAY
@@ -83,17 +130,65 @@ class SystemdMounts:
         return Attempt.FAILED if unit[success] == self._when_queued[name][success] else Attempt.ENDED
 
 
+def started_since(times: Mapping[str, float], seconds: float) -> set[str]:
+    """The units that have been started after their time of the monotonic clock. Raises OSError after `seconds`."""
+    shown = _show(times, _BEGUN_AT, seconds=seconds)
+    return {unit for unit, at in times.items() if int(shown[unit][_BEGUN_AT]) > at * 1e6}
+
+
+def _is_active(unit: Mapping[str, str]) -> bool:
+    return unit["ActiveState"] == "active" and not unit["Job"]
+
+
+def _has_ended(marker: Mapping[str, str]) -> bool:
+    return marker["ActiveState"] != "active" and not marker["Job"]
+
+
+def _related(unit: Mapping[str, str], kinds: Iterable[str]) -> frozenset[str]:
+    named = _named({kind: unit.get(kind, "") for kind in kinds})
+    return frozenset(name for name in named if not _OF_SYSTEMD.fullmatch(name))
+
+
+def _explore(
+    first: Iterable[str], names: Collection[str], following: Callable[[Mapping[str, str]], Iterable[str]]
+) -> dict[str, dict[str, str]]:
+    """The properties of these units, and of all that follow from them."""
+    shown: dict[str, dict[str, str]] = {}
+    latest = set(first)
+    while latest:
+        shown |= _show(latest, *names)
+        latest = {each for name in latest for each in following(shown[name])} - shown.keys()
+    return shown
+
+
+def _wanted_by(services: Collection[str], jobs: set[str]) -> dict[str, frozenset[str]]:
+    """For these services and the units above them, the units of this boot that have pulled each in."""
+    shown = _explore(services, (*_WANTED_BY, _BEGUN_AT), lambda it: _related(it, _WANTED_BY))
+    of_the_boot = {name for name, unit in shown.items() if name in jobs or unit[_BEGUN_AT] != "0"}
+    return {name: _related(shown[name], _WANTED_BY) & of_the_boot for name in of_the_boot}
+
+
+def _enabling_links() -> set[tuple[Path, str]]:
+    """The directory and the unit of each link that `systemctl disable` would remove, also for an init script."""
+    patterns = ("*.wants/*", "*.requires/*", "*.upholds/*")
+    links = {(it.parent, it.name) for root in _OWN_UNITS for pattern in patterns for it in root.glob(pattern)}
+    return links | {(it.parent, f"{it.name[3:]}.service") for it in Path("/etc").glob("rc[2-5].d/S??*")}
+
+
+def _masked() -> set[str]:
+    """A unit's file may be a link into a frozen volume, so no link is followed."""
+    links = (it for root in _OWN_UNITS for it in root.glob("*") if it.is_symlink())
+    return {it.name for it in links if it.readlink() == Path(os.devnull)}
+
+
 def _marker(unit: str) -> str:
     return f"ocfs2-wanted@{unit}.target"
 
 
 def _requirements(roots: set[str], among: set[str]) -> defaultdict[str, set[str]]:
     """For each unit that requires a root, even indirectly, those roots and the units in between."""
-    required_by: dict[str, set[str]] = {}
-    latest = roots
-    while latest:
-        required_by |= {name: _named(unit) & among for name, unit in _show(latest, "RequiredBy", "BoundBy").items()}
-        latest = {each for name in latest for each in required_by[name]} - required_by.keys()
+    shown = _explore(roots, ("RequiredBy", "BoundBy"), lambda it: _named(it) & among)
+    required_by = {name: _named(unit) & among for name, unit in shown.items()}
     found: defaultdict[str, set[str]] = defaultdict(set)
     for name, direct in required_by.items():
         ahead = list(direct)
@@ -132,14 +227,15 @@ def _start_jobs() -> set[str]:
     return {row[1] for row in rows if row[2:3] in (["start"], ["restart"])}
 
 
-def _show(units: Collection[str], *names: str) -> dict[str, dict[str, str]]:
-    text = _run("systemctl", "show", "--all", f"--property={','.join(names)}", "--", *units) if units else ""
+def _show(units: Collection[str], *names: str, seconds: float = _SECONDS) -> dict[str, dict[str, str]]:
+    command = ("systemctl", "show", "--all", f"--property={','.join(names)}", "--", *units)
+    text = _run(*command, seconds=seconds) if units else ""
     shown = (dict(line.split("=", 1) for line in block.splitlines()) for block in text.split("\n\n") if block)
     return dict(zip(units, shown, strict=True))
 
 
-def _run(*command: str) -> str:
-    done = run_program(command, _SECONDS)
+def _run(*command: str, seconds: float = _SECONDS) -> str:
+    done = run_program(command, seconds)
     if done.code:
         raise OSError(f"{command[0]}: {done.stderr.strip()}")
     return done.stdout

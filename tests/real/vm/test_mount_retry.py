@@ -44,6 +44,7 @@ def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_the
             application=service("/srv/my-vm", "echo application >>/run/ran", "After=database.service"),
             unwanted=service("/srv/my-vm", "echo unwanted >>/run/ran"),
             both=service("/srv/my-vm /srv/stopped", "echo both >>/run/ran"),
+            eager=service("/srv/my-vm", "echo eager >>/run/ran", "Wants=unwanted.service"),
             manual=service("/srv/manual", "echo manual >>/run/ran"),
         )
         typed(cluster, 1, "echo } >>/etc/corosync/corosync.conf")
@@ -60,7 +61,50 @@ def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_the
         assert typed(cluster, 1, "cat /run/ran").split() == ["database", "application"]
         assert typed(cluster, 1, "findmnt -rn -t ocfs2 -o TARGET").split() == ["/srv/my-vm"]
         assert typed(cluster, 1, "systemctl show --value -p StatusText ocfs2-mount-retry").split() == ["/srv/never"]
+        assert "eager.service: it would start unwanted.service" in typed(cluster, 1, "ocfs2_ctl status")
         cluster.shut_down(1)
+
+
+@pytest.mark.apart
+def test_the_retry_undoes_nothing_that_an_administrator_has_done():
+    on = "RequiresMountsFor=/srv/vm\n"
+    enabled = {
+        **dict.fromkeys(("plain", "db", "moved", "unlinked", "masked"), on),
+        **dict.fromkeys(("local", "behind"), ""),
+        "web": f"{on}Wants=db.service",
+        "app": f"{on}Requires=between.service",
+        "follower": f"{on}Wants=moved.service",
+        "group": "Wants=instance.service",
+        "running": "Wants=behind.service",
+        "beside": f"{on}Wants=running.service absent.service",
+        "rival": f"{on}Conflicts=stand-in.service",
+        "rescued": "RequiresMountsFor=/srv/other",
+    }
+    others = {"between": f"{on}Wants=local.service", "instance": on, "stand-in": ""}
+    with site(nodes=1) as cluster:
+        for name, needs in (enabled | others).items():
+            text = f"[Unit]\n{needs}\n[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target"
+            typed(cluster, 1, f"echo {shlex.quote(text)} >/etc/systemd/system/{name}.service")
+        typed(cluster, 1, f"systemctl -q enable {' '.join(enabled)}")
+        for name in ("vm", "other"):
+            line = f"LABEL={name} /srv/{name} ocfs2 {FSTAB_OPTIONS},x-systemd.device-timeout=20"
+            typed(cluster, 1, f"echo {line} >>/etc/fstab")
+        cluster.reboot(1)
+        cluster.wait(1, "journalctl -u plain | grep 'Dependency failed' && systemctl is-active ocfs2-cluster")
+        cluster.wait(1, "ocfs2_ctl status | grep 'then.* moved.service.* plain.service'")
+        typed(cluster, 1, "systemctl stop db local behind; systemctl disable moved group; systemctl start stand-in")
+        typed(cluster, 1, "systemctl disable --no-reload unlinked; ln -sf /dev/null /etc/systemd/system/masked.service")
+        typed(cluster, 1, "mount --mkdir -t tmpfs rescue /srv/other")
+        cluster.wait(1, "ocfs2_ctl status | grep 'rescued.service: rescue is mounted on /srv/other'")
+        typed(cluster, 1, "ocfs2_ctl status")
+        typed(cluster, 1, f"{MKFS} -L vm {cluster.disks[0].device}; udevadm trigger {cluster.disks[0].device}")
+        cluster.wait(1, "systemctl is-active plain && ! systemctl list-jobs | grep service.*start | grep -v ocfs2")
+
+        states = typed(cluster, 1, f"systemctl is-active {' '.join(enabled | others)}").split()
+        active = {name for name, state in zip(enabled | others, states, strict=True) if state == "active"}
+        assert active == {"plain", "group", "running", "beside", "stand-in"}
+        assert "web.service: it would start db.service, which has been stopped" in typed(cluster, 1, "ocfs2_ctl status")
+        assert "web.service" not in typed(cluster, 1, "systemctl start web; ocfs2_ctl status")
 
 
 @pytest.mark.apart

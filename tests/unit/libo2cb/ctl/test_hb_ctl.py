@@ -60,7 +60,11 @@ def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixt
         "node_states",
         "changed_keys",
         "unmounted",
+        "lock_waits",
+        "unread_lock_tables",
         "pending_mounts",
+        "pending_services",
+        "services_left_alone",
     }
     assert (document["verdict"], document["exit"], document["kernel"]) == ("STOPPED", 2, None)
     assert document["findings"][0]["group"] == samples.VM
