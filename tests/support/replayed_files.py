@@ -8,8 +8,8 @@ import shlex
 from typing import Final
 
 _COUNT: Final = 500
-_NAMES: Final = " ".join(map(str, range(49, _COUNT, 50)))
-APPENDS: Final = len(_NAMES.split())
+APPENDS: Final = 10
+_STEP: Final = _COUNT // APPENDS
 _CREATE: Final = f"""import os
 for n in range({_COUNT}):  # a block of data between two inodes keeps their writes apart
     for name, data in ((f"other{{n}}", bytes(4096)), (str(n), b"old\\n")):
@@ -29,12 +29,15 @@ def leave_in_journal(directory: str) -> str:
     return f"cd {directory} && chmod 600 $(seq 0 {_COUNT - 1}) && dd of=last count=0 conv=fsync status=none"
 
 
-def append(directory: str) -> str:
-    """The command that appends to some. It prints "synced" for each fsync that has succeeded."""
+def append(directory: str, node: int) -> str:
+    """The command that appends to some. It prints "synced" for each fsync that has succeeded.
+
+    Each node has its own files, because O_APPEND is not atomic between the nodes of GFS2.
+    """
     write = f"echo new | dd of={directory}/$n oflag=append conv=notrunc,fsync status=none"
-    return f"for n in {_NAMES}; do {write} && echo synced & done; wait"
+    return f"for n in $(seq {_STEP - node} {_STEP} {_COUNT - 1}); do {write} && echo synced & done; wait"
 
 
 def read(directory: str) -> str:
     """The command that prints "new" for each append that has stayed."""
-    return f"cd {directory} && cat {_NAMES}"
+    return f"cd {directory} && cat $(seq 0 {_COUNT - 1})"

@@ -56,6 +56,12 @@ WRITER = """
 """
 
 
+def despite_the_hold(mount: str) -> str:
+    """A command that repeats a mount of GFS2 while it is refused after a replay, and fails at any other error."""
+    again = """grep -E 'temporarily unavailable|timed out' <<<"$said" || { echo "$said"; exit 1; }"""
+    return f"(until said=$({mount} 2>&1); do {again}; sleep 5; done)"
+
+
 def typed(cluster: StockCluster, node: int, command: str, *, fails: bool = False) -> str:
     done = cluster.run(node, f"set -e; {command}")
     print(f"n{node}# {command.strip()}    ({done.code}, {done.seconds:.1f} s)\n{done.out}", end="", flush=True)

@@ -10,11 +10,12 @@ import pytest
 
 from tests.failures.volumes import Volume
 from tests.real.vm.lab.corosync import NAME, OCFS2
+from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage
 from tests.support import replayed_files
-from tests.support.stock_guests import typed
+from tests.support.stock_guests import despite_the_hold, typed
 from tests.support.without_hold import source_without_hold
 
 VOLUME = Volume("gfs2", "/dev/vda", "/mnt/0")
@@ -42,7 +43,7 @@ def fill_the_last_journal(cluster):
 
 
 def begin_appends(cluster, node, first="true"):
-    script = f"{first} && {{ {replayed_files.append(FILES)}; }}; echo ended"
+    script = f"{first} && {{ {replayed_files.append(FILES, node)}; }}; echo ended"
     return cluster.begin(node, shlex.join(("bash", "-c", script)), "appends")
 
 
@@ -69,7 +70,7 @@ def test_a_mount_is_held_back_after_a_replay_even_if_the_daemon_restarts():
         cluster.start(1, OCFS2)
         if cluster.run(2, MOUNT).code:  # on a very slow host the hold is over by now
             assert "try again" in typed(cluster, 2, "ours ocfs2_ctl status || true")
-            cluster.run(2, f"until {MOUNT}; do sleep 5; done").check()
+            cluster.run(2, despite_the_hold(MOUNT)).check()
         lines = typed(cluster, 1, "dmesg | grep -E 'Journal replayed|add member 2' | tail -n 2").splitlines()
         replayed, joined = (float(line[1:].partition("]")[0]) for line in lines)
         assert joined - replayed > 29
@@ -87,12 +88,13 @@ def test_a_journal_is_replayed_twice_only_without_the_hold(failed, holds):
         cluster.target.slow_down(1500)
         cluster.power_on(*failed)
         if not holds:
+            cluster.stop(1, OCFS2)
             cluster.run(1, f"ours replace {OCFS2} from {source_without_hold()}").check()
             cluster.wait(1, "ours ocfs2_ctl status")
         cluster.run(2, "modprobe gfs2").check()
         appends = begin_appends(cluster, 1, MOUNT_LUN if 1 in failed else "true")
         cluster.wait(1, "dmesg | grep 'first mounter'")
-        typed(cluster, 2, f"until {MOUNT_LUN}; do sleep 3; done")
+        typed(cluster, 2, despite_the_hold(MOUNT_LUN))
         replays, lost = replays_and_losses(cluster, 1, appends)
         assert (replays, bool(lost)) == ((1, False) if holds else (2, True))
 
@@ -107,11 +109,28 @@ def test_two_survivors_replay_a_journal_once():
 
 
 @pytest.mark.apart
+def test_setup_volume_and_the_boot_repeat_a_mount_that_was_held_back():
+    with site(nodes=2, megabytes=200) as cluster:
+        disk, write = cluster.disks[0].device, "date | dd of=/srv/web/file conv=fsync"
+        setup = f"ocfs2_ctl setup volume --yes {disk} /srv/web || true; mountpoint /srv/web"
+        typed(cluster, 1, f"{MKFS} -J 8 {disk}; {setup}; {write}")
+        cluster.save(1)
+        cluster.power_off(1)
+        cluster.power_on(1)
+        cluster.wait(1, "mountpoint /srv/web")
+        assert "is repeated in" in typed(cluster, 2, setup)
+        typed(cluster, 1, write)
+        cluster.power_off(1)
+        cluster.power_on(1)
+        cluster.wait(1, "mountpoint /srv/web && journalctl -u ocfs2-mount-retry | grep 'trying again: /srv/web'")
+
+
+@pytest.mark.apart
 def test_a_spectator_that_waits_for_a_replay_keeps_nobody_out():
     with stock(Rig(2, 0, 1, packages=("gfs2-utils",))) as cluster:
         cluster.run(1, f"{MKFS} -J 8 /dev/vda").check()
         cluster.begin(1, f"{MOUNT} -o spectator", "mount")
-        cluster.wait(1, "dmesg | grep 'dlm_recover 1 generation'")
+        cluster.wait(1, "dmesg | grep 'Waiting for a non-spectator'")
         typed(cluster, 2, MOUNT)
         cluster.wait(1, "mountpoint /mnt/0")
 

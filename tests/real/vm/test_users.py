@@ -16,7 +16,7 @@ from tests.real.vm.lab.corosync import NAME, O2CB, OCFS2
 from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import StockCluster, stock
-from tests.support.stock_guests import LVMLOCKD, PACKAGES, SlowWriter, everywhere, typed
+from tests.support.stock_guests import LVMLOCKD, PACKAGES, SlowWriter, despite_the_hold, everywhere, typed
 
 pytestmark = [pytest.mark.slow, pytest.mark.apart]
 
@@ -47,7 +47,7 @@ MKFS = f"""
     {mkfs_gfs2("web", journals=2)} -r 32 /dev/my-vg/web
 """
 ACTIVATE = "vgchange --lock-start my-vg; lvchange -asy my-vg/vm my-vg/web"
-MOUNT = "mount -t ocfs2 /dev/my-vg/vm /mnt/1; mount -t gfs2 /dev/my-vg/web /mnt/2"
+MOUNT = "mount -t ocfs2 /dev/my-vg/vm /mnt/1; " + despite_the_hold("mount -t gfs2 /dev/my-vg/web /mnt/2")
 
 
 def test_ocfs2_and_gfs2_on_shared_lvm_grow_under_writers_and_survive_a_death(cluster):

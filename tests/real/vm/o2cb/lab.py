@@ -24,7 +24,7 @@ from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
-from tests.support.stock_guests import LVMLOCKD, PACKAGES
+from tests.support.stock_guests import LVMLOCKD, PACKAGES, despite_the_hold
 
 CONTROL: Final = "/mnt/0"
 GFS2_VOLUME: Final = 1
@@ -229,7 +229,8 @@ class O2cbCluster(StockCluster):
         self.do(node, "until vgchange --lock-start vg && vgchange -asy vg; do sleep 1; done")
 
     def _mount(self, numbers: Iterable[int]) -> None:
-        mount = f"mount -t ocfs2 /dev/vg/vm /mnt/2 & mount -t gfs2 -o {GFS2_OPTIONS} /dev/vg/web /mnt/1; wait $!"
+        gfs2 = despite_the_hold(f"mount -t gfs2 -o {GFS2_OPTIONS} /dev/vg/web /mnt/1")
+        mount = f"mount -t ocfs2 /dev/vg/vm /mnt/2 & {gfs2}; wait $!"
         self.each(lambda node: self.do(node, mount), numbers)
 
     def check_volumes(self) -> bool:
