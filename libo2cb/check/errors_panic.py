@@ -22,8 +22,8 @@ _RISK: Final = "a fence leaves this node running, and GFS2's fsync can then ackn
 
 
 def is_set(entry: FstabLine) -> bool:
-    """Whether an entry or a mount has the option. Of several values, the last counts."""
-    return entry.values("errors")[-1:] == ["panic"]
+    """Whether an entry or a mount has the option."""
+    return entry.panics
 
 
 def with_option(options: Iterable[str]) -> list[str]:

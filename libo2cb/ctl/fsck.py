@@ -6,8 +6,8 @@ import shlex
 import signal
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -16,12 +16,13 @@ from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
 from libo2cb.ctl.repair import daemons, obstacles
 from libo2cb.ctl.repair.exclusion import Exclusion
+from libo2cb.ctl.repair.notices import Notices
 from libo2cb.ctl.repair.passes import Checker, Result, handling_signals, say
 from libo2cb.ctl.setup import layers
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.kernel import block
-from libo2cb.kernel.disk_names import is_unstable
+from libo2cb.kernel.disk_names import is_unstable, stable_path
 from libo2cb.kernel.disk_users import user_of_device
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import Superblock, SuperblockError, Unreadable, read_superblock
@@ -31,8 +32,7 @@ from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab, table
 from libo2cb.volumes.damage import backing_of
 from libo2cb.volumes.index import Volume, tag_of, tags_of, type_of
-from protocol.backing import difference
-from protocol.damage import Damage
+from protocol.damage import Damage, Place
 
 INTERRUPTED: Final = "interrupted: the volume does not count as checked"
 EXIT_DAMAGED: Final = 2
@@ -52,15 +52,25 @@ def run(options: argparse.Namespace) -> int:
     path, device = _device(options.device)
     volume = _volume(config, path)
     checker, lockspace = Checker(path, type_of(volume)), daemons.lockspace_of(volume)
-    with handling_signals(signal.default_int_handler), Exclusion(config.sockets.run, lockspace) as exclusion:
-        reports = _require_unused(config, path, device, volume)
+    uuid = "" if isinstance(volume, Superblock) else volume.uuid
+    label = volume.label if isinstance(volume, Superblock) else lockspace
+    place = Place(lockspace, label, stable_path(path), (backing_of(device),), uuid)
+    notices = Notices(config, place)
+    with ExitStack() as stack:
+        stack.enter_context(handling_signals(signal.default_int_handler))
+        exclusion = stack.enter_context(Exclusion(config.sockets.run, lockspace))
+        reports = _require_unused(config, path, device, volume, place)
+        stack.callback(notices.check_has_ended)
+        descriptors = [stack.enter_context(exclusion.marked(place))]
+        notices.check_begins()
         if not daemons.keep_records(config) or (isinstance(volume, Superblock) and volume.stack == "o2cb"):
-            _check_classic(checker, path, options)
+            _check_classic(partial(_run_pass, checker, notices, descriptors), path, options)
         else:
-            with exclusion.held() as descriptors:
-                _check(checker, volume, descriptors, options)
+            descriptors.append(stack.enter_context(exclusion.held()))
+            _check(partial(_run_pass, checker, notices, descriptors), volume, options)
         say(f"{path} is clean")
-        _end(config, device, () if options.dry_run else reports)
+        if not options.dry_run:
+            notices.is_clean(reports)
     return 0
 
 
@@ -99,7 +109,7 @@ def _volume(config: Config, path: str) -> Volume:
     return volume
 
 
-def _require_unused(config: Config, path: str, device: Path, volume: Volume) -> list[Damage]:
+def _require_unused(config: Config, path: str, device: Path, volume: Volume, place: Place) -> list[Damage]:
     """Raise Failure if any node may use the volume. Return the reports of damage that a clean pass would end."""
     lockspace, until = daemons.lockspace_of(volume), time.monotonic() + SETTLE_SECONDS
     answers, reports, found = None, list[Damage](), list[str]()
@@ -109,7 +119,7 @@ def _require_unused(config: Config, path: str, device: Path, volume: Volume) -> 
             found += obstacles.of_the_nodes(report, lockspace, None, bool)
             break
         if daemons.keep_records(config):
-            answers, reports = daemons.ask(config, lockspace)
+            answers, reports = daemons.ask(config, lockspace, volume=place)
         found = list(obstacles.of_the_nodes(report, lockspace, answers, partial(_may_mean, device, volume)))
         if not found or time.monotonic() >= until:
             break
@@ -126,65 +136,60 @@ def _may_mean(device: Path, volume: Volume, source: str) -> bool:
     return tag_of(source) in tags_of(volume) or is_unstable(source) or table.device_of(source) == device
 
 
-def _check(checker: Checker, volume: Volume, descriptors: Sequence[int], options: argparse.Namespace) -> None:
+def _run_pass(checker: Checker, notices: Notices, descriptors: Sequence[int], flags: str) -> Result:
+    """Make one pass. All nodes learn of the first that writes, since this one may not live to see its end."""
+    is_first_repair = "n" not in flags and notices.repair_begins()
+    result = checker.run(flags, descriptors)
+    if is_first_repair and result is Result.NOT_BEGUN and not checker.was_killed:
+        notices.nothing_was_written()
+    return result
+
+
+def _check(run_pass: Callable[[str], Result], volume: Volume, options: argparse.Namespace) -> None:
     """Run fsck, and repair if the operator agrees. Return once a pass has been clean, or raise Failure."""
-    if options.yes or checker.run("n", descriptors) is not Result.CLEAN:
-        _confirm(options)
-        _repair(checker, "yF" if isinstance(volume, Superblock) else "y", "n", descriptors)
+    if not options.yes:
+        if (result := run_pass("n")) is Result.CLEAN:
+            return
+        _confirm(options, result)
+    _repair(run_pass, "yF" if isinstance(volume, Superblock) else "y", "n")
 
 
-def _check_classic(checker: Checker, path: str, options: argparse.Namespace) -> None:
+def _check_classic(run_pass: Callable[[str], Result], path: str, options: argparse.Namespace) -> None:
     """Like `_check`, for a volume of O2CB's own lock manager, where only fsck.ocfs2 can lock the others out.
 
     It does so with -p, and not with -n. That pass comes first, because with -y it would take a foreign volume over.
     """
-    result = checker.run("n" if options.dry_run else "p")
+    result = run_pass("n" if options.dry_run else "p")
     if result is Result.NOT_BEGUN:
         users = run_program(("mounted.ocfs2", "-f", path)).stdout
         raise Failure(f"{path} is not checked, because fsck.ocfs2 cannot lock it: stop it on these nodes\n{users}")
     if result is not Result.CLEAN:
-        _confirm(options)
-        _repair(checker, "y", "p")
+        _confirm(options, result)
+        _repair(run_pass, "y", "p")
 
 
-def _repair(checker: Checker, repairing: str, verifying: str, descriptors: Sequence[int] = ()) -> None:
+def _repair(run_pass: Callable[[str], Result], repairing: str, verifying: str) -> None:
     for _ in range(MAX_REPAIRS):
-        if checker.run(repairing, descriptors) is Result.NOT_BEGUN:
+        if run_pass(repairing) is Result.NOT_BEGUN:
             raise Failure("fsck could not begin: remove the cause that it has printed, and run this again")
-        if checker.run(verifying, descriptors) is Result.CLEAN:
+        if run_pass(verifying) is Result.CLEAN:
             return
     do = "if fsck has reported I/O errors, repair the storage and run this again; otherwise restore from a backup"
     raise Failure(f"the volume is not clean after {MAX_REPAIRS} repairs: {do}", EXIT_DAMAGED)
 
 
-def _confirm(options: argparse.Namespace) -> None:
+def _confirm(options: argparse.Namespace, result: Result) -> None:
     if options.yes:
         return
+    question, state = "Repair the volume?", "is not clean"
+    if result is Result.DIRTY_JOURNAL:
+        question, state = "Replay the journals, and repair whatever is then found?", "has a journal to replay"
+        say("A journal has not been replayed. That is normal after a crash or a power cut, and is no damage.")
+        say("The check ends here, because it would report every change in that journal as a fault.")
+        say("A repair replays the journal first. So does a mount, after which you can unmount and check again.")
     if not options.dry_run and sys.stdin is not None and sys.stdin.isatty():
         with suppress(EOFError):
-            if input("A repair can delete damaged files. Repair the volume? [y/N] ").strip().lower() in {"y", "yes"}:
+            if input(f"A repair can delete damaged files. {question} [y/N] ").strip().lower() in {"y", "yes"}:
                 return
     command = shlex.join(("ocfs2_ctl", "fsck", "--yes", options.device))
-    raise Failure(f"the volume is not clean, and was not repaired: take a snapshot, then run {command}", EXIT_DAMAGED)
-
-
-def _end(config: Config, device: Path, reports: Sequence[Damage]) -> None:
-    """End the reports of damage to the volume on all nodes, unless they concern another disk than the one checked.
-
-    A copy has the name of its original, and proves nothing about it.
-    """
-    ended = []
-    for report in reports:
-        if other := difference([backing_of(device)], report.backings, config.cluster.same_disks):
-            say(f"the finding stays: {report.node} has found the damage on {other.there}, and this is {other.here}")
-        else:
-            ended.append(report)
-    if not ended:
-        return
-    try:
-        replies = daemons.ask(config, ended[0].lockspace, ended)
-    except Failure as failure:
-        waive = shlex.join(("ocfs2_ctl", "waive", "volume_damaged", ended[0].lockspace))
-        raise Failure(f"{failure}\nthe finding may have stayed; to end it without another check: {waive}") from None
-    for line in (*daemons.unsaved(replies), "the finding has ended"):
-        say(line)
+    raise Failure(f"the volume {state}, and was not repaired: take a snapshot, then run {command}", EXIT_DAMAGED)

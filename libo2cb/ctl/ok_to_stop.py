@@ -6,6 +6,7 @@ import json
 from collections.abc import Collection, Iterator
 
 from libo2cb.check.cluster import ask_engine
+from libo2cb.config import Config
 from libo2cb.ctl.operands import node_name
 from libo2cb.engine.advice import device_without_vote
 from libo2cb.engine.corosync.nodelist import TWO_NODE_LEFT
@@ -17,6 +18,7 @@ from libo2cb.status.older_daemons import node_to_reboot
 from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.status.schema import FenceTest, Wait
 from libo2cb.tools import common
+from libo2cb.volumes import checks
 from protocol.frozen import frozen
 from protocol.health import Kind
 
@@ -50,7 +52,7 @@ def run(options: argparse.Namespace) -> int:
     if isinstance(asked, CheckLine):
         answer = Answer(options.node or "", UNKNOWN, (f"{asked.what}; {asked.do}",))
     else:
-        answer = judge(common.facts(config, common.REPORT_TIMEOUT), *asked, options.node)
+        answer = judge(common.facts(config, common.REPORT_TIMEOUT), *asked, options.node, _own_checks(config))
     if options.json:
         fields = {"node": answer.node, "ok": answer.code == YES, "reasons": answer.reasons, "notes": answer.notes}
         common.print_result(json.dumps({"schema": 1, "exit": answer.code, **fields}))
@@ -65,8 +67,17 @@ def run(options: argparse.Namespace) -> int:
     return answer.code
 
 
-def judge(facts: Facts, engine: EngineUp, members: Members, node: str | None) -> Answer:
+def _own_checks(config: Config) -> list[str]:
+    return [it.volume.label or it.volume.lockspace for it in checks.on_this_node(config.sockets.run) if not it.killed]
+
+
+def judge(
+    facts: Facts, engine: EngineUp, members: Members, node: str | None, own_checks: Collection[str] = ()
+) -> Answer:
     """The answer for a node, by default this one. Pure.
+
+    Args:
+        own_checks: the volumes that are being checked on this node. Only the daemons of the driver dlm report those.
 
     Raises:
         Failure: there is no such node.
@@ -77,6 +88,10 @@ def judge(facts: Facts, engine: EngineUp, members: Members, node: str | None) ->
     if number is None:
         raise common.Failure(f"{node or 'this node'} is not in the nodelist; the nodes are {names([*nodes.values()])}")
     name = nodes[number]
+    reported = facts.ocfs2.volume_checks if facts.ocfs2 else ()
+    checked = {it.label or it.lockspace for it in reported if it.node == name and not it.killed}
+    if checked := checked.union(own_checks if number == engine.local else ()):
+        return Answer(name, NO, (f"ocfs2_ctl fsck is checking {listed(sorted(checked))} on {name}",))
     if facts.silent:
         return Answer(name, UNKNOWN, tuple(f"{each.daemon} does not answer: {each.why}" for each in facts.silent))
     if facts.classic:

@@ -31,6 +31,10 @@ def run(options: argparse.Namespace) -> int:
         reports = daemons.ask(config, lockspace).reports
         replies = daemons.ask(config, lockspace, reports)
         waived = [f"damage found by {each.node}: {each.evidence}" for each in reports]
+    elif options.code == "crash_loop":
+        replies = daemons.ask(config, lockspace, waives_hold=True)
+        held = (each for each in report.crash_loops if each.lockspace == lockspace)
+        waived = [f"{it.crashes} boots have crashed; mount {it.label or it.device} with systemctl start" for it in held]
     else:
         problems = _refused_writes(report, lockspace)
         replies = daemons.ask(config, lockspace, waives_writes=bool(problems))
@@ -65,6 +69,7 @@ def _lockspace(config: Config, report: Ocfs2Report, typed: str) -> str:
     The volume need not be mounted, and its disk may be gone.
     """
     named = {it.lockspace for it in report.damaged_volumes if typed in {it.lockspace, it.label}}
+    named |= {it.lockspace for it in report.crash_loops if typed in {it.lockspace, it.label}}
     if len(named) > 1:
         raise Failure(f'"{typed}" fits several volumes; give {listed(sorted(named), "or")}')
     if named:

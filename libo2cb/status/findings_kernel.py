@@ -12,7 +12,7 @@ from libo2cb.status.finding import Finding, Verdict, finding_for
 from libo2cb.status.human import clean, moment, since, some, took
 from libo2cb.status.older_daemons import problem_reason, problem_summary
 from libo2cb.status.reason import Reason, action, waiting
-from libo2cb.status.schema import DamagedVolume, JournalReplay, KernelProblem, StuckNode
+from libo2cb.status.schema import CrashLoop, DamagedVolume, JournalReplay, KernelProblem, StuckNode, VolumeCheck
 from libo2cb.wording import check_volume
 from protocol.health import Kind
 
@@ -36,7 +36,11 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
         if not (problem.kind in _NETWORK and cut & {problem.node, problem.peer}):
             yield _problem(facts, problem)
     yield from (_stuck(facts, node) for node in (facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ()))
-    yield from map(_damaged, {it.lockspace: it for it in reversed(facts.ocfs2.damaged_volumes)}.values())
+    yield from map(_check, facts.ocfs2.volume_checks)
+    running = {it.lockspace for it in facts.ocfs2.volume_checks if not it.killed}
+    damaged = [it for it in facts.ocfs2.damaged_volumes if not (it.repair and it.lockspace in running)]
+    yield from map(_damaged, {(it.lockspace, it.repair): it for it in reversed(damaged)}.values())
+    yield from map(_crash_loop, facts.ocfs2.crash_loops)
     for replay in facts.ocfs2.journal_replays:
         failing = any(x.kind in _REPLAY and replay.lockspace in x.lockspaces for x in facts.ocfs2.kernel_problems)
         if not replay.done and not failing:
@@ -78,11 +82,38 @@ def _problem(facts: Facts, problem: KernelProblem) -> Finding:
     return replace(found, head=problem.what, verdict=Verdict.FROZEN if problem.kind in _FREEZING else found.verdict)
 
 
+def crash_loop_reason(loop: CrashLoop) -> Reason:
+    """Why this node refuses to mount a volume, and the remedy."""
+    why = f"{loop.crashes} boots in a row have ended within five minutes of its mount with errors=panic"
+    return action("crash_loop", why, check_volume(loop.device))
+
+
+def _crash_loop(loop: CrashLoop) -> Finding:
+    found = finding_for(crash_loop_reason(loop), "this node keeps it unmounted, because it may cause a panic")
+    waive = f"if power cuts or resets have ended them: ocfs2_ctl waive crash_loop {shlex.quote(loop.lockspace)}"
+    found = found.plus(("but", waive), ("then", "start its mount point and its services with systemctl start"))
+    return found.about((loop.label or loop.lockspace,), loop.lockspace)
+
+
+def _check(check: VolumeCheck) -> Finding:
+    if check.killed:
+        do = f"run it again on {check.node}: ocfs2_ctl fsck {shlex.quote(check.device or 'DEVICE')}"
+        reason = action("fsck_killed", "it still keeps every node from mounting the volume", do)
+        found = finding_for(reason, f"ocfs2_ctl fsck has been killed on {check.node}")
+    else:
+        found = finding_for(waiting("fsck_running", ""), f"ocfs2_ctl fsck is checking it on {check.node}")
+        found = found.plus(("now", f"no node can mount it; do not stop {check.node}"))
+    return found.about((check.label or check.lockspace,), check.lockspace)
+
+
 def _damaged(volume: DamagedVolume) -> Finding:
-    why = f"at {moment(volume.at, whole_seconds=True)} the kernel of {volume.node} logged: {volume.why}"
+    at = moment(volume.at, whole_seconds=True)
+    what, why = "is damaged", f"at {at} the kernel of {volume.node} logged: {volume.why}"
+    if volume.repair:
+        what, why = "may be half repaired", f"at {at} a repair began on {volume.node}, and no clean pass has followed"
     reason = action("volume_damaged", why, check_volume(volume.device, volume.node))
     waive = f"if it has been restored or removed: ocfs2_ctl waive volume_damaged {shlex.quote(volume.lockspace)}"
-    found = finding_for(reason, f"{volume.device or volume.lockspace} is damaged, and has not been checked since")
+    found = finding_for(reason, f"{volume.device or volume.lockspace} {what}, and has not been checked since")
     return found.about((volume.label or volume.lockspace,), volume.lockspace).plus(("but", waive))
 
 

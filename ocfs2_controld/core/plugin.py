@@ -84,6 +84,9 @@ class Plugin:
         """Return the status report with this plugin's facts added."""
         return report
 
+    async def before_reset(self) -> None:
+        """Finish writing what the next boot needs. This node is fenced, and resets itself within half a second."""
+
     async def on_failure(self) -> None:
         """Enter a safe state after a failure, perhaps in the middle of `start`. Only `close` is called after this."""
         await self.close()

@@ -87,6 +87,12 @@ PLUGINS: Final = (
     ),
     PluginSpec("stuck_advice", "plugins.stuck.advice:StuckAdvice", _leaves_stuck_nodes, "status omits some advice"),
     PluginSpec(
+        "mount_guard",
+        "plugins.mount_guard.plugin:MountGuard",
+        _real_dlm,
+        "a volume with errors=panic could reboot this node again and again",
+    ),
+    PluginSpec(
         "damage",
         "plugins.damage.plugin:DamageRecord",
         _real_dlm,

@@ -22,6 +22,7 @@ NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
+    Mutation("mount-before-its-note", "rule crash loop", LOCKSPACES, "and not join.screened", "and False"),
     Mutation("join-right-after-a-replay", "invariant 19, rule replays", HOLD, " and not _seconds_left(journals)", ""),
     Mutation(
         "join-during-a-recovery",
@@ -70,7 +71,7 @@ OF_DLM = (
     Mutation("join-with-a-copy", "rule copies", COPIES, "if found := difference(", "if found := None and difference("),
     Mutation("members-send-no-disks", "rule copies", COPIES, "joiner, reading.backings)", "joiner)"),
     Mutation("disks-are-read-once", "rule copies", COPIES, "if len(needed) != len(readings):", "if False:"),
-    Mutation("inherit-a-comparison", "rule copies", LOCKSPACES, "elif _inherits_turn(state, join.fs):", "elif False:"),
+    Mutation("inherit-a-comparison", "rule copies", LOCKSPACES, "elif _inherits_turn(state, join.fs) or", "elif"),
     Mutation("start-without-a-slot", "invariant 19, rule slots", SLOTS, "held=True) if skips", "held=False) if skips"),
     Mutation(
         "a-silent-log-is-good-news", "invariant 19, rule slots", SLOTS, "= slots.doubtful and", "= slots.erased and"

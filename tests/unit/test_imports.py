@@ -120,6 +120,8 @@ SHELLS = {
     "ocfs2_controld.plugins.corosync_state",
     "ocfs2_controld.plugins.damage.kernel",
     "ocfs2_controld.plugins.damage.plugin",
+    "ocfs2_controld.plugins.mount_guard.kernel",
+    "ocfs2_controld.plugins.mount_guard.plugin",
     "ocfs2_controld.plugins.peer_check",
     "ocfs2_controld.plugins.quorum_device",
 }

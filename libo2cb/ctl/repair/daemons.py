@@ -3,7 +3,7 @@
 import socket
 import uuid
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
@@ -43,9 +43,12 @@ def report(config: Config) -> Ocfs2Report:
     return answer
 
 
-def ask(config: Config, lockspace: str, ends: Iterable[Damage] = (), *, waives_writes: bool = False) -> Replies:
-    """Ask all nodes about a volume, and end the reports in `ends`. Raises Failure if no node has answered."""
-    request = Request(uuid.uuid4().hex, lockspace, tuple(each.id for each in ends), waives_writes)
+def ask(config: Config, lockspace: str, ends: Iterable[Damage] = (), **more: Any) -> Replies:
+    """Ask all nodes about a volume, and end the reports in `ends`. Raises Failure if no node has answered.
+
+    `more` has further fields of the Request.
+    """
+    request = Request(uuid.uuid4().hex, lockspace, tuple(each.id for each in ends), **more)
     try:
         with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as stream:
             connection.settimeout(damage.ANSWER_SECONDS + common.REPORT_TIMEOUT)

@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from libo2cb.status.human import listed
-from libo2cb.status.schema import Ocfs2Report
+from libo2cb.status.lockspaces import owner
+from libo2cb.status.schema import Group, Ocfs2Report
 from protocol.damage import Answer
 
 
@@ -14,7 +15,7 @@ def of_the_cluster(report: Ocfs2Report, lockspace: str) -> Iterator[str]:
         missing = [node.name for node in engine.nodelist if node.number not in {*engine.members, report.local}]
         yield f"there is no quorum, and {listed(missing or ['others'])} may be writing: see ocfs2_ctl status"
         return
-    lost = (*report.unfenced, *(it for group in report.groups if group.fs == lockspace for it in group.lost))
+    lost = (*report.unfenced, *(it for group in _possible_groups(report, lockspace) for it in group.lost))
     if unfenced := sorted({it.name for it in lost if not it.fenced}):
         yield f"{listed(unfenced)} may be writing unseen: bring each back, or have it fenced (see ocfs2_ctl status)"
 
@@ -44,3 +45,13 @@ def of_the_nodes(
         yield f"a mount is still being tried on {named(trying - users)}: {do}"
     if answers is not None and (silent := set(report.engine.members) - answers.keys() - users):
         yield f"ocfs2_controld on {named(silent)} does not say whether it is in use: start or update it there"
+    older = {it.node for it in said if not it.by_device} - users
+    for group in _possible_groups(report, lockspace):
+        if (members := {it.number for it in group.members}) and members <= older:
+            why = f"ocfs2_controld on {named(members)} cannot say whether {group.fs} is this volume with locktable="
+            yield f"{why}: update it there, or unmount {group.fs}"
+
+
+def _possible_groups(report: Ocfs2Report, lockspace: str) -> list[Group]:
+    """The groups that may be this volume's. A mount of GFS2 can choose any name with locktable=."""
+    return [it for it in report.groups if it.fs == lockspace or owner(it.fs) == owner(lockspace) == "unknown"]

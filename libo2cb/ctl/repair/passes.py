@@ -27,6 +27,7 @@ _FAULT: Final = re.compile(
     r"|Journal #\d+ .* is (dirty|corrupt)|jid=\d+: Failed|\w+ interrupted"
 )
 """A question of fsck.ocfs2, an error that it has passed over, a journal that is not clean, or a skipped part."""
+_DIRTY_JOURNAL: Final = re.compile(r"\*\* Skipping journal replay|Journal #\d+ .* is dirty")
 _WITHOUT_LOCK: Final = re.compile(r"WARNING!!! You have disabled the cluster|are absolutely sure|.*accessing it\. If")
 _QUESTION: Final = "Do you really want to continue (y/N): "
 
@@ -38,11 +39,17 @@ class Result(Enum):
     FAULTS = auto()
     """It has found some, or has not reached its end."""
     NOT_BEGUN = auto()
+    DIRTY_JOURNAL = auto()
+    """A pass that only reads was ended there. It would have reported all that the journal holds as faults."""
 
 
-def judge(lines: Iterable[str]) -> Result:
-    """The result of a pass by its output, all of which is read. Pure."""
-    seen = {pattern for line in lines for pattern in (_BEGUN, _COMPLETE, _FAULT) if pattern.match(line)}
+def judge(lines: Iterable[str], *, replays: bool = True) -> Result:
+    """The result of a pass by its output. All of it is read, unless there is a journal that it cannot replay. Pure."""
+    seen: set[re.Pattern[str]] = set()
+    for line in lines:
+        if not replays and _DIRTY_JOURNAL.match(line):
+            return Result.DIRTY_JOURNAL
+        seen.update(pattern for pattern in (_BEGUN, _COMPLETE, _FAULT) if pattern.match(line))
     if _BEGUN not in seen:
         return Result.NOT_BEGUN
     return Result.CLEAN if _COMPLETE in seen and _FAULT not in seen else Result.FAULTS
@@ -57,6 +64,9 @@ def say(text: str) -> None:
 class Checker:
     """The fsck of one device.
 
+    Attributes:
+        was_killed: a signal has ended its last pass, whose output may then not show how far it has come.
+
     Raises:
         Failure: it is not installed.
     """
@@ -65,7 +75,7 @@ class Checker:
         if (program := find_program(f"fsck.{fstype}")) is None:
             raise Failure(f"fsck.{fstype} is not installed: install {_PACKAGES[fstype]}")
         self._program, self._device = program, device
-        self._interrupted = False
+        self._interrupted = self.was_killed = False
 
     def run(self, flags: str, descriptors: Sequence[int] = ()) -> Result:
         """Make one forced pass, and show its output.
@@ -95,7 +105,10 @@ class Checker:
             assert child.stdin is not None and child.stdout is not None  # noqa: S101, PT018 (they are pipes)
             with suppress(BrokenPipeError), child.stdin:
                 child.stdin.write("y\n" * ("F" in flags))
-            result = judge(_shown(child.stdout))
+            result = judge(_shown(child.stdout), replays="n" not in flags)
+            if result is Result.DIRTY_JOURNAL:
+                child.kill()
+        self.was_killed = child.returncode < 0
         if self._interrupted:
             raise KeyboardInterrupt
         gfs2 = read_gfs2_superblock(self._device)

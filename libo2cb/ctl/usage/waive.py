@@ -2,6 +2,8 @@
 
   volume_damaged   on all nodes: for a volume that was restored, removed, or
                    checked by other means than `ocfs2_ctl fsck`
+  crash_loop       on this node: lets it mount the volume again, if power cuts
+                   or resets have ended its last boots, and not the volume
   writes_refused   on this node: once the array accepts writes again, and this
                    node's guests and programs have been restarted
 
@@ -21,5 +23,6 @@ ocfs2_ctl waive writes_refused /dev/mapper/mpatha"""
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    parser.add_argument("code", choices=("volume_damaged", "writes_refused"), help="the code that status shows")
+    codes = ("volume_damaged", "crash_loop", "writes_refused")
+    parser.add_argument("code", choices=codes, help="the code that status shows")
     parser.add_argument("volume", metavar="VOLUME", type=nonempty, help="its device, mount point, label or UUID")

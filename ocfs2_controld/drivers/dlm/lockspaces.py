@@ -18,7 +18,7 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CallKernel
-from ocfs2_controld.core.events import Call, KernelDone, PortTested
+from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTested
 from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
@@ -54,7 +54,7 @@ def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> Non
         return
     if state.local(fs).usage is Usage.USED:
         leave(s, fs)  # the lockspace that we know ended without an event, just before this daemon started
-    update(state, join=WaitingJoin(fs, s.now + state.settings.join_seconds))
+    update(state, join=WaitingJoin(fs, s.now + state.settings.join_seconds, asked_at=s.now))
     if invalid := _invalid(state, fs):
         refuse(s, fs, *invalid)
 
@@ -78,7 +78,7 @@ def settle_join(s: Step) -> None:
     join = _note_progress(s, join)
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif _inherits_turn(state, join.fs):
+    elif _inherits_turn(state, join.fs) or (dlm_state(state).screens_joins and not join.screened):
         return
     elif _is_cleared(state.local(join.fs)) and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
@@ -141,6 +141,17 @@ def port_tested(s: Step, result: PortTested) -> None:
         refuse(s, join.fs, EHOSTUNREACH, result.why, result.do)
     else:
         update(s.state, join=replace(join, tested=True))
+
+
+def screened(s: Step, result: JoinScreened) -> None:
+    """Let the waiting join go ahead, or refuse it, as the plugin that looks for harmful mounts has decided."""
+    join = dlm_state(s.state).join
+    if join is None or (join.fs, join.asked_at) != (result.fs, result.asked_at):
+        return
+    if result.errno:
+        refuse(s, join.fs, result.errno, result.why, result.do)
+    else:
+        update(s.state, join=replace(join, screened=True))
 
 
 def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:

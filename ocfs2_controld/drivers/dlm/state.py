@@ -71,6 +71,8 @@ class WaitingJoin:
             restarts when that falls. None until it is queued.
         backings: for each member, the identities of the disks that it has sent with its consent to this join
             (copies.py).
+        asked_at: when the daemon learned of it.
+        screened: the plugin that refuses harmful mounts has let it pass.
     """
 
     fs: str
@@ -78,6 +80,8 @@ class WaitingJoin:
     tested: bool = False
     ahead: int | None = None
     backings: FrozenMap[int, tuple[Backing, ...]] = EMPTY
+    asked_at: float = 0.0
+    screened: bool = False
 
 
 @frozen
@@ -133,6 +137,7 @@ class DlmState:
         reads_backings: the plugin that identifies the disks under a volume is running.
         readings: that plugin's pending or finished work for the joins in progress, by lockspace.
         held_joins: by lockspace.
+        screens_joins: the plugin that refuses harmful mounts is running.
     """
 
     join: WaitingJoin | None = None
@@ -144,6 +149,7 @@ class DlmState:
     reads_backings: bool = False
     readings: FrozenMap[str, Reading] = EMPTY
     held_joins: FrozenMap[str, HeldJoin] = EMPTY
+    screens_joins: bool = False
 
 
 _INITIAL: Final = DlmState()

@@ -5,6 +5,8 @@ import pytest
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.uml import FASTEST
 from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
@@ -22,7 +24,8 @@ def install(cluster, fstype):
     disk = cluster.disks[0].device
     typed(cluster, 1, f"{MKFS[fstype]} {disk}")
     everywhere(cluster, f"echo {disk} /srv/vm {fstype} {FSTAB_OPTIONS} >/etc/fstab; udevadm trigger --settle {disk}")
-    everywhere(cluster, "systemctl daemon-reload; systemctl start /srv/vm")
+    for node in cluster.on:  # in turn, because GFS2 admits no node during its first mount
+        typed(cluster, node, "systemctl daemon-reload; systemctl start /srv/vm")
     return disk
 
 
@@ -32,7 +35,8 @@ def damage(cluster, fstype, device=""):
     everywhere(cluster, "systemctl stop /srv/vm")
     place = block * 4096 + (80 if fstype == "ocfs2" else 0)
     typed(cluster, 1, f"printf XXXX | dd of={device or cluster.disks[0].device} bs=1 seek={place} conv=fsync")
-    everywhere(cluster, "systemctl start /srv/vm")
+    for node in cluster.on:
+        typed(cluster, node, "systemctl start /srv/vm")
     if fstype == "gfs2":
         cluster.check_kernel_log = lambda: None  # a withdraw logs a call trace
     typed(cluster, 1, "cat /srv/vm/file", fails=True)
@@ -104,7 +108,7 @@ def test_no_node_mounts_or_checks_during_a_check_even_if_the_command_is_killed(f
             for node, why in ((1, "already being checked"), (2, "in use on n1")):
                 typed(cluster, node, "systemctl start /srv/vm", fails=True)
                 assert why in typed(cluster, node, f"ocfs2_ctl fsck --yes {disk}", fails=True)
-            typed(cluster, 1, "ocfs2_ctl status")
+            cluster.wait(2, "ocfs2_ctl status | grep 'CHANGING.*fsck is checking it on n1'")
 
         cluster.reboot(2)
         cluster.wait(2, "ocfs2_ctl status | grep -E 'is repeated in [3-9][0-9] s'")
@@ -146,3 +150,38 @@ def test_gfs2_on_shared_lvm_and_multipath_is_repaired_from_another_node_than_has
         assert "the finding has ended" in typed(cluster, 2, "ocfs2_ctl fsck --yes /srv/vm")
         for node in cluster.on:
             typed(cluster, node, f"! {DAMAGED} && systemctl start /srv/vm && grep kept /srv/vm/kept")
+
+
+@pytest.mark.parametrize(
+    "fstype", [pytest.param("gfs2", marks=pytest.mark.long), pytest.param("ocfs2", marks=pytest.mark.apart)]
+)
+def test_a_repair_shows_on_all_nodes_and_is_remembered_if_it_does_not_end(fstype):
+    fsck, status, mount = "ours ocfs2_ctl fsck /dev/vda", "ours ocfs2_ctl status", f"mount -t {fstype} /dev/vda /mnt/0"
+    mount += " -o locktable=demo:clone" if fstype == "gfs2" else ""
+    with stock(Rig(2, 0, 1, label="cman", suite=FASTEST, packages=("gfs2-utils",))) as cluster:
+        typed(cluster, 1, f"echo cman >/sys/fs/ocfs2/cluster_stack; {MKFS[fstype]} /dev/vda")
+        typed(cluster, 2, mount)
+        assert "in use on n2" in typed(cluster, 1, f"{fsck} --yes", fails=True)
+        typed(cluster, 2, "umount /mnt/0")
+
+        script = r"'#!/bin/sh\necho $PPID $$ >/run/pids; exec sleep infinity'"
+        typed(cluster, 1, f"printf {script} | install /dev/fd/0 /run/slow; mount --bind /run/slow /sbin/fsck.{fstype}")
+        cluster.begin(1, f"{fsck} --yes", "fsck")
+        cluster.wait(1, "test -s /run/pids")
+        for node in cluster.on:
+            assert "fsck is checking it on n1" in typed(cluster, node, status, fails=True).splitlines()[0]
+            assert "fsck is checking vm on n1" in typed(cluster, node, "ours ocfs2_ctl ok-to-stop n1", fails=True)
+        typed(cluster, 2, "ours ocfs2_ctl ok-to-stop")
+        typed(cluster, 2, mount, fails=True)
+
+        typed(cluster, 1, f"kill -9 $(cat /run/pids); umount /sbin/fsck.{fstype}")
+        cluster.wait(2, f"{status} | grep fsck_killed")
+        assert "may be half repaired" in typed(cluster, 2, status, fails=True)
+        assert "the finding has ended" in typed(cluster, 1, fsck)
+        typed(cluster, 2, f"{mount}; {status}; touch /mnt/0/{{1..200}}; date | dd of=/mnt/0/file conv=fsync")
+
+        cluster.power_off(2)
+        cluster.wait(1, f"{status} | grep '^OK.* 1/2 nodes'")
+        explained = typed(cluster, 1, fsck, fails=True)
+        assert "normal after a crash" in explained
+        assert len(explained.splitlines()) < 25

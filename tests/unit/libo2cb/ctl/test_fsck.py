@@ -1,5 +1,6 @@
 """Who keeps a check from running, and what the real fsck programs' passes show. See also real/vm/test_repair.py."""
 
+import json
 import os
 import re
 import subprocess
@@ -7,10 +8,13 @@ import subprocess
 import pytest
 
 from libo2cb.ctl.repair import obstacles
+from libo2cb.ctl.repair.exclusion import Exclusion
 from libo2cb.ctl.repair.passes import Checker, Result, judge
 from libo2cb.programs import find_program
 from libo2cb.status.schema import ListedNode
-from protocol.damage import Answer
+from libo2cb.volumes import checks
+from protocol import damage
+from protocol.damage import Answer, Check, Damage, Place, Request
 from tests.unit import samples
 
 
@@ -30,6 +34,30 @@ def test_each_member_has_to_say_that_it_leaves_the_volume_alone(of_n2, expected)
     report = samples.ocfs2(engine=samples.engine(2, 2).model_copy(update={"nodelist": nodes}))
     answers = {1: Answer("", 1)} | ({} if of_n2 is None else {2: Answer("", 2, **of_n2)})
     assert "".join(obstacles.of_the_nodes(report, "F", answers, "LABEL=vm".__eq__)).partition(":")[0] == expected
+
+
+@pytest.mark.parametrize(("newer", "refused"), [((), True), ((1,), False)])
+def test_gfs2_is_not_checked_beside_a_lockspace_that_only_older_daemons_have(newer, refused):
+    report = samples.healthy().ocfs2
+    report = report.model_copy(update={"groups": (samples.vm().model_copy(update={"fs": "clone"}),)})
+    answers = {node: Answer("", node, by_device=node in newer) for node in report.engine.members}
+    assert ("locktable=" in "".join(obstacles.of_the_nodes(report, "web", answers, bool))) == refused
+
+
+@pytest.mark.parametrize("message", [Answer("id", 2), Request("id", "web"), Damage("id", "web", "", "n1", "", "", 1.0)])
+def test_the_messages_of_the_last_release_are_understood(message):
+    fields = {key: it for key, it in json.loads(damage.encode(message)).items() if key not in damage.LATER_FIELDS}
+    assert damage.decode(json.dumps(fields).encode()) == message
+
+
+def test_a_check_shows_while_it_runs_and_after_it_was_killed(tmp_path):
+    volume = Place("a/b", "web", "/dev/sdb")
+    with Exclusion(tmp_path, "a/b") as exclusion:
+        with exclusion.marked(volume):
+            assert checks.on_this_node(tmp_path) == [Check(volume)]
+        assert checks.on_this_node(tmp_path) == []
+    checks.file_of(tmp_path, "a/b").write_bytes(bytes(1))  # as the last release leaves it
+    assert checks.on_this_node(tmp_path) == [Check(Place("a/b", ""), killed=True)]
 
 
 def test_a_lost_member_may_be_writing():
@@ -67,6 +95,7 @@ def test_faults_are_seen_although_fsck_ocfs2_exits_with_0(tmp_path, capsys, file
             first = int(re.search(r"Block#.*\n\s*0\s+0\s+\d+\s+(\d+)", inode)[1])
             os.pwrite(disk.fileno(), b"\1", first * 4096 + 31)
     tool("fsck.ocfs2", "-fn")
-    assert [checker.run(flags) for flags in ("n", "yF")] == [Result.FAULTS] * 2
+    assert checker.run("n") is (Result.DIRTY_JOURNAL if "journal" in file else Result.FAULTS)
+    assert checker.run("yF") is Result.FAULTS
     assert checker.run("n") is Result.CLEAN
     assert "continue" not in capsys.readouterr().out.replace("will not continue", "")
