@@ -151,8 +151,10 @@ def test_an_update_restarts_the_daemons_only_if_the_new_ones_can_start(node, dri
     node.program("/usr/lib/ocfs2-controld/bin/python3", f'exec {sys.executable} -c "{elsewhere}$3"')
     for program in ("py3compile", "deb-systemd-helper", "deb-systemd-invoke"):
         node.program(program)
+    node.program("/usr/lib/ocfs2-controld/oom-protect")
     done = node.run("ocfs2-controld.postinst", "configure", "0.1")
     assert done.returncode == 0
+    assert len(node.calls("oom-protect")) == 1
     assert len(node.calls("deb-systemd-invoke")) == (2 if driver == "dlm" else 0)
     assert ("kernel.driver" in done.stderr) == (driver != "dlm")
 

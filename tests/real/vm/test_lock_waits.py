@@ -30,6 +30,16 @@ while True:
     if "" in reader.unread.values() and not os.path.exists("/run/read"):
         pathlib.Path("/run/read").touch()
 """
+MANY_LOCKS = """
+import ctypes, time
+from libo2cb.kernel.dlm.user_lock import _load, _StatusBlock
+libdlm, value = _load(), ctypes.create_string_buffer(64)
+handle, block = libdlm.dlm_new_lockspace(b"many", 0o600, 0), _StatusBlock(value_block=ctypes.addressof(value))
+for inode in range(200_000):
+    assert not libdlm.dlm_ls_lock_wait(handle, 3, block, 8, b"M%022x00000000" % inode, 31, 0, None, None, None)
+print("locked", flush=True)
+time.sleep(9999)
+"""
 
 
 def with_both_filesystems(boot, **more):
@@ -109,3 +119,12 @@ def test_the_tables_can_be_read_during_mounts_unmounts_and_a_recovery(boot, suit
     typed(cluster, 1, f"{touch}; rm /run/read")
     cluster.wait(1, "test -e /run/read")
     cluster.check_kernel_log()
+
+
+def test_status_says_that_it_has_not_read_all_of_200_000_locks(boot):
+    cluster = boot(emulated("debugfs", token=30_000, nodes=1, volumes=0, suite="trixie", packages=PACKAGES))
+    typed(cluster, 1, f"{STATUS}; time {STATUS}")
+    output = cluster.begin(1, shlex.join((sys.executable, "-c", MANY_LOCKS)), "locks")
+    assert cluster.until("it has the locks", lambda: output.exists() and output.read_text(), 900) == "locked\n"
+    for _ in range(3):
+        assert "no time to read all locks" in typed(cluster, 1, f"time {STATUS}")
