@@ -20,6 +20,8 @@ from libo2cb.status.lock_waits import NEXT_RESOURCE, LockWait, Table
 
 SECONDS: Final = 1.3
 """The default time limit, which includes the counting of the locks."""
+FIRST_TURN_SECONDS: Final = 3.0
+"""How long the first piece of every table is waited for in any case. A starved machine must not miss a small table."""
 NO_TIME: Final = "there was no time to read all locks; to read on: ocfs2_ctl status --lock-time 60"
 NO_DEBUGFS: Final = "the DLM's debugfs is missing; if the kernel has it: mount -t debugfs debugfs /sys/kernel/debug"
 NOT_ROOT: Final = "only root can read the lock tables"
@@ -33,10 +35,11 @@ def with_waits(facts: Facts, seconds: float, root: Path = Path("/")) -> Facts:
         return facts
     groups = (group for group in facts.groups if group.here and group.state == "running")
     tables = [Table(it.fs, local, tuple(x.number for x in it.members if x.number != local)) for it in groups]
-    reader = _Reader(root, tables)
-    thread = threading.Thread(target=reader.run, args=(time.monotonic() + seconds,), daemon=True)
+    reader, deadline = _Reader(root, tables), time.monotonic() + seconds
+    thread = threading.Thread(target=reader.run, args=(deadline,), daemon=True)
     thread.start()
-    thread.join(seconds)
+    reader.has_begun_all.wait(FIRST_TURN_SECONDS)
+    thread.join(deadline - time.monotonic())
     return replace(facts, lock_tables=tuple(reader.unread.items()), lock_waits=tuple(reader.waits))
 
 
@@ -50,10 +53,12 @@ class _Reader:
     def __init__(self, root: Path, tables: Sequence[Table]) -> None:
         self.waits: list[LockWait] = []
         self.unread = {table.lockspace: NO_TIME for table in tables}
+        self.has_begun_all = threading.Event()
         self._root, self._tables = root, tables
 
     def run(self, deadline: float) -> None:
-        turns = deque(map(self._read, self._tables))
+        turns = deque(turn for turn in map(self._read, self._tables) if next(turn, False))
+        self.has_begun_all.set()
         while turns and time.monotonic() < deadline:
             if next(turn := turns.popleft(), False):
                 turns.append(turn)

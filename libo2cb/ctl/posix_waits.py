@@ -15,7 +15,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.lock_waits import POSIX, LockWait
 from protocol import dlm_tool as wire
 
-SECONDS: Final = 1.0
+SECONDS: Final = 2.0
 MAX_WAITS: Final = 100
 """Of one lockspace. Each is compared with all locks on its file."""
 _LINE: Final = r"(?m)^(\d+) (WR|RD) (\d+)-(\d+) nodeid (\d+) pid (-?\d+) owner (\w+) rown 0( WAITING)?$"

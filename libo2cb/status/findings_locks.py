@@ -29,8 +29,7 @@ def lock_findings(facts: Facts, others: Sequence[Finding]) -> Iterator[Finding]:
             alike[wait.lockspace, wait.holders or wait.master, wait.waiter == _local(facts)].append(wait)
     for first, *more in alike.values():
         found = _finding(facts, first).about((facts.fs_name(first.lockspace),), first.lockspace)
-        if command := _path_command(facts, first):
-            found = found.plus(("do", f"to find the file: {command}"))
+        found = found.plus(*(("do", advice) for advice in _to_find_the_file(facts, first)))
         further = f"{counted(len(more), 'more such wait')}: ocfs2_ctl status --details"
         yield found.plus(("and", further)) if more else found
 
@@ -54,15 +53,18 @@ def _finding(facts: Facts, wait: LockWait) -> Finding:
     return finding_for(action("lock_wait", why, do), head, wait.seconds)
 
 
-def _path_command(facts: Facts, wait: LockWait) -> str:
-    """debugfs.ocfs2 reads the disk without cluster locks, so it cannot hang on this one."""
+def _to_find_the_file(facts: Facts, wait: LockWait) -> Iterator[str]:
+    """The first command takes no cluster lock. `find` can hang, because a waiter may hold its directory's lock."""
     if wait.inode is None or (group := facts.group(wait.lockspace)) is None:
-        return ""
+        return
     point = shlex.quote(next(iter(facts.use(group).mount_points), "MOUNT_POINT"))
-    if not is_volume(group.fs):
-        return f"find {point} -xdev -inum {wait.inode} -print -quit"
-    device = shlex.quote(group.device) if group.device else f"$(findmnt -nvo SOURCE {point})"
-    return f"debugfs.ocfs2 -R 'findpath <{wait.inode}>' {device}"
+    if is_volume(group.fs):
+        device = shlex.quote(group.device) if group.device else f"$(findmnt -nvo SOURCE {point})"
+        yield f"to find the file: debugfs.ocfs2 -R 'findpath <{wait.inode}>' {device}"
+        return
+    open_files = f"grep -lsx ino:.{wait.inode} /proc/*/fdinfo/* | sed s/fdinfo/fd/ | xargs -r readlink"
+    yield f"to find the file on a node that has it open: {open_files}"
+    yield f"or, though this may wait for the lock too: find {point} -xdev -inum {wait.inode} -print -quit"
 
 
 def table(facts: Facts, only: str | None = None) -> list[str]:

@@ -36,7 +36,7 @@ _OCFS2_OTHERS: Final = {
 }
 _GFS2_INODES: Final = {2: FILESYSTEM, 6: FLOCK}
 _GFS2_OTHERS: Final = {3: "a resource group", 4: "the superblock", 8: "a quota"}
-_GFS2_OPEN_FILE, _GFS2_RENAME = 5, (1, 3)
+_GFS2_RENAME: Final = (1, 3)
 _LVM: Final = {b"VGLK": "the volume group", b"GLLK": "all volume groups"}
 
 
@@ -68,12 +68,11 @@ class LockWait(NamedTuple):
 
 
 class _Subject(NamedTuple):
-    """What a resource's name says. `must_yield` is false if a holder may ignore a request to give it up."""
+    """What a resource's name says."""
 
     kind: str
     text: str
     inode: int | None = None
-    must_yield: bool = True
 
 
 class _Lock(NamedTuple):
@@ -126,7 +125,7 @@ class Table(NamedTuple):
                 # The master keeps the pid of a node's first request, whoever converts the lock later.
                 pid = lock.pid if lock.node == self.local else None
                 yield base._replace(seconds=lock.seconds, waiter=lock.node, holders=holders, pid=pid)
-            elif master != self.local and subject.must_yield and _has_not_yielded(lock):
+            elif master != self.local and subject.kind == FILESYSTEM and _has_not_yielded(lock):
                 yield base._replace(seconds=lock.asked_ago, waiter=only_peer, holders=(self.local,))
 
     def _lock(self, fields: Sequence[bytes], now: float) -> _Lock:
@@ -165,16 +164,13 @@ def _subject(name: bytes) -> _Subject | None:
 
 
 def _of_inode(kind: str, inode: int) -> _Subject:
-    return _Subject(kind, f"inode {inode}", inode, must_yield=kind == FILESYSTEM)
+    return _Subject(kind, f"inode {inode}", inode)
 
 
 def _of_glock(type_: int, number: int) -> _Subject | None:
+    """Type 5 is left out. Who deletes a file that is open elsewhere leaves such a request queued, and goes on."""
     if type_ in _GFS2_INODES:
         return _of_inode(_GFS2_INODES[type_], number)
-    if (
-        type_ == _GFS2_OPEN_FILE
-    ):  # a node that deletes a file asks for it, and the others keep it while the file is open
-        return _of_inode(FILESYSTEM, number)._replace(must_yield=False)
     if (type_, number) == _GFS2_RENAME:
         return _Subject(FILESYSTEM, "the renaming of files")
     return _Subject(FILESYSTEM, _GFS2_OTHERS[type_]) if type_ in _GFS2_OTHERS else None

@@ -80,6 +80,7 @@ def test_the_waiter_the_holder_and_the_master_each_say_what_they_know(boot, suit
         typed(cluster, 2, f"rm {point}/deleted")  # n1 rightly keeps a lock of this open file
         begin(cluster, 2, f"flock {point}/flock true")
         begin(cluster, 2, shlex.join((sys.executable, "-Sc", POSIX, f"{point}/posix")))
+    cluster.wait(2, "[ $(grep -ls dlm_posix_lock /proc/*/stack | wc -l) = 2 ]")  # tee will block their directory
     for point in POINTS:
         begin(cluster, 2, f"echo more | tee -a {point}/backup")
 
@@ -94,7 +95,7 @@ def test_the_waiter_the_holder_and_the_master_each_say_what_they_know(boot, suit
     assert len(re.findall(r"(?m) flock .* n2 +n3$", master)) == 2
     assert len(re.findall(r"(?m) posix .*\(pid \d+\) on n2 +n1$", waiter)) == 2
     assert re.search(r"(?m)^the volume group +lvm_vg .* n3$", master)
-    paths = [typed(cluster, 2, command) for command in re.findall("to find the file: (.*)", waiter)]
+    paths = [typed(cluster, 1, command) for command in re.findall("to find the file.*?: (.*)", waiter)]
     assert ["/backup" in path for path in paths] == [True, True]
     longest = typed(cluster, 2, "ours ocfs2_ctl metrics | grep ^ocfs2_lock_wait_seconds")
     assert sum(float(line.split()[-1]) > 60 for line in longest.splitlines()) == 2
@@ -102,6 +103,7 @@ def test_the_waiter_the_holder_and_the_master_each_say_what_they_know(boot, suit
     typed(cluster, 1, THROTTLE.format("max"))
     for node in cluster.on:
         cluster.wait(node, f"{STATUS} --strict")
+    assert typed(cluster, 2, re.search("lock too: (.*)", waiter)[1]) == "/mnt/web/backup\n"
     assert not cluster.fenced
 
 

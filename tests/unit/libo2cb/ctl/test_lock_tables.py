@@ -80,6 +80,7 @@ HARMLESS = {
     "GFS2's flock": resource(f"{6:8x}{4660:16x}", 2, lock(1, NL, EX)),
     "GFS2 is frozen": resource(f"{1:8x}{2:16x}", 2, lock(1, NL, PR)),
     "a deleted file is open": resource(f"{5:8x}{4660:16x}", 2, lock(1, PR, asked_ago=70)),
+    "it is open elsewhere": resource(f"{5:8x}{4660:16x}", 2, lock(1, NL, EX)),
     "a program's own": resource("leader", 2, lock(1, NL, EX)),
 }
 
@@ -148,9 +149,16 @@ def test_no_wait_is_lost_between_two_reads_of_a_long_table(tmp_path, file):
     assert "may be missing" not in screen(facts)
 
 
-def test_status_says_if_the_kernel_is_too_slow_or_has_no_debugfs(tmp_path, file):
+def test_status_says_if_the_kernel_is_too_slow_or_has_no_debugfs(monkeypatch, tmp_path, file):
+    monkeypatch.setattr(lock_tables, "FIRST_TURN_SECONDS", 0.05)
     os.mkfifo(file)
     with file.open("r+b", buffering=0):
         assert "no time to read all locks" in screen(lock_tables.with_waits(FACTS, 0.05, tmp_path))
         file.unlink()
     assert "debugfs is missing" in screen(lock_tables.with_waits(FACTS, 600, tmp_path / "elsewhere"))
+
+
+def test_a_small_table_is_read_even_if_the_time_is_already_up(monkeypatch, tmp_path, file):
+    monkeypatch.setattr(lock_tables, "FIRST_TURN_SECONDS", 600)
+    file.write_text(HARMLESS["short"])
+    assert lock_tables.with_waits(FACTS, -1, tmp_path).lock_waits
