@@ -122,7 +122,11 @@ def _stuck(facts: Facts, node: StuckNode) -> Finding:
         do = f"repair the fault; or if the others can work without it: ocfs2_ctl fence now {shlex.quote(node.name)}"
         found = finding_for(action("stuck_not_fenced", node.obstacle, do), f"{node.name} is not fenced automatically")
     elif node.fence_in:
-        reason = waiting("stuck_fence", node.why, "nothing; a repair before then prevents the fence")
+        do = "nothing; a repair before then prevents the fence"
+        problems = facts.ocfs2.kernel_problems if facts.ocfs2 else ()
+        if any((it.kind, it.node) == (Kind.JOURNAL_ABORTED, node.name) for it in problems):
+            do = f"move other work away from {node.name}; no repair brings its journal back"
+        reason = waiting("stuck_fence", node.why, do)
         found = finding_for(reason, f"{node.name} will be fenced by {node.fencer} in {math.ceil(node.fence_in)} s")
     else:
         found = finding_for(waiting("stuck_fence", node.why), f"{node.name} is being fenced by {node.fencer}")

@@ -42,8 +42,7 @@ def n2_is_fenced_after_a_short_outage(cluster, seconds):
     abort(cluster, 2, WRITE)
     switch(cluster, 2, GOOD)
     output = cluster.begin(1, f"sh -ec '{WRITE}; echo written'", "writer")
-    cluster.wait(1, "ours ocfs2_ctl status | grep 'its journal was aborted'")
-    print(cluster.run(1, "ours ocfs2_ctl status").out)
+    cluster.wait(1, "ours ocfs2_ctl status | grep -A1 'its journal was aborted' | grep 'no repair brings'")
     cluster.until("n1 has the lock", lambda: "written" in output.read_text(), seconds + 120)
     assert cluster.lines(1, OCFS2, "fence_stuck", kind="disk")
     assert cluster.replays(2) == 1
