@@ -140,10 +140,14 @@ def _has_not_yielded(lock: _Lock) -> bool:
 
 
 def _holders(waiter: _Lock, locks: Sequence[_Lock]) -> tuple[int, ...]:
-    """The nodes whose locks conflict with a request. If none does, it is queued behind one that waits for them all."""
+    """The nodes that keep a request waiting.
+
+    One that waits itself is not the cause, even if its lock conflicts: GFS2 may be trying to hand that lock over. The
+    request is then queued behind that node's, which waits for the other holders.
+    """
     held = [lock for lock in locks if lock.mode in _CONFLICTS and lock is not waiter]
-    conflicting = [lock for lock in held if waiter.wanted in _CONFLICTS[lock.mode]]
-    return _nodes(conflicting or [lock for lock in held if not lock.waits])
+    causes = [lock for lock in held if not lock.waits] or held
+    return _nodes([lock for lock in causes if waiter.wanted in _CONFLICTS[lock.mode]] or causes)
 
 
 def _nodes(locks: Sequence[_Lock]) -> tuple[int, ...]:

@@ -90,7 +90,7 @@ def test_the_waiter_the_holder_and_the_master_each_say_what_they_know(boot, suit
         assert re.search(rf"tee \(pid \d+\) on n2 waits for the lock of inode {inode} .*\n.*only n3,", waiter)
         assert f"n2 waits for the lock of inode {inode}, held by n1" in master
         assert f"this node holds the lock of inode {inode}" in holder
-    assert [len(alarms(cluster, node)) for node in cluster.on] == [2, 2, 2]
+    assert [screen.count("[lock_held]") for screen in (holder, waiter, master)] == [2, 0, 0]
     assert "more such wait" not in holder + waiter + master
     assert len(re.findall(r"(?m) flock .* n2 +n3$", master)) == 2
     assert len(re.findall(r"(?m) posix .*\(pid \d+\) on n2 +n1$", waiter)) == 2

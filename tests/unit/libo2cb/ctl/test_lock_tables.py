@@ -15,7 +15,7 @@ from libo2cb.status.schema import KernelProblem
 from libo2cb.status.verdict import findings
 from tests.unit import samples
 
-NL, PR, EX = 0, 3, 5
+NL, CW, PR, EX = 0, 2, 3, 5
 NOW = 1000
 WRITE, FLOCK = (f"{letter}000000{4660:016x}61f0a3b7" for letter in "WF")
 FACTS = Facts(ocfs2=samples.ocfs2(driver="dlm", groups=(samples.vm(mount_points=("/srv/vm",)),)))
@@ -57,8 +57,9 @@ def test_another_node_names_the_master_unless_it_has_only_one_peer():
     assert "held by n2" in screen(facts_of(waiting, peers=(2,)))
 
 
-def test_a_reader_behind_a_waiting_writer_waits_for_the_same_holder():
-    facts = facts_of(resource(WRITE, 0, lock(3, PR), lock(2, PR, EX), lock(1, NL, PR)))
+@pytest.mark.parametrize(("shared", "wanted"), [(PR, EX), (CW, PR)])
+def test_a_node_that_waits_itself_is_not_the_cause(shared, wanted):
+    facts = facts_of(resource(WRITE, 0, lock(3, shared), lock(2, shared, wanted), lock(1, NL, PR)))
     assert [wait.holders for wait in facts.lock_waits] == [(3,), (3,)]
 
 
