@@ -20,7 +20,7 @@ from libo2cb.volumes import pending, table
 from libo2cb.volumes.fstab import CLUSTER_UNIT, FstabLine
 from libo2cb.volumes.mount_units import unit_name
 from libo2cb.volumes.pending import PendingMount, Service
-from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, is_fenced
+from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, is_fenced, without_backoff
 from libo2cb.volumes.systemd_mounts import SystemdMounts
 
 COMMAND: Final = "ocfs2-mount-retry"
@@ -56,6 +56,7 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     for unit in barred.keys() - held.keys():
         held[unit] = f"it is left alone for now, because {barred[unit]}"
     now = time.monotonic()
+    watched = without_backoff(watched, [unit for unit, it in volumes.items() if it.fstype == "gfs2"], report)
     left, start = decide(watched, attempts, now, without_disk=without_disk, held=held)
     _leave_alone([Service(unit, barred[unit], now) for unit in start if unit in barred])
     start = [unit for unit in start if unit not in barred]

@@ -6,6 +6,7 @@ or somebody stops it. The services that have failed for lack of it are then star
 
 from collections.abc import Collection, Mapping
 from enum import Enum, auto
+from errno import EAGAIN
 from typing import Final, NamedTuple
 
 from libo2cb.status.schema import Ocfs2Report
@@ -107,6 +108,17 @@ def _timed(watch: Watch, attempt: Attempt, now: float, *, lacks_disk: bool) -> W
         watch = watch._replace(repeats=0, due=None)
     due = now + watch.pause if watch.due is None else watch.due
     return watch._replace(due=due if attempt is Attempt.FAILED else None, lacks_disk=lacks_disk)
+
+
+def without_backoff(
+    watched: Mapping[str, Watch], gfs2: Collection[str], report: Ocfs2Report | None
+) -> dict[str, Watch]:
+    """Keep the pauses of GFS2's mounts short while another node holds one back after a replay.
+
+    Such an attempt stops no volume, and a long replay would otherwise be followed by a pause as long as itself.
+    """
+    is_held = report is not None and any(it.errno == EAGAIN and it.ago < FIRST_PAUSE for it in report.refused_joins)
+    return {n: it._replace(repeats=min(it.repeats, 1)) if is_held and n in gfs2 else it for n, it in watched.items()}
 
 
 def cluster_obstacle(report: Ocfs2Report | None) -> str:

@@ -10,10 +10,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from errno import EAGAIN
 
 from libo2cb.volumes.boot import PAUSE, ask_daemon
-from libo2cb.volumes.retry import Attempt, Watch, cluster_obstacle, decide, is_fenced
+from libo2cb.volumes.retry import Attempt, Watch, cluster_obstacle, decide, is_fenced, without_backoff
 
 MAX_REPEATS = 4
 
@@ -32,8 +31,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         time.sleep(PAUSE)
         report = ask_daemon()
-        is_held = report is not None and any(join.errno == EAGAIN for join in report.refused_joins)
-        if is_fenced(report) or (not is_held and any(watch.repeats >= MAX_REPEATS for watch in watched.values())):
+        watched = without_backoff(watched, [point for point in commands if "gfs2" in commands[point]], report)
+        if is_fenced(report) or any(watch.repeats >= MAX_REPEATS for watch in watched.values()):
             return 1
         watched, start = decide(watched, attempts, time.monotonic(), held=commands if cluster_obstacle(report) else ())
 

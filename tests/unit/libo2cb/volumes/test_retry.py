@@ -1,12 +1,13 @@
 """Which units of a boot are started again. tests/real/vm/test_mount_retry.py has the real systemd."""
 
+from errno import EAGAIN, EIO
 from itertools import pairwise
 
 import pytest
 
-from libo2cb.status.schema import Wait
+from libo2cb.status.schema import RefusedJoin, Wait
 from libo2cb.volumes import boot
-from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide
+from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, without_backoff
 from tests.unit import samples
 
 FAILED, ACTIVE, ENDED, UNDER_WAY = Attempt.FAILED, Attempt.ACTIVE, Attempt.ENDED, Attempt.UNDER_WAY
@@ -26,6 +27,13 @@ def starts(seconds, disk_at=0, admitted_at=0):
 def test_the_pause_doubles_up_to_five_minutes_and_the_boot_never_gives_up():
     pauses = [later - earlier - 1 for earlier, later in pairwise(starts(20_000))]
     assert pauses == [10, 20, 40, 80, 160, *[300] * 65]
+
+
+@pytest.mark.parametrize(("errno", "ago", "pause"), [(EAGAIN, 2, 10), (EAGAIN, 60, 80), (EIO, 2, 80)])
+def test_the_pause_does_not_grow_while_gfs2_is_held_back(errno, ago, pause):
+    report = samples.ocfs2(refused_joins=(RefusedJoin(lockspace="web", errno=errno, why="", ago=ago, at=""),))
+    watched = without_backoff(dict.fromkeys(("web", "vm"), Watch(repeats=4)), ["web"], report)
+    assert (watched["web"].pause, watched["vm"].pause) == (pause, 80)
 
 
 def test_a_disk_that_appears_is_tried_at_once():
