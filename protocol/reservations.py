@@ -31,7 +31,7 @@ class Announcement:
         initiators: the iSCSI initiator names and NVMe host ids with which it reaches its disks.
         devices: its disks as they are configured, even those that are gone.
         in_use: those that hold a volume in use, each by its identifier or else as configured; None if not said.
-        former: other keys that its earlier boots may have left on the disks. Since release 0.6.
+        former: other keys that its earlier boots, or a renamed peer's, may have left on the disks. Since release 0.6.
     """
 
     key: int

@@ -17,8 +17,8 @@ the disk would let it register again. Hence the rules:
 5. A disk is reserved only after every node with a mount has registered, and every node of the ring has said
    whether it has one. That includes a node whose corosync is restarting.
 6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
-7. A key that a member has registered in an earlier boot, and that no node has now, shows no absent machine. That member
-   removes it, once it has registered its new key.
+7. A key that a member has registered in an earlier boot, and that no node has now, shows no absent machine. A node that
+   remembers it removes it, once all members have registered.
 
 The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
 reads again. paths.py says what a disk with several paths shows, and abort.py when the writes of a victim have ended.
@@ -396,7 +396,7 @@ def _abandoned(former: Iterable[int], cluster: Cluster) -> frozenset[int]:
 
 
 def leftovers(former: Iterable[int], readings: Sequence[Reading], cluster: Cluster) -> tuple[Preempt, ...]:
-    """The commands that remove this node's former keys. They may be sent with quorum, once unfencing is Done."""
+    """The commands that remove these former keys. They may be sent with quorum, once unfencing is Done."""
     keys = _abandoned(former, cluster)
     return tuple(Preempt(each.disk, key) for each in readings for key in sorted(keys & each.keys))
 

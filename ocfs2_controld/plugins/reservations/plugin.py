@@ -336,10 +336,12 @@ class Reservations(Plugin):
         self._former.remember(frozenset({key, *(each.key for each in left)}))
         for each in left:
             # Each command takes time, in which another node may join with that key.
-            if (cluster := self.cluster()).quorate and each in rules.leftovers({each.key}, readings, cluster):
+            cluster = self.cluster()
+            is_calm = cluster.quorate and not any(node.member and node.registering for node in cluster.nodes)
+            if is_calm and each in rules.leftovers({each.key}, readings, cluster):
                 remove = partial(found.disks[each.disk].send_preempt, each.key, key, abort=False)
                 if (await in_thread(remove, "reservations")).ok:
-                    cause = f"this node's former key {each.key:#x} has been removed from {each.disk}"
+                    cause = f"the former key {each.key:#x} has been removed from {each.disk}"
                     self.context.logger.write(log(Event.NOTE, "info", cause=cause))
         if self._is_recorded:
             return rules.Done()
@@ -360,6 +362,9 @@ class Reservations(Plugin):
         ours = Announcement(self._own.key, registering, identities, found.uncovered, any(it.split for it in readings))
         self._initiators = await in_thread(partial(initiators.in_use_for, found.disks), "reservations")
         ours = replace(ours, initiators=self._initiators, devices=tuple(found.disks), in_use=found.in_use)
+        if not found.positional:  # a position can pass to another machine
+            running = {node: self._exchange.announced[node].key for node in self._exchange.present}
+            self._former.follow_peers(running, found.keys)
         ours = replace(ours, former=tuple(sorted(self._former.keys - {self._own.key})))
         await self._exchange.announce(self.cluster().local, ours)
         now, missing = asyncio.get_running_loop().time(), self._missing_keys

@@ -13,6 +13,7 @@ import pytest
 from libo2cb.fence.scsi import record
 from libo2cb.fence.scsi.keys import hashed
 from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
+from ocfs2_controld.plugins.reservations import former_keys
 from tests.process.lab import CLUSTER, OCFS2, Lab, NodeSettings, until
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Storage
@@ -357,3 +358,18 @@ def test_a_fence_spares_a_member_that_the_record_on_file_does_not_know(tmp_path)
             assert record.load(n1.home.run) == outdated
         assert storage.luns[0]["log"][-1] == "n1 preempt"
         assert storage.writers(lab.nodes) == [["n1", "n3"]]
+
+
+@pytest.mark.long
+def test_a_node_removes_its_former_key_from_an_earlier_connection_and_no_other(tmp_path):
+    storage = Storage(tmp_path)
+    with cluster(storage, 2) as lab:
+        mounted(lab)
+        n2, [lun] = lab["n2"], storage.luns
+        file = n2.home.run / former_keys.FILE
+        until("the key is stored", lambda: former_keys.read(file, 2) == {hashed(CLUSTER, "n2")})
+        file.write_text('{"version": 1, "node": 2, "keys": [9]}')
+        lun.set(keys=lun["keys"] | {"n2 before": 9, "removed machine": 8})
+        restart(n2)
+        until("the former key is forgotten", lambda: 9 not in former_keys.read(file, 2))
+        assert lun["keys"].keys() == {"n1", "n2", "removed machine"}

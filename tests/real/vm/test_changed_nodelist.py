@@ -10,11 +10,13 @@ from tests.support.stock_guests import everywhere, typed
 
 pytestmark = pytest.mark.apart
 CONF = "/etc/corosync/corosync.conf"
+RENUMBER = "s/nodeid: 2/nodeid: 7/"
 EDITS = (
     r"s/ring0_addr: 10.9.0.\(.\)/&\ndlm_addr: 10.7.0.\1/",
     r"s/name: n2/&\ndlm_addr: nonsense/",
     "s/name: n2/name: n1/",
-    "s/nodeid: 2/nodeid: 7/",
+    "s/cluster_name: .*/cluster_name: other/",
+    RENUMBER,
 )
 
 
@@ -24,6 +26,7 @@ def test_systemd_starts_both_successors_after_corosync_has_moved_to_another_netw
             cluster.run(node, f"ocfs2_ctl setup volume --yes {flags} /dev/vda /srv/vm; mountpoint /srv/vm").check()
         for node in cluster.on:
             typed(cluster, node, f"ip address add 10.7.0.{node}/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
+        typed(cluster, 1, "touch /srv/vm/log")
         everywhere(cluster, "systemctl restart corosync; date >>/srv/vm/log")
         typed(cluster, 2, "systemctl try-restart o2cb_controld ocfs2_controld")
         cluster.wait(1, "ocfs2_ctl status --details | grep 'running  *n1 n2'")
@@ -34,13 +37,16 @@ def test_systemd_starts_both_successors_after_corosync_has_moved_to_another_netw
 def test_successors_take_over_whatever_a_reload_has_done_to_their_node(boot):
     cluster = boot(Rig(suite=FASTEST))
     cluster.mount_all()
+    typed(cluster, 1, "touch /mnt/0/log")
     for edit in EDITS:
         everywhere(cluster, f"sed -i.good '{edit}' {CONF}")
         typed(cluster, 1, "corosync-cfgtool -R")
         for daemon in ("o2cb_controld", "ocfs2_controld"):
             cluster.stop(2, daemon, "USR1")
             cluster.start(2, daemon)  # waits until it is ready
-        print(cluster.run(2, "ours ocfs2_ctl status").out)
+        if edit == RENUMBER:  # node 7 has n2's name and has never been seen, so outlast timeouts.join_delay
+            cluster.wait(2, "ours ocfs2_ctl status | grep '^nodeid 2.* up [0-9]*m'")
+            assert "[nodelist_differs]" in typed(cluster, 2, "ours ocfs2_ctl status", fails=True)
         everywhere(cluster, f"date >>/mnt/0/log; mv {CONF}.good {CONF}")
         typed(cluster, 1, "corosync-cfgtool -R")
         cluster.wait(2, "ours ocfs2_ctl status --strict")

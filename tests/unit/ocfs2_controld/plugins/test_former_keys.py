@@ -43,6 +43,16 @@ def test_a_successor_removes_no_key_that_may_be_the_new_one_of_a_member():
     assert "n3 has not announced" in rules.fence_step(2, own, disks({1, 9}), known).why
 
 
+@pytest.mark.parametrize(("running", "former"), [({2: 9}, OLD), ({}, set())])
+def test_a_peer_vouches_for_a_key_only_if_its_node_was_renamed_while_it_ran_and_is_back(tmp_path, running, former):
+    keys = former_keys.FormerKeys(tmp_path)
+    for announced, derived in (({2: 9}, {2: 9}), (running, {2: 2}), ({}, {2: 2})):
+        keys.follow_peers(announced, derived)
+    assert not keys.keys
+    keys.follow_peers({2: 2}, {2: 2})
+    assert keys.keys == former
+
+
 def test_former_keys_are_announced():
     assert decode(encode(Announcement(1, former=(9,)))).former == (9,)
 
