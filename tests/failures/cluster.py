@@ -1,5 +1,7 @@
 """The cluster of a series. Its nodes come up by themselves, as systemd and fstab would bring them up."""
 
+import errno
+import os
 import subprocess
 import threading
 import time
@@ -27,6 +29,7 @@ from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster
 from tests.real.vm.lab.two_switches import with_two_switches
 from tests.real.vm.scsi.lab import Storage
+from tests.support.without_hold import source_without_hold
 
 T = TypeVar("T")
 
@@ -187,7 +190,7 @@ class Cluster(StockCluster):
         self.each(lambda number: self._start_daemons(self.node(number)), self.members)
         self._be_admitted(first)
         self._make_volumes(first)
-        self._mount(first)
+        self.mount_volumes(first)
         self.workload.prepare(self.guests[first])
         for boot in boots:
             self.in_background(boot, self.begin_work)
@@ -205,7 +208,8 @@ class Cluster(StockCluster):
         for number in numbers:
             self.strip.on(number)
             self._new_life(number)
-            boots.append(Boot(number, self.guests[number], harmed=harmed))
+            release = source_without_hold() if self.plan.without_hold else None
+            boots.append(Boot(number, self.guests[number], release, harmed=harmed))
         self.boots += boots
         for boot in boots:
             self.in_background(boot, lambda it: (it.guest.ready(), self._prepare(it.number)))
@@ -242,15 +246,19 @@ class Cluster(StockCluster):
 
     def join(self, boot: Boot) -> None:
         """All that a node does after its boot."""
+        self.enter(boot)
+        self.begin_work(boot)
+
+    def enter(self, boot: Boot) -> None:
+        """Start corosync and the daemons, and wait until the cluster admits mounts."""
         self.run(boot.number, fencing.before_corosync(self.plan)).check()
         self._corosync(boot.number)
         self._start_daemons(boot)
         self._be_admitted(boot.number)
-        self.begin_work(boot)
 
     def begin_work(self, boot: Boot) -> None:
         """Mount, and start the jobs."""
-        self._mount(boot.number)
+        self.mount_volumes(boot.number)
         boot.jobs = self.workload.begin(boot.guest) if self.works else []
 
     def _start_daemons(self, boot: Boot) -> None:
@@ -262,8 +270,8 @@ class Cluster(StockCluster):
     def _be_admitted(self, number: int) -> None:
         self.run(number, "ours ocfs2-cluster", 2 * PATIENCE).check()
 
-    def _mount(self, number: int) -> None:
-        """A failure of another node may fail a mount. In a cluster that does no work, none is to be expected."""
+    def mount_volumes(self, number: int) -> None:
+        """A failure of another node may fail a mount. In a cluster that does no work, only GFS2's hold may."""
 
         def activated() -> bool:  # ocfs2-lvm@.service repeats this too
             done = self.run(number, self.volumes.activate())
@@ -275,9 +283,13 @@ class Cluster(StockCluster):
             return True
 
         self.until(f"n{number} has its devices", activated)
+        if self.plan.panics:  # quick failures in a row look like panics, and an operator who knows better says so
+            for volume in (it for it in self.volumes.all if it.filesystem == "gfs2"):
+                self.run(number, f"{self.ctl} waive crash_loop {volume.device}")
         output = self.run(number, self.volumes.mount_as_at_boot(), 2 * PATIENCE).check()
         if "trying again" in output:
-            assert self.works, output
+            failures = (line for line in output.splitlines() if line.startswith("mount"))
+            assert self.works or all(os.strerror(errno.EAGAIN) in line for line in failures), output
             self.notes.append(f"n{number} had to mount again: {' '.join(output.split())[-200:]}")
 
     def _corosync(self, number: int) -> None:

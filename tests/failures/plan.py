@@ -42,6 +42,7 @@ class Plan:
         panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
         barriers: GFS2 uses them. On multipath they are off, as the manual advises: the lab's target loses no cache.
         unsafe_images: OCFS2 has the layout and options of release 0.3.0, and images have cache=none.
+        without_hold: the daemons let a node mount GFS2 right after a replay. That tests the checks.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
         timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
@@ -60,6 +61,7 @@ class Plan:
     panics: bool = False
     barriers: bool = True
     unsafe_images: bool = False
+    without_hold: bool = False
     token: int = TOKEN
     fencing: str = ""
     timeouts: str = ""

@@ -147,7 +147,7 @@ class BusySite(Cluster):
         self.run(boot.number, f"until grep -q ' {POINT} ' /proc/mounts; do sleep 2; done", 3 * PATIENCE).check()
         boot.jobs = self.workload.begin(boot.guest) if self.works else []
 
-    def _mount(self, number: int) -> None:
+    def mount_volumes(self, number: int) -> None:
         """After an unmount by the operator, who repeats a mount that another node's failure has broken."""
         self.wait(number, self.volumes.mount())
 

@@ -20,9 +20,9 @@ PATIENT = {"token": 6000, "timeouts": "grace = 600\njoin_delay = 600\njoin = 280
 PATIENT["why_patient"] = "CI shares its processors, and these tests are not about the time-outs"
 
 
-def play(plan, name, logs):
+def play(plan, names, logs):
     try:
-        record = series.run(plan, [name], logs)
+        record = series.run(plan, names, logs)
     except Unavailable as why:
         pytest.skip(str(why))
     if record.count("spoiled"):
@@ -35,7 +35,7 @@ def test_one_of_two_nodes_that_fence_each_other_at_once_keeps_writing(tmp_path):
     """With the fence_scsi of Debian 13 the loser took the disk back, and fsynced files were lost."""
     fencing = "delay = 0\ntimeout = 300\nretry = 1"
     plan = Plan(0, STABLE, 2, "scsi", ("ocfs2",), paths=1, agents=13, fencing=fencing, **PATIENT)
-    record = play(plan, "partition", tmp_path)
+    record = play(plan, ["partition"], tmp_path)
     outcomes = [each[:4] for each in record.rounds]
     assert outcomes == [("start", 0, "passed", []), ("partition", 1, "passed", []), ("fsck", 0, "passed", [])]
     assert record.rounds[1].victim_ran
@@ -62,7 +62,7 @@ def test_a_guest_that_hangs_in_its_panic_is_ended_and_reported():
 
 @pytest.mark.apart
 def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
-    record = play(Plan(0, STABLE, 2, LIAR, ("ocfs2",), fencing="delay = 0", **PATIENT), "partition", tmp_path)
+    record = play(Plan(0, STABLE, 2, LIAR, ("ocfs2",), fencing="delay = 0", **PATIENT), ["partition"], tmp_path)
     assert record.count("failed")
     assert record.lost_files
     assert record.lost_increments
@@ -87,3 +87,20 @@ def test_checks_report_both_faults_of_direct_writes_with_the_old_settings(tmp_pa
     assert not unreported(), lines
     assert record.lost_image_writes
     assert not record.lost_files
+
+
+SLOW_ROUNDS = ("power-cut-with-a-slow-array", "return-before-the-fence-with-a-slow-array")
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("filesystem", ["ocfs2", "gfs2"])
+def test_nothing_is_lost_when_nodes_return_to_a_slow_array(tmp_path, filesystem):
+    record = play(Plan(0, FASTEST, 2, "scsi", (filesystem,), paths=1), SLOW_ROUNDS, tmp_path)
+    assert [each.outcome for each in record.rounds] == ["passed"] * 4
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("name", SLOW_ROUNDS)
+def test_checks_report_the_loss_without_the_hold_after_a_replay(tmp_path, name):
+    record = play(Plan(0, FASTEST, 2, "scsi", ("gfs2",), paths=1, without_hold=True), [name], tmp_path)
+    assert any("fsynced appends" in finding for finding in record.rounds[1].findings)
