@@ -26,8 +26,9 @@ def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
 
 def check_second_fencer(fencing: Fencing) -> Iterator[CheckLine]:
     """Report a Pacemaker that fences this cluster while the daemons do not ask it."""
-    asks_it = fencing.kind == "pacemaker" or any("stonith" in word for word in fencing.command)
-    if asks_it or fencing.kind == "heartbeat" or not pacemaker.fences(fencing.timeout):
+    method = method_for(fencing).description
+    asks_it = method.pacemaker or any("stonith" in word for word in fencing.command)
+    if asks_it or method.heartbeat or not pacemaker.fences(fencing.timeout):
         return
     if fencing.mode == "command":
         what = f"Pacemaker fences this cluster, and so do these daemons: {pacemaker.TWO_FENCERS}"
