@@ -48,7 +48,8 @@ def run(options: argparse.Namespace) -> int:
             f"Then on every node:    {then}\n"
             f"Then on one node:      {COMMAND} validate\n"
             f"To prove the fence:    {engine_kind(config.engine.kind).fence_drill}\n"
-            f"For a cluster in use:  {COMMAND} fence now NODE, and power NODE on again"
+            "If the cluster is in use already, also test a real fence. That ends all programs on NODE.\n"
+            f"On another node:       {COMMAND} fence now NODE, and then power NODE on again"
         )
         advise_detour(config)
     return 0

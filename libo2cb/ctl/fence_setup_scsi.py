@@ -41,7 +41,8 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
             f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join(plan.disks)}\n"
             f"Then on every node:    {then}\n"
             f"Then on one node:      {COMMAND} validate\n"
-            f"For a cluster in use:  {COMMAND} fence now NODE, and reboot NODE"
+            "If the cluster is in use already, also test a real fence. That ends all programs on NODE.\n"
+            f"On another node:       {COMMAND} fence now NODE, and then reboot NODE"
         )
         advise_detour(config)
     return 0

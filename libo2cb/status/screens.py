@@ -62,7 +62,7 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
         named = ", ".join(points) if details else some(points)
         lines.append(clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check"))
         tried = facts.pending_mounts[: None if details else _PENDING_SHOWN]
-        lines += (f"  why  {clean(point)}: {clean(why)}; the boot goes on trying" for point, why in tried)
+        lines += (f"  why  {clean(point)}: {clean(why)}; the mount will be retried" for point, why in tried)
     lines += _services(facts)
     lines += _nodes(facts, details=details)
     if not brief:

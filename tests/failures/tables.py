@@ -94,16 +94,19 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     rounds = sum(len(it.played) for it in records)
     failed = [each for it in records for each in it.rounds if each.outcome == "failed"]
     files = f"{sum(it.lost_files for it in records):,} of {sum(it.files for it in records):,} fsynced files"
-    increments = f"{sum(it.lost_increments for it in records):,} of {sum(it.increments for it in records):,} increments"
-    played = f"Release {VERSION} went through {rounds:,} rounds with {deaths(records):,} node deaths"
+    updates = f"{sum(it.lost_increments for it in records):,} of {sum(it.increments for it in records):,} updates"
+    played = (
+        f"Release {VERSION} went through {rounds:,} such rounds, which brought down a node {deaths(records):,} times"
+    )
     if writes := sum(it.image_writes for it in records):
         files = f"{sum(it.lost_image_writes for it in records):,} of {writes:,} flushed writes to images, {files}"
     if commits := sum(it.commits for it in records):
         files = f"{sum(it.lost_commits for it in records):,} of {commits:,} database commits, {files}"
-    text = f"{played}: {sum(it.is_round for it in failed):,} failed, and {files} and {increments} were lost."
-    for name, what in (("start", "did not start"), ("fsck", "failed their closing fsck")):
+    text = f"{played}. The cluster handled {sum(it.is_round for it in failed):,} of them wrongly."
+    text += f" It lost {files} and {updates} of a shared counter."
+    for name, what in (("start", "The setup failed"), ("fsck", "Afterwards fsck found errors")):
         if count := sum(it.name == name for it in failed):
-            text += f" {count:,} of {len(records):,} series {what}."
+            text += f" {what} on {count:,} of {len(records):,} clusters."
     return text
 
 

@@ -142,7 +142,8 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
     page.write_text(tables.PAGE.read_text())
     readme.write_text(tables.README.read_text())
     tables.publish(ledger.present(file), page, readme)
-    assert "4 rounds with 6 node deaths: 2 failed, and 6 of 2,000 fsynced files" in readme.read_text()
+    assert "4 such rounds, which brought down a node 6 times" in readme.read_text()
+    assert "handled 2 of them wrongly. It lost 6 of 2,000 fsynced files" in readme.read_text()
     assert set(page.read_text().splitlines()) >= {
         "| Partitions | 2 | 0 | 0 | 4 | 0 | 0 |",
         "| **All** | 2 | 2 | 2 | 6 | 0 | 2 |",
@@ -167,8 +168,8 @@ def test_the_pause_of_a_failed_round_is_not_excused_by_its_kind():
 def test_a_failed_fsck_is_not_counted_as_a_failed_round():
     rounds = [ROUNDS[1], ROUNDS[1]._replace(name="fsck", outcome="failed")]
     text = tables.summary([replace(SERIES, rounds=rounds)])
-    assert ": 0 failed" in text
-    assert text.endswith("1 of 1 series failed their closing fsck.")
+    assert "handled 0 of them wrongly" in text
+    assert text.endswith("fsck found errors on 1 of 1 clusters.")
 
 
 def test_the_summary_counts_writes_to_images_once_there_are_any():

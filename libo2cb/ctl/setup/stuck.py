@@ -20,7 +20,7 @@ def with_stuck(plan: Sequence[Change], config: Config, path: Path, disks: Iterab
         return list(plan)
 
     def extended(change: FileChange) -> FileChange:
-        comment = "Fence a node that alone has been without its disks or the DLM's network for this many seconds."
+        comment = "Fence a node after so many seconds without its disks or the DLM's network, if the others have them."
         text = with_timeout(plain(change.text), "stuck", advised_here(disks), comment)
         return replace(change, text=text.replace("\n", "\r\n" if "\r\n" in change.text else "\n"))
 
