@@ -15,7 +15,8 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.lock_waits import POSIX, LockWait
 from protocol import dlm_tool as wire
 
-SECONDS: Final = 2.0
+SECONDS: Final = 10.0
+"""For all lockspaces together. The daemon has to ask the other nodes, which may be busy."""
 MAX_WAITS: Final = 100
 """Of one lockspace. Each is compared with all locks on its file."""
 _LINE: Final = r"(?m)^(\d+) (WR|RD) (\d+)-(\d+) nodeid (\d+) pid (-?\d+) owner (\w+) rown 0( WAITING)?$"
