@@ -73,8 +73,10 @@ def _service_lock(config: Config) -> Descriptor | None:
     locks = LockDirectory(config.sockets.run)
     if lock := locks.claim_service():
         return lock
-    if not may_restart(config) or _property(_OTHER_UNIT, "ActiveState") in {"inactive", "failed"}:
+    if not may_restart(config):
         return None
+    if _property(_OTHER_UNIT, "ActiveState") in {"inactive", "failed"} and not _property(_OTHER_UNIT, "Job"):
+        return None  # the lock's holder was started by hand
     _queue("try-restart")
     if (lock := _await_lock(config, locks)) or users_of(config):
         return lock
