@@ -42,8 +42,10 @@ class Act(NamedTuple):
 
     def interrupted(self, when, signal="INT"):
         """It gets a signal as soon as this condition holds, which can read its output from the file `said`."""
-        wait = f"until {when}; do kill -0 $!; sleep 0.2; done; kill -{signal} -$!; wait $! || true; cat said"
-        lines = (": >said; set -m; (export PYTHONUNBUFFERED=1", *self.lines, f") >said 2>&1 & {wait}")
+        # It polls with the shell's own commands, because starting programs would starve the guest's only processor.
+        wait = f"exec 9<> <(:); until {when}; do kill -0 $job; read -t 0.1 -u 9 || true; done"
+        end = f") >said 2>&1 & job=$!; {wait}; kill -{signal} -$job; wait $job || true; cat said"
+        lines = (": >said; set -m; (export PYTHONUNBUFFERED=1", *self.lines, end)
         return self._replace(lines=lines)
 
 
@@ -70,7 +72,7 @@ STEP_2 = r"sample /etc/corosync/corosync\.conf.*restart\s+corosync"
 LOG_OUT = typing("iscsiadm -m node --logout; udevadm settle")
 LOG_IN = typing(f"iscsiadm -m node --login; until test -b {bare.LUN}; do sleep 0.5; done")
 
-KEY_IS_OUT = f"grep -q 'testing the storage' said && sg_persist -k {bare.LUN} | grep -q ' 1 registered'"
+KEY_IS_OUT = f"[[ $(<said) = *'testing the storage'* ]] && sg_persist -k {bare.LUN} | grep -q ' 1 registered'"
 DRILL = typing(f"{typed('drill')[0]} --yes-i-am-sure")
 
 ROWS = {
@@ -93,7 +95,9 @@ ROWS = {
         (2, 4),
     ),
     "5 twice, at the same time": Row(5, [VALIDATE.on(1, 2).says("PASSED|validat")], (5,)),
-    "6 interrupted during mkfs": Row(6, [FORMAT.interrupted("pgrep -x mkfs.ocfs2")], (6,)),
+    "6 interrupted during mkfs": Row(
+        6, [FORMAT.interrupted("test -d /sys/kernel/dlm/ocfs2_setup && pgrep -x mkfs.ocfs2")], (6,)
+    ),
     "2 too early, before the key is there": Row(
         2,
         [
@@ -104,7 +108,7 @@ ROWS = {
         ],
         (2, 4),
     ),
-    "6 interrupted before the mount": Row(6, [FORMAT.interrupted("grep -q '^Changed /etc/fstab' said")], (6,)),
+    "6 interrupted before the mount": Row(6, [FORMAT.interrupted("[[ $(<said) = *'Changed /etc/fstab'* ]]")], (6,)),
     "2 interrupted": Row(2, [typing(COPY), INSTALL, *(it.fails(STEP_2) for it in (FENCING, VALIDATE, FORMAT))], (2, 3)),
     "4 on one node": Row(4, [FENCING.on(1), FORMAT.fails("not on n2.*fence setup"), VOLUME.fails("fence setup")], (4,)),
     "6 twice": Row(6, [FORMAT, FORMAT.on(2).fails("leave out --format")], (6,)),
@@ -129,7 +133,7 @@ ROWS = {
         ],
         (3,),
     ),
-    "4 interrupted": Row(4, [FENCING.interrupted("grep -q '^Changed.*controld.toml' said")], (4,)),
+    "4 interrupted": Row(4, [FENCING.interrupted("[[ $(<said) = *'Changed /etc/ocfs2'* ]]")], (4,)),
     "6 left out": Row(6, [DRILL.on(2).fails("setup volume")], (6,)),
 }
 

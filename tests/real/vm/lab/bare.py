@@ -29,6 +29,8 @@ LUN: Final = Storage().device(0)
 MEGABYTES: Final = 100
 SAMPLE: Final = "/root/sample.conf"
 """A copy of Debian's corosync.conf."""
+_CONF: Final = snippets("text corosync.conf")[0].replace("totem {", "totem {\njoin: 300\nseqno_unchanged_const: 2")
+"""The manual's, with the two settings that stock.py explains. The token's time-out stays the default."""
 
 
 @dataclass(frozen=True)
@@ -75,7 +77,7 @@ def with_the_package(*suites: str) -> Iterator[Machines]:
             card = "auto {0}\niface {0} inet static\n  address {1}.{2}/24\n"
             files = {
                 f"/root/{package.name}": package.read_bytes(),
-                "/root/corosync.conf": snippets("text corosync.conf")[0],
+                "/root/corosync.conf": _CONF,
                 "/root/authkey": corosync_key(),
                 "/etc/network/interfaces": "".join(card.format(*each, number) for each in cards.items()),
                 "/etc/iscsi/initiatorname.iscsi": f"InitiatorName={IQN}:n{number}\n",
@@ -103,7 +105,7 @@ def with_the_checkout() -> Iterator[Machines]:
     with stock(rig, _Unformed) as cluster:
 
         def prepare(number: int) -> None:
-            (cluster.guests[number].out / "corosync.conf").write_text(snippets("text corosync.conf")[0])
+            (cluster.guests[number].out / "corosync.conf").write_text(_CONF)
             (cluster.guests[number].out / "authkey").write_bytes(key)
             script = f"""set -e; cp /out/corosync.conf /out/authkey /root; cp {sample} /etc/corosync
                 ip address add 10.0.0.{number}/24 dev eth0; systemctl enable --now corosync"""
