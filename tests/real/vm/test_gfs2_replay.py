@@ -9,11 +9,14 @@ import shlex
 import pytest
 
 from tests.failures.volumes import Volume
+from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME, OCFS2
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage
+from tests.releases import PREVIOUS
+from tests.simulation import older
 from tests.support import replayed_files
 from tests.support.stock_guests import despite_the_hold, typed
 from tests.support.without_hold import source_without_hold
@@ -123,6 +126,24 @@ def test_setup_volume_and_the_boot_repeat_a_mount_that_was_held_back():
         cluster.power_off(1)
         cluster.power_on(1)
         cluster.wait(1, "mountpoint /srv/web && journalctl -u ocfs2-mount-retry | grep 'trying again: /srv/web'")
+
+
+@pytest.mark.apart
+def test_a_node_of_the_last_release_is_held_back_too_and_shows_why():
+    source = cache.entry(f"release-{PREVIOUS.commit}", lambda new: older.unpack(new, PREVIOUS.commit))
+    with stock(Rig(2, 0, 1, suite=FASTEST, packages=("gfs2-utils",), fencing='kind = "manual"')) as cluster:
+        cluster.stop(2, OCFS2, "USR1")
+        cluster.run(2, f"ours replace {OCFS2} from {source}").check()
+        cluster.until("the older daemon is ready", lambda: cluster.ready(2, OCFS2))
+        cluster.run(1, f"{MKFS} -J 8 /dev/vda && {MOUNT} && date | dd of=/mnt/0/file conv=fsync").check()
+        cluster.power_off(1)
+        cluster.power_on(1)
+        typed(cluster, 1, MOUNT)
+        typed(cluster, 2, MOUNT, fails=True)
+        assert "s after this refusal" in typed(cluster, 2, "ours ocfs2_ctl status")
+        typed(cluster, 2, f"{despite_the_hold(MOUNT)}; umount /mnt/0")
+        assert "is clean" in typed(cluster, 1, "umount /mnt/0; ours ocfs2_ctl fsck --yes /dev/vda | tail -n 2")
+        typed(cluster, 2, "ours ocfs2_ctl status")
 
 
 @pytest.mark.apart
