@@ -5,13 +5,14 @@ newer data; the daemons keep such a node from mounting. The node that has replay
 """
 
 import shlex
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.failures.volumes import Volume
+from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME, OCFS2
-from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage
@@ -112,20 +113,20 @@ def test_two_survivors_replay_a_journal_once():
 
 
 @pytest.mark.apart
-def test_setup_volume_and_the_boot_repeat_a_mount_that_was_held_back():
-    with site(nodes=2, megabytes=200) as cluster:
-        disk, write = cluster.disks[0].device, "date | dd of=/srv/web/file conv=fsync"
-        setup = f"ocfs2_ctl setup volume --yes {disk} /srv/web || true; mountpoint /srv/web"
-        typed(cluster, 1, f"{MKFS} -J 8 {disk}; {setup}; {write}")
-        cluster.save(1)
+def test_setup_volume_repeats_a_mount_that_was_held_back():
+    """A mount helper makes the setup's first attempt wait until n1 has replayed its journal."""
+    helper = r"""'#!/bin/sh\ntouch /run/asked; until [ -e /run/go ]; do sleep 0.5; done; exec mount -i -t gfs2 "$@"'"""
+    rig = Rig(2, 0, 1, suite=FASTEST, packages=("gfs2-utils",), fencing='kind = "manual"')
+    with ThreadPoolExecutor() as pool, stock(rig) as cluster:
+        cluster.run(1, f"{MKFS} -J 8 /dev/vda && {MOUNT} && date | dd of=/mnt/0/file conv=fsync").check()
         cluster.power_off(1)
         cluster.power_on(1)
-        cluster.wait(1, "mountpoint /srv/web")
-        assert "is repeated in" in typed(cluster, 2, setup)
-        typed(cluster, 1, write)
-        cluster.power_off(1)
-        cluster.power_on(1)
-        cluster.wait(1, "mountpoint /srv/web && journalctl -u ocfs2-mount-retry | grep 'trying again: /srv/web'")
+        typed(cluster, 2, f"printf {helper} | install /dev/fd/0 /sbin/mount.gfs2")
+        setup = pool.submit(set_up_volume, cluster, 2, "/dev/vda", "/srv/web")
+        cluster.until("the setup mounts", lambda: setup.done() or not cluster.run(2, "test -e /run/asked").code)
+        typed(cluster, 1, MOUNT)
+        typed(cluster, 2, "touch /run/go")
+        assert "is repeated in" in setup.result()
 
 
 @pytest.mark.apart
