@@ -34,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
     elif options.code == "crash_loop":
         replies = daemons.ask(config, lockspace, waives_hold=True)
         held = (each for each in report.crash_loops if each.lockspace == lockspace)
-        waived = [f"{it.crashes} boots have crashed; mount {it.label or it.device} with systemctl start" for it in held]
+        waived = [f"{it.crashes} boots have crashed; {it.label or it.device} can be mounted again" for it in held]
     else:
         problems = _refused_writes(report, lockspace)
         replies = daemons.ask(config, lockspace, waives_writes=bool(problems))
