@@ -64,11 +64,13 @@ class SystemdMounts:
             required[unit].update(_volume_groups(unit))
         self._markers = {unit: {*map(_marker, (unit, *required[unit]))} for unit in self._when_queued}
         self._links, self._masked = _enabling_links(), _masked()
+        if self.due:  # before the slower search below, since a stop is noticed only from here on
+            _run("systemctl", "start", "--", *self._markers_of(self._markers))
         self._wanted_by = _wanted_by([unit for unit, role in roles.items() if role is Role.DEPENDENT], jobs)
         related = {*_explore(roles, _STARTS, lambda it: _related(it, _STARTS)), *self._wanted_by}
         self._marked = {unit for unit in related if len(_marker(unit)) <= _MAX_UNIT_NAME}
-        if self.due:
-            _run("systemctl", "start", "--", *self._markers_of(self._markers).union(map(_marker, self._marked)))
+        if further := {*map(_marker, self._marked)} - self._markers_of(self._markers):
+            _run("systemctl", "start", "--", *further)
 
     def attempts(self, units: Collection[str]) -> dict[str, Attempt]:
         """For each of these units, whether it is starting, has failed, is active, or was stopped."""

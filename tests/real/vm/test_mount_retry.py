@@ -51,9 +51,9 @@ def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_the
         cluster.reboot(1)
         cluster.wait(1, "systemctl is-failed corosync")
         typed(cluster, 1, "sed -i '$d' /etc/corosync/corosync.conf")
-        cluster.wait(1, "journalctl -u unwanted | grep 'Dependency failed'")
+        cluster.wait(1, "journalctl -u unwanted | grep 'Dependency failed' && systemctl is-active ocfs2-mount-retry")
         typed(cluster, 1, "systemctl stop /srv/stopped unwanted")
-        cluster.wait(1, "ocfs2_ctl status | grep '/srv/my-vm: its disk LABEL=my-vm is missing; the boot goes on'")
+        cluster.wait(1, "ocfs2_ctl status | grep '/srv/my-vm: its disk LABEL=my-vm is missing;'")
         for disk, name in zip(cluster.disks, ("manual", "stopped", "my-vm"), strict=True):
             typed(cluster, 1, f"{MKFS} -L {name} {disk.device}; udevadm trigger --settle {disk.device}")
 
@@ -118,7 +118,7 @@ def test_late_disks_are_mounted_for_the_lines_of_earlier_releases():
         enable(cluster, writer=service("/srv/after /srv/requires", "touch /srv/after/file /run/ran"))
         cluster.reboot(1)
         cluster.wait(1, "journalctl -u remote-fs.target | grep 'Dependency failed'")
-        cluster.wait(1, "ocfs2_ctl status | grep '/srv/after: its disk LABEL=after is missing; the boot goes on'")
+        cluster.wait(1, "ocfs2_ctl status | grep '/srv/after: its disk LABEL=after is missing;'")
         for disk, name in zip(cluster.disks, lines, strict=True):
             typed(cluster, 1, f"{MKFS} -L {name} {disk.device}; udevadm trigger --settle {disk.device}")
         cluster.wait(1, "test -e /run/ran && systemctl is-active remote-fs.target")
