@@ -103,7 +103,9 @@ def judge(
     broken = list(_broken_fencing(facts, nodes.get(engine.local, "")))
     cured = [why for why, _, to_reboot in broken if to_reboot == name]
     if broken and not cured:
-        return Answer(name, NO, tuple(f"fencing is broken: {why}" + f"; do: {do}" * bool(do) for why, do, _ in broken))
+        return Answer(
+            name, NO, tuple(f"fencing is broken: {why}" + (f"; do: {do}" if do else "") for why, do, _ in broken)
+        )
     lost = _lost_with(facts, members, number)
     others = [nodes[other] for other in nodes if other in members.members and other not in {number, *lost}]
     alone = [facts.fs_name(g.fs) for g in facts.groups if [member.number for member in g.members] == [number]]

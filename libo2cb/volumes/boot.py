@@ -105,7 +105,7 @@ def _needs_daemon(entry: FstabLine) -> bool:
 
 
 def _pending(entry: FstabLine, watch: Watch, obstacle: str, now: float) -> PendingMount:
-    missing = [f"its disk {entry.source} is missing"] * watch.lacks_disk + [obstacle] * bool(obstacle)
+    missing = ([f"its disk {entry.source} is missing"] if watch.lacks_disk else []) + ([obstacle] if obstacle else [])
     if missing:
         why = ", and ".join(missing)
     elif watch.due is None:

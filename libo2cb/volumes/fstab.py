@@ -141,7 +141,10 @@ class FstabLine:
     @property
     def needed_paths(self) -> list[str]:
         """The directories whose mounts systemd orders before this one."""
-        paths = [normal_path(self.mount_point).rpartition("/")[0], *([normal_path(self.source)] * self.is_bind)]
+        paths = [
+            normal_path(self.mount_point).rpartition("/")[0],
+            *([normal_path(self.source)] if self.is_bind else []),
+        ]
         return [path[: slash.start()] or "/" for path in paths for slash in re.finditer("/", f"{path}/")]
 
     @property

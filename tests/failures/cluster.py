@@ -314,7 +314,7 @@ class Cluster(StockCluster):
 
     def _settings(self) -> Settings:
         """As in the manual, two nodes wait for each other at their start."""
-        return replace(super()._settings(), two_node=False, quorum=("two_node: 1",) * (self.plan.nodes == 2))
+        return replace(super()._settings(), two_node=False, quorum=("two_node: 1",) if self.plan.nodes == 2 else ())
 
     # Down.
 

@@ -84,7 +84,7 @@ class Series:
         outcome: Outcome = "passed"
         if findings or spoiled:
             outcome = "spoiled" if excuse and all(finding.kind in TIMING for finding in findings) else "failed"
-        texts = [f"{finding.kind}: {finding.text}" for finding in findings] + [excuse] * (outcome == "spoiled")
+        texts = [f"{finding.kind}: {finding.text}" for finding in findings] + ([excuse] if outcome == "spoiled" else [])
         texts += known_causes(findings, (line for boot in self.cluster.boots for line in boot.guest.kernel))
         brief, ran = (
             [text.partition("\n")[0][:160] for text in texts],

@@ -104,7 +104,7 @@ class Checker:
         with self._deferring_signals(child, writes="n" not in flags), child:
             assert child.stdin is not None and child.stdout is not None  # noqa: S101, PT018 (they are pipes)
             with suppress(BrokenPipeError), child.stdin:
-                child.stdin.write("y\n" * ("F" in flags))
+                child.stdin.write("y\n" if "F" in flags else "")
             result = judge(_shown(child.stdout), replays="n" not in flags)
             if result is Result.DIRTY_JOURNAL:
                 child.kill()

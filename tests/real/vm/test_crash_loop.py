@@ -5,6 +5,7 @@ from contextlib import suppress
 import pytest
 
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.own_disks import OwnDisk
 from tests.real.vm.lab.stock import Rig, stock
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.apart
 
 MKFS = {
     "ocfs2": "mkfs.ocfs2 -F -q -L vm -b 4096 -N 2 -J size=4M --cluster-stack=pcmk --cluster-name=demo",
-    "gfs2": "mkfs.gfs2 -O -q -t demo:vm -j 2 -J 8",
+    "gfs2": mkfs_gfs2("vm", journals=2),
 }
 SERVICE = r"[Unit]\nRequiresMountsFor=/srv/vm\n[Service]\nExecStart=cat /srv/vm/file\n"
 NOTES = "/var/lib/ocfs2-controld/panic-mounts.json"

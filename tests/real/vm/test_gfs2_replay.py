@@ -13,6 +13,7 @@ from tests.failures.volumes import Volume
 from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import NAME, OCFS2
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage
@@ -162,7 +163,7 @@ def test_a_spectator_that_waits_for_a_replay_keeps_nobody_out():
 def test_the_first_mount_after_a_power_cut_withdraws_and_nothing_is_lost(suite, fails):
     packages = ("gfs2-utils", "dmsetup", "libdevmapper1.02.1")
     with stock(Rig(nodes=1, volumes=0, blank=1, suite=suite, packages=packages)) as cluster:
-        cluster.run(1, f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:web -j 1 -J 8 -r 32 /dev/vda").check()
+        cluster.run(1, f"{mkfs_gfs2('web', journals=1)} -K -r 32 /dev/vda").check()
         cluster.run(1, f"{MOUNT} && printf kept | dd of=/mnt/0/file conv=fsync").check()
         cluster.power_off(1)
         cluster.power_on(1)

@@ -3,6 +3,7 @@
 import pytest
 
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
+from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.recipes import follow
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import Rig, stock
@@ -12,7 +13,7 @@ from tests.support.stock_guests import everywhere, typed
 
 MKFS = {
     "ocfs2": "mkfs.ocfs2 -F -q -L vm -b 4096 -N 3 -J size=4M --cluster-stack=cman --cluster-name=demo",
-    "gfs2": "mkfs.gfs2 -O -q -t demo:vm -j 2 -J 8",
+    "gfs2": mkfs_gfs2("vm", journals=2),
 }
 DAMAGED = "ocfs2_ctl status | grep volume_damaged"
 HELD_FSCK = (
