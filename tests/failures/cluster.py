@@ -100,11 +100,16 @@ class Cluster(StockCluster):
         super().__init__(lab, self._make_rig())
         data = len(self.disks) - plan.sbd_disks
         self.sbd_disks = [disk.device for disk in self.disks[data:]]
-        self.volumes = volumes.Volumes(plan, [disk.device for disk in self.disks[:data]])
+        self.volumes = self._make_volumes([disk.device for disk in self.disks[:data]])
         # The same load on the host, whatever the size of the cluster.
-        rest = min(400 * plan.nodes * len(plan.filesystems), 5000)
-        qemu = Qemu(cache="none") if plan.unsafe_images else Qemu()
-        self.workload = Workload([volume.point for volume in self.volumes.all], rest, qemu)
+        self.workload = self._make_workload(min(400 * plan.nodes * len(plan.filesystems), 5000))
+
+    def _make_volumes(self, disks: list[str]) -> volumes.Volumes:
+        return volumes.Volumes(self.plan, disks)
+
+    def _make_workload(self, rest: int) -> Workload:
+        qemu = Qemu(cache="none") if self.plan.unsafe_images else Qemu()
+        return Workload([volume.point for volume in self.volumes.all], rest, qemu)
 
     def _make_rig(self) -> Rig:
         plan = self.plan
@@ -224,7 +229,9 @@ class Cluster(StockCluster):
 
     def revive(self) -> list[Boot]:
         """Bring up all members that are off."""
-        boots = self.boot_up(sorted(self.members.keys() - self.on))
+        return self._join_in_background(self.boot_up(sorted(self.members.keys() - self.on)))
+
+    def _join_in_background(self, boots: list[Boot]) -> list[Boot]:
         for boot in boots:
             self.in_background(boot, self.join)
         return boots

@@ -83,8 +83,6 @@ class BusySite(Cluster):
 
     def __init__(self, lab: VmLab, plan: Plan) -> None:
         super().__init__(lab, plan)
-        self.volumes = FstabVolume(plan, self.disks[0].device)
-        self.workload = BusyWorkload(POINT, self.workload.rest)
         self._power = threading.RLock()
         self._panic_seconds: dict[int, int] = {}
         self._by_themselves: list[Boot] = []
@@ -92,6 +90,12 @@ class BusySite(Cluster):
         self._failures: list[Exception] = []
         # A guest dies with the thread that has made it, so this one lasts as long as the series.
         self._firmware = threading.Thread(target=self._reboot_what_resets, name="firmware", daemon=True)
+
+    def _make_volumes(self, disks: list[str]) -> Volumes:
+        return FstabVolume(self.plan, disks[0])
+
+    def _make_workload(self, rest: int) -> BusyWorkload:
+        return BusyWorkload(POINT, rest)
 
     def _make_rig(self) -> Rig:
         parts = {"storage": Cables(paths=self.plan.paths), "init": WithIscsi()}
@@ -200,9 +204,7 @@ class BusySite(Cluster):
         with self._power:
             latest = (self.node(number) for number in self.members)
             boots = self.boot_up([it.number for it in latest if not it.lives and (it.unplugged or it.shut_down)])
-        for boot in boots:
-            self.in_background(boot, self.join)
-        return boots
+        return self._join_in_background(boots)
 
     def heal(self) -> None:
         """A node that has reset first meets the fault again, and has the time to do harm."""
