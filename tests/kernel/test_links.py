@@ -70,3 +70,9 @@ def test_missing_module_error_advises_modprobe(tmp_path: Path) -> None:
     with pytest.raises(ModuleNotLoaded) as caught:
         RegionCalls(TreeKernel(RealFs(str(tmp_path / "no")))).found()
     assert "modprobe ocfs2_nodemanager" in caught.value.sentence()
+
+
+def test_the_probe_removes_its_link_from_a_tree_that_accepts_any(tmp_path: Path) -> None:
+    (tmp_path / "prod/heartbeat").mkdir(parents=True)
+    assert supports_links(TreeKernel(RealFs(str(tmp_path))), "prod")
+    assert list((tmp_path / "prod/heartbeat").iterdir()) == []

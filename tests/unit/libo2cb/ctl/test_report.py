@@ -1,5 +1,6 @@
 """ocfs2_ctl report finishes even if programs hang, and its archive contains no secret."""
 
+import argparse
 import json
 import shutil
 import stat
@@ -15,8 +16,10 @@ import pytest
 
 from libo2cb.bug_report import collect, contents
 from libo2cb.bug_report.secrets import Censor
+from libo2cb.ctl import report as command
 from libo2cb.ctl.__main__ import main
 from libo2cb.daemon.logs import human
+from libo2cb.tools.common import Failure
 from tests.unit import samples
 from tests.unit.tool_daemons import node
 
@@ -154,3 +157,19 @@ def test_an_archive_that_does_not_fit_is_named_with_the_way_out(node, tmp_path):
     assert done.returncode == 1
     assert f"cannot write {archive}: File too large; name a file in another place with -o" in done.stderr
     assert not archive.exists()
+
+
+def test_an_interrupted_report_deletes_its_own_file_and_never_another(tmp_path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(command, "_gather", interrupt)
+    path = tmp_path / "report.tar.gz"
+    options = argparse.Namespace(output=path, config=None, days=1, timeout=1)
+    with pytest.raises(KeyboardInterrupt):
+        command.run(options)
+    assert not path.exists()
+    path.write_text("kept")
+    with pytest.raises(Failure, match="already exists"):
+        command.run(options)
+    assert path.read_text() == "kept"

@@ -166,3 +166,13 @@ def test_an_unused_stack_of_a_predecessor_is_taken_down_once_nobody_serves_it(ma
     running_stack.take_over(config)
     assert not (machine.root / left).exists()
     assert running_stack.refusal(config) is None
+
+
+def test_an_unused_region_is_removed_before_the_nodes(machine, monkeypatch):
+    config, removed = machine.config("links"), []
+    machine.start(config, record=True)
+    machine.write(f"{CLUSTER}/heartbeat/VOLUME/dev")
+    rmdir = RealFs.rmdir
+    monkeypatch.setattr(RealFs, "rmdir", lambda self, path: (removed.append(path), rmdir(self, path)))
+    running_stack.take_down(config)
+    assert removed == ["prod/heartbeat/VOLUME", "prod/node/n1", "prod"]

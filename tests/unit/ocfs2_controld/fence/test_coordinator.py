@@ -9,9 +9,11 @@ from ocfs2_controld import controller
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import Answer, RunFence
 from ocfs2_controld.core.events import ClientOpened, ClientRequest, FencingReadiness, Peer
+from ocfs2_controld.fence import coordinator
 from protocol.client import Fence
 from protocol.handshake import Version
 from protocol.identity import Ring
+from tests.cluster.manual import ManualCluster
 from tests.cluster.simulated import SimulatedCluster
 from tests.support.reports import cluster, report
 from tests.unit.group_scenarios import mounted
@@ -125,3 +127,15 @@ def test_a_restart_of_corosync_is_survived_once_every_peer_holds_the_fence():
     sim.settle()
     assert report(sim, 1).survives_corosync_restart
     assert not report(mounted(), 1).survives_corosync_restart, "the hold is off"
+
+
+def test_the_fence_of_an_unknown_machine_is_aimed_at_no_name_or_address(monkeypatch):
+    nodes = ManualCluster(3)
+    for number in nodes.nodes:
+        nodes.client(number, "F")
+        nodes.settle()
+    victim = nodes.nodes[3].life
+    monkeypatch.setattr(coordinator, "machine_of", lambda *_: None)
+    nodes.power_off(3)
+    nodes.settle()
+    assert [action for action in nodes.done if isinstance(action, RunFence)] == [RunFence(victim, "", "")]

@@ -1,7 +1,12 @@
 """An eviction does not reach a node's next boot, however fast that is. test_compatibility.py has an older daemon."""
 
+from dataclasses import replace
+
 import pytest
 
+from libo2cb.engine.port import EngineUp
+from ocfs2_controld import controller
+from ocfs2_controld.core.actions import Reset
 from tests.cluster.simulated import uuid
 from tests.simulation.token_loss import DETECTION, TokenLoss
 
@@ -61,3 +66,12 @@ def test_a_fenced_node_that_stays_is_evicted_by_its_fencer(cluster):
     cluster.fence_now(2, 3)
     cluster.wait(DETECTION + 3)
     assert cluster.evictions == [(2, 3)]
+
+
+@pytest.mark.parametrize("target", [1, 2])
+def test_a_daemon_that_was_expelled_before_it_knew_its_node_id_resets_its_node(cluster, target):
+    state, member = cluster.nodes[1].ocfs2, cluster.nodes[target].ocfs2.member
+    up = EngineUp(state.engine.cluster, 1, state.engine.nodes)
+    state = replace(state, engine=type(state.engine)(), channel=replace(state.channel, expelled=frozenset({member})))
+    _, actions = controller.step(state, cluster.now, [up])
+    assert (Reset("it was expelled before it could answer") in actions) == (target == 1)

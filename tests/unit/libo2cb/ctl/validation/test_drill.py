@@ -1,12 +1,15 @@
 """The parts of the drill that need no cluster: its silence, its records and its verdict."""
 
+import errno
 import signal
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
+from libo2cb.ctl.validation import drill as command
 from libo2cb.ctl.validation import drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.journal import Drill, Entry, Journal, Kind
 from libo2cb.tools.common import Failure
@@ -108,3 +111,19 @@ def test_a_node_that_outlives_its_drill_has_failed_unless_only_its_storage_may_b
     drill = Drill("/srv/vm", "F", "token", "boot", 60.0, may_survive)
     notes = Journal(drill, (Entry(Kind.BLOCK, last_write), Entry(Kind.RESUMED, 61.0)))
     assert drill_verdict.outlived("n2", notes).grade == grade
+
+
+@pytest.mark.parametrize("failing", [journal, records], ids=["the local disk", "the volume"])
+def test_a_drill_that_cannot_begin_deletes_its_files_and_no_others(tmp_path, monkeypatch, failing):
+    def full(*_):
+        raise OSError(errno.ENOSPC, "full")
+
+    (tmp_path / "data").touch()
+    monkeypatch.setattr(failing, "sync", full)
+    monkeypatch.setattr(command, "_plan", lambda *_: Drill(str(tmp_path), "F", "token", "boot", 1.0, may_survive=False))
+    monkeypatch.setattr(command.validated, "directory", lambda _: tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    daemons, output = SimpleNamespace(name=str, engine=SimpleNamespace(local=1)), SimpleNamespace(progress=print)
+    with pytest.raises(Failure, match="cannot be written"):
+        list(command.run(None, daemons, str(tmp_path), output, sure=True))
+    assert [each.name for each in tmp_path.iterdir()] == ["data"]
