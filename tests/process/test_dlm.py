@@ -65,7 +65,6 @@ def violated_without(lab: Lab, copy: Path, words: str) -> set[int]:
     return {verdict.invariant for verdict in check_invariants(load(copy, at_rest=True)) if not verdict.kept}
 
 
-@pytest.mark.basic
 def test_restarts_do_not_touch_the_kernel_and_a_dead_node_is_removed_before_the_start(up: Up, tmp_path: Path) -> None:
     lab = up(2, DLM)
     n1, n2 = lab["n1"], lab["n2"]

@@ -42,6 +42,7 @@ SHELLS = {
     "o2cb_controld.runtime.daemon",
     "o2cb_controld.runtime.detour",
     "o2cb_controld.runtime.dirty_limit",
+    "o2cb_controld.runtime.idle",
     "o2cb_controld.runtime.queries",
     "o2cb_controld.runtime.heartbeat",
     "o2cb_controld.runtime.kernel",

@@ -165,7 +165,7 @@ def test_an_interrupted_report_deletes_its_own_file_and_never_another(tmp_path, 
 
     monkeypatch.setattr(command, "_gather", interrupt)
     path = tmp_path / "report.tar.gz"
-    options = argparse.Namespace(output=path, config=None, days=1, timeout=1)
+    options = argparse.Namespace(output=path, config=__file__, days=1, timeout=1)
     with pytest.raises(KeyboardInterrupt):
         command.run(options)
     assert not path.exists()

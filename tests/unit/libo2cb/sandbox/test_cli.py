@@ -100,6 +100,7 @@ def test_start_waits_for_a_daemon_that_is_still_exiting(box: Box) -> None:
     assert "n1 is already on" in box.refused("start", "n1")
 
 
+@pytest.mark.long
 def test_sandbox_goes_through_up_kill_start_and_down(box: Box) -> None:
     assert "up: n1, n2" in box.ok("up", "--nodes", "2", "--daemon", DAEMON)
     home = box.sandbox.node("n2")
