@@ -100,14 +100,14 @@ class Cluster(StockCluster):
         super().__init__(lab, self._make_rig())
         data = len(self.disks) - plan.sbd_disks
         self.sbd_disks = [disk.device for disk in self.disks[data:]]
-        self.volumes = self._make_volumes([disk.device for disk in self.disks[:data]])
+        self.volumes = self._choose_volumes([disk.device for disk in self.disks[:data]])
         # The same load on the host, whatever the size of the cluster.
-        self.workload = self._make_workload(min(400 * plan.nodes * len(plan.filesystems), 5000))
+        self.workload = self._choose_workload(min(400 * plan.nodes * len(plan.filesystems), 5000))
 
-    def _make_volumes(self, disks: list[str]) -> volumes.Volumes:
+    def _choose_volumes(self, disks: list[str]) -> volumes.Volumes:
         return volumes.Volumes(self.plan, disks)
 
-    def _make_workload(self, rest: int) -> Workload:
+    def _choose_workload(self, rest: int) -> Workload:
         qemu = Qemu(cache="none") if self.plan.unsafe_images else Qemu()
         return Workload([volume.point for volume in self.volumes.all], rest, qemu)
 

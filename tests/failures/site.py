@@ -91,10 +91,10 @@ class BusySite(Cluster):
         # A guest dies with the thread that has made it, so this one lasts as long as the series.
         self._firmware = threading.Thread(target=self._reboot_what_resets, name="firmware", daemon=True)
 
-    def _make_volumes(self, disks: list[str]) -> Volumes:
+    def _choose_volumes(self, disks: list[str]) -> Volumes:
         return FstabVolume(self.plan, disks[0])
 
-    def _make_workload(self, rest: int) -> BusyWorkload:
+    def _choose_workload(self, rest: int) -> BusyWorkload:
         return BusyWorkload(POINT, rest)
 
     def _make_rig(self) -> Rig:
