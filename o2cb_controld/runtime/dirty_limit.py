@@ -20,8 +20,6 @@ from libo2cb.threads import in_thread
 REFRESH_SECONDS: Final = 30.0
 PAUSE_SECONDS: Final = 0.5
 """Containers change the mount table many times in a row."""
-GIVE_WAY_SECONDS: Final = 0.05
-"""The table changes at the beginning of an unmount, which should not have to share a processor with this."""
 
 
 async def keep_dirty_limits(config: Config, write: Callable[[Log], None]) -> None:
@@ -45,7 +43,6 @@ async def keep_dirty_limits(config: Config, write: Callable[[Log], None]) -> Non
             with suppress(TimeoutError):
                 async with asyncio.timeout(REFRESH_SECONDS):
                     await changed.wait()
-                    await asyncio.sleep(GIVE_WAY_SECONDS)
 
 
 def _apply(limits: DirtyLimits, table: KernelMounts) -> set[str]:
