@@ -45,6 +45,9 @@ def _edit(monkeypatch: pytest.MonkeyPatch, name: str, texts: Sequence[tuple[str,
         made: dict[str, object] = {}
         code = compile(ast.Module([node], []), str(module.__file__), "exec")
         exec(code, module.__dict__, made)  # noqa: S102 (our own text, and an edit of the catalog)
+        if "." in function:
+            monkeypatch.setattr(f"{name}.{function}", made[node.name])
+            continue
         original = getattr(module, function)
         for user in [m for n, m in sys.modules.items() if n.partition(".")[0] in _USERS]:
             if vars(user).get(function) is original:
@@ -52,7 +55,10 @@ def _edit(monkeypatch: pytest.MonkeyPatch, name: str, texts: Sequence[tuple[str,
 
 
 def _functions(source: str) -> dict[str, ast.FunctionDef]:
-    return {node.name: node for node in ast.parse(source).body if isinstance(node, ast.FunctionDef)}
+    """A method has the name CLASS.METHOD."""
+    body = ast.parse(source).body
+    scopes = {"": body} | {f"{node.name}.": node.body for node in body if isinstance(node, ast.ClassDef)}
+    return {at + node.name: node for at, nodes in scopes.items() for node in nodes if isinstance(node, ast.FunctionDef)}
 
 
 __all__ = ["apply_mutations"]
