@@ -171,7 +171,11 @@ def membership(config: Config, listener: str) -> "MembershipPort":
         LibraryMissing: corosync's client libraries are not installed.
     """
     kind = engine_kind(config.engine.kind)
-    options = {"dlm": True} if kind.dlm_addresses and traits(config.kernel.driver).lockspaces else {}
+    options: dict[str, object] = {}
+    if kind.dlm_addresses and traits(config.kernel.driver).lockspaces:
+        from libo2cb.kernel.dlm.nodes import DlmNodes
+
+        options = {"dlm": True, "in_use": DlmNodes(choose_dlm(config)).in_use}
     return cast("MembershipPort", _engine_port(config, kind.membership, listener, **options))
 
 
@@ -180,7 +184,7 @@ def channel(config: Config, listener: str) -> "ChannelPort":
     return cast("ChannelPort", _engine_port(config, engine_kind(config.engine.kind).channel, listener))
 
 
-def _engine_port(config: Config, where: str, listener: str, **options: bool) -> object:
+def _engine_port(config: Config, where: str, listener: str, **options: object) -> object:
     module, _, name = where.partition(":")
     kind = engine_kind(config.engine.kind)
     values = [config] if kind.takes_config else [getattr(config.engine, key) for key in kind.keys]

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Final, TypeVar
 
-from libo2cb.engine.corosync import link_monitor, nodelist
+from libo2cb.engine.corosync import link_monitor, nodelist, renamed
 from libo2cb.engine.corosync.answer import answer
 from libo2cb.engine.corosync.assembler import QuorumTracker
 from libo2cb.engine.corosync.callbacks import SHUTDOWN_REQUEST, KeyChanged, NodeList, Quorate, Shutdown
@@ -34,6 +34,7 @@ from libo2cb.engine.port import (
     ShutdownAsked,
     Suspendable,
 )
+from libo2cb.kernel.dlm.port import ClusterInUse
 
 H = TypeVar("H", Quorum, Cmap, Cfg)
 T = TypeVar("T")
@@ -54,13 +55,22 @@ class CorosyncMembership:
         listener: the name of this daemon, used to name the port's thread.
         enter: called first on each of the port's threads; tests use it to enter a node's namespaces.
         dlm: the addresses are for the DLM, so they may be IPv6 or come from dlm_addr.
+        in_use: reads the cluster of the kernel's lockspaces, whose name is kept (see renamed.py). It may block.
 
     Raises:
         LibraryMissing: a client library of corosync is not installed.
     """
 
-    def __init__(self, listener: str, enter: Callable[[], None] | None = None, *, dlm: bool = False) -> None:
+    def __init__(
+        self,
+        listener: str,
+        enter: Callable[[], None] | None = None,
+        *,
+        dlm: bool = False,
+        in_use: Callable[[], ClusterInUse | None] = lambda: None,
+    ) -> None:
         libraries()
+        self._in_use = in_use
         self._dlm = dlm
         self._resolver = Resolver(enter)
         self._questions = count(1)
@@ -111,6 +121,7 @@ class CorosyncMembership:
         self._link.of_cuts = self._of_cuts
         self._link.of_links = self._of_links
         self._link.channel = self._channel
+        self._link.in_use = self._in_use
         return self._link
 
 
@@ -138,6 +149,8 @@ class _MembershipLink(Connection):
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[None] | None = None
         self._stop: asyncio.Task[None] | None = None
+        self._kept_name = ""
+        self.in_use: Callable[[], ClusterInUse | None] = lambda: None
         self.channel: Suspendable | None = None
         self.of_cuts: Callable[[frozenset[Cut]], None] | None = None
         self.of_links: Callable[[Network], None] | None = None
@@ -160,6 +173,8 @@ class _MembershipLink(Connection):
         self._configuration = self._read()
         while list(self._cmap.take(MAX_KEY_CHANGES)):  # a reload happened meanwhile: see _on_read
             self._configuration = self._read()
+        self._kept_name = renamed.name_to_keep(self._configuration, self._local, self.in_use())
+        self._configuration = renamed.with_name(self._configuration, self._kept_name)
         self._quorum.track()
 
     def close(self, *, leave: bool) -> None:
@@ -176,9 +191,10 @@ class _MembershipLink(Connection):
         keys = {key: value for prefix in nodelist.PREFIXES for key, value in self._cmap.read(prefix).items()}
         used = {number: self._cfg.addresses(number) for number in nodelist.by_host_name(keys)}
         resolved = self._resolver.addresses(nodelist.host_names(keys, used))
-        return nodelist.read(
+        found = nodelist.read(
             keys, self._local, os.uname().nodename, resolved, used=used, has=has_address, dlm=self._dlm
         )
+        return renamed.with_name(found, self._kept_name)
 
     def _reply(self, *, allow: bool) -> None:
         """Answer a shutdown request. Our own connection is the fallback, because replying leaks it (see answer.py)."""

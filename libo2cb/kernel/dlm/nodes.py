@@ -9,7 +9,7 @@ from typing import Final
 
 from libo2cb.errors import AlreadyThere, KernelRefusal, Kind, NoRoom, NotThere, Pinned
 from libo2cb.kernel.dlm.calls import CLUSTER, CLUSTERS, COMMS, LOCKSPACES, SPACES, STACK, Calls, DlmFs
-from libo2cb.kernel.dlm.port import DlmNode, Transport
+from libo2cb.kernel.dlm.port import ClusterInUse, DlmNode, Transport
 from libo2cb.kernel.limits import MAX_DLM_NODE, check_cluster_name
 from libo2cb.kernel.tree import path_to
 
@@ -77,6 +77,12 @@ class DlmNodes:
     def nodes(self) -> list[DlmNode]:
         """Return all node entries, complete or not, sorted by number."""
         return self._calls.nodes()
+
+    def in_use(self) -> ClusterInUse | None:
+        """Return the cluster that the kernel's lockspaces belong to; None if it has no lockspace."""
+        if not self._calls.directories(*LOCKSPACES) or not (nodes := self.nodes()):
+            return None
+        return ClusterInUse(self._calls.read(*CLUSTER, "cluster_name"), tuple(nodes))
 
     def add_node(self, number: int, addresses: Sequence[str], *, local: bool = False) -> None:
         """Create a node entry, completely or not at all. An incomplete entry is replaced."""

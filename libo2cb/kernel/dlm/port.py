@@ -41,6 +41,14 @@ class DlmNode:
         return bool(self.addresses)
 
 
+@dataclass(frozen=True, slots=True)
+class ClusterInUse:
+    """The name and the node entries of a DLM that has lockspaces."""
+
+    name: str
+    nodes: tuple[DlmNode, ...]
+
+
 class Running(Enum):
     """The state of a lockspace on this node."""
 
