@@ -224,7 +224,7 @@ class FenceAgent:
             # Agents take spaces and one pair of quotes off a value.
             lines.append(f'{spelt}="{value}"\n' if value != value.strip() or value[:1] == '"' else f"{spelt}={value}\n")
         given = "".join(lines).encode("utf-8", "surrogateescape")
-        return execute("the agent", (self._program,), timeout, given=given, kept=OUTPUT_BYTES)
+        return execute("the agent", (self._program,), timeout, given=given, kept=OUTPUT_BYTES, killable=True)
 
     def _without_secrets(self, output: str) -> str:
         """Also as a traceback, a command line or a URL spells them."""

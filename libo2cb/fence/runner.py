@@ -29,6 +29,7 @@ KILL_SECONDS: Final = 5.0
 # Until the exec of a new process nothing of the daemon runs, not even its loop: were the command on a file server that
 # has just died, all would wait for it. So that exec is the shell's.
 _EXEC: Final = ("/bin/sh", "-c", 'exec "$@"', "sh")
+_EXEC_KILLABLE: Final = ("/bin/sh", "-c", 'echo 0 2>/dev/null >/proc/self/oom_score_adj; exec "$@"', "sh")
 
 
 @frozen
@@ -92,6 +93,7 @@ def execute(
     environment: Mapping[str, str] | None = None,
     given: bytes = b"",
     kept: int = MAX_OUTPUT_BYTES,
+    killable: bool = False,
 ) -> FenceResult:
     """Run a program to its end. Blocks for as long as it takes: for a thread.
 
@@ -102,6 +104,8 @@ def execute(
         environment: in place of ours.
         given: its input. It lies in memory, where a program that does not read it holds nobody up.
         kept: bytes of its output, from the end.
+        killable: it does not inherit our protection from the OOM killer. An administrator's script that leaks memory
+            would otherwise cost every other program on the node.
     """
     begun = time.monotonic()
     with ExitStack() as ours, ExitStack() as theirs:
@@ -115,7 +119,7 @@ def execute(
                 theirs.callback(os.close, stdin)
                 os.pwrite(stdin, given, 0)
             process = subprocess.Popen(  # noqa: S603 (the operator's own command)
-                (*_EXEC, *command),
+                (*(_EXEC_KILLABLE if killable else _EXEC), *command),
                 stdin=stdin,
                 stdout=writing,
                 stderr=writing,

@@ -40,7 +40,7 @@ class CommandMethod(FenceMethod):
             "OCFS2_FENCE_LIFE": target.boot,
         }
         command = (*self.fencing.command, target.name)
-        result = execute("the fence command", command, self.fencing.timeout, environment=environment)
+        result = execute("the fence command", command, self.fencing.timeout, environment=environment, killable=True)
         return replace(result, private=True)
 
     def check_setup(self) -> Iterator[CheckLine]:

@@ -5,6 +5,7 @@ import signal
 import sys
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -38,6 +39,20 @@ def test_command_gets_the_target_in_arguments_and_environment() -> None:
 def test_unknown_boot_id_is_empty_in_the_environment() -> None:
     fence = Target("db3", 3, "10.0.0.13")
     assert run(("/bin/sh", "-c", 'echo "<$OCFS2_FENCE_LIFE>"'), fence, LONG).text == "<>"
+
+
+def test_command_does_not_inherit_the_daemons_oom_score() -> None:
+    score = Path("/proc/self/oom_score_adj")
+    before = score.read_text()
+    try:
+        score.write_text("0")
+    except PermissionError:
+        pytest.skip("this container allows no OOM score of 0")
+    score.write_text("7")  # the daemon's is negative, which needs a privilege
+    try:
+        assert int(run(("/bin/sh", "-c", f"cat {score}"), DB3, LONG).text) == 0
+    finally:
+        score.write_text(before)
 
 
 def test_output_is_kept_out_of_the_public_summary() -> None:
