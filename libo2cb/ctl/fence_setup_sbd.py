@@ -16,12 +16,13 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
+from libo2cb.fence.two_nodes import survivor
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 
 _SECONDS: Final = range(5, 121)
-"""The start of sbd waits twice this long, and so does every fence."""
+"""Every fence waits twice this long, and the start of sbd longer still."""
 
 
 def run(options: argparse.Namespace) -> int:
@@ -39,7 +40,18 @@ def run(options: argparse.Namespace) -> int:
             )
     path = find_config(options.config)
     node, has_lock = _node_name(engine), partial(guard.cluster_has_lock, config)
-    plan = sbd.plan(path, config.fencing, node, disks, watchdog=options.watchdog, seconds=seconds, has_lock=has_lock)
+    preferred = survivor({it.number: it.name for it in engine.nodes}, config.fencing.survivor or "")
+    plan = sbd.plan(
+        path,
+        config.fencing,
+        node,
+        disks,
+        watchdog=options.watchdog,
+        seconds=seconds,
+        has_lock=has_lock,
+        detection=engine.detection,
+        is_survivor=engine.two_node and preferred == engine.local,
+    )
     plan, then = with_restart(with_stuck(plan, config, path, disks), config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
         words = [*(("--watchdog-timeout", str(seconds)) if seconds else ()), *disks]

@@ -39,7 +39,7 @@ def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> s
 
 
 def before_corosync(plan: Plan) -> str:
-    """The script for a later boot. As on a real node, sbd starts `msgwait` late, and corosync after it."""
+    """The script for a later boot. As on a real node, sbd starts late, and corosync after it."""
     return f"{SYSTEMCTL}\nDELAY=yes systemctl start sbd" if plan.sbd_disks else "true"
 
 

@@ -89,6 +89,12 @@ def test_checks_report_both_faults_of_direct_writes_with_the_old_settings(tmp_pa
     assert not record.lost_files
 
 
+@pytest.mark.apart
+def test_a_node_that_boots_during_its_fence_by_sbd_is_not_switched_off_again(tmp_path):
+    plan = Plan(0, FASTEST, 3, "sbd", ("ocfs2",), token=12_000, why_patient="the guest must boot before it is missed")
+    assert play(plan, ["quick-reboot"], tmp_path).rounds[1][:3] == ("quick-reboot", 1, "passed")
+
+
 SLOW_ROUNDS = ("power-cut-with-a-slow-array", "return-before-the-fence-with-a-slow-array")
 
 

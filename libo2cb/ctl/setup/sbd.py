@@ -1,5 +1,6 @@
 """The plan of `ocfs2_ctl fence setup sbd`: the disks, /etc/default/sbd, sbd's unit and controld.toml."""
 
+import math
 import os
 import re
 import shlex
@@ -30,6 +31,8 @@ MAX_NAME_BYTES: Final = 63
 USED_BYTES: Final = 4 * 1024 * 1024
 """sbd writes 511 sectors, of up to 4 KiB each."""
 DELAY_MARGIN_SECONDS: Final = 15
+CALL_SECONDS: Final = 5
+"""For what a fence does besides waiting: its announcement, and its readings of the slot."""
 
 _USUAL: Final = sbd.Header(WATCHDOG_SECONDS, 2 * WATCHDOG_SECONDS + 5)
 _OUR_UNIT_KEYS: Final = frozenset({"ExecStart", "ExecStop", "EnvironmentFile", "PIDFile", "Type", "PartOf", "BindsTo"})
@@ -68,6 +71,8 @@ def plan(
     watchdog: str = "",
     seconds: int | None = None,
     has_lock: Callable[[], bool] = lambda: False,
+    detection: float = 0.0,
+    is_survivor: bool = False,
 ) -> list[Change]:
     """The changes on this node. A disk that has an sbd header is left as it is.
 
@@ -80,6 +85,8 @@ def plan(
         watchdog: the device; by default /dev/watchdog, which is softdog if the machine has none.
         seconds: the watchdog's time-out, for new disks.
         has_lock: see `guarded`.
+        detection: seconds until the other nodes notice a failure.
+        is_survivor: the other of two nodes waits for fencing.delay before it fences this one.
 
     Raises:
         Failure: sbd cannot be set up this way.
@@ -96,6 +103,10 @@ def plan(
     watchdog, load_softdog = _choose_watchdog(watchdog)
     headers = {disk: _header_or_blank(disk) for disk in disks}
     header = _timeouts(headers, seconds)
+    delay = round(max(header.msgwait + DELAY_MARGIN_SECONDS, fencing.delay or 0))
+    # A starting sbd clears its slot. If the fence of the previous boot has not ended by then, it fails, and its next
+    # attempt switches the new boot off. sbd's own "yes" waits only for msgwait, as if the fence began at the crash.
+    wait = math.ceil(detection) + (delay if is_survivor else 0) + header.msgwait + CALL_SECONDS
     settings = {
         "SBD_DEVICE": ";".join(disks),
         "SBD_WATCHDOG_DEV": watchdog,
@@ -103,10 +114,10 @@ def plan(
         "SBD_PACEMAKER": "no",
         "SBD_SYNC_RESOURCE_STARTUP": "no",
         "SBD_STARTMODE": "always",
-        "SBD_DELAY_START": "yes",  # a node that reboots quickly must not clear its slot while it is being fenced
+        "SBD_DELAY_START": str(wait),
         "SBD_OPTS": f"-n {node}",
     }
-    start_seconds = header.msgwait + 180
+    start_seconds = wait + 180
     unit = _UNIT.format(environment=ENVIRONMENT, load=_SOFTDOG * load_softdog, start_seconds=start_seconds)
     files = [
         edit_file(ENVIRONMENT, lambda text: with_settings(text, settings, header)),
@@ -120,12 +131,11 @@ def plan(
     if not watched or any(file.text != file.old_text for file in files):
         changes.append(Command("Start sbd at every boot", ("systemctl", "reenable", "sbd.service")))
     if not watched:
-        purpose = f"Start sbd now. This takes {header.msgwait} s and arms {watchdog}"
+        purpose = f"Start sbd now. This takes {wait} s and arms {watchdog}"
         changes.append(Command(purpose, ("systemctl", "start", "sbd.service"), start_seconds + 10))
     # Last, so that the daemon is never told to rely on an sbd that has failed to start.
     device = {"agent": "fence_sbd", "options": {"devices": ",".join(disks)}}
-    delay = {"delay": round(max(header.msgwait + DELAY_MARGIN_SECONDS, fencing.delay or 0))}
-    changes.append(edit_configuration(configuration, device, lambda old: "fence_sbd" in old["agent"], delay))
+    changes.append(edit_configuration(configuration, device, lambda old: "fence_sbd" in old["agent"], {"delay": delay}))
     return changes
 
 
@@ -204,7 +214,7 @@ def _line(name: str, value: str) -> str:
 def _require_shared(disk: str) -> None:
     device = block.in_sysfs(disk)
     if why := device and (shared_disk.divergence(device) or shared_disk.need_of_cluster(device)):
-        raise Failure(f"{disk} is no disk for sbd: {why}. Instead, {shared_disk.ALTERNATIVES}")
+        raise Failure(f"{disk} cannot be used for sbd: {why}. Instead, {shared_disk.ALTERNATIVES}")
 
 
 def _require_no_drop_in() -> None:

@@ -56,6 +56,13 @@ def test_the_first_node_initializes_the_disk_and_the_others_adopt_its_timeouts(p
         plan("/dev/used", "/dev/../dev/used")
 
 
+@pytest.mark.parametrize(("is_survivor", "seconds"), [(False, 47), (True, 97)])
+def test_sbd_starts_only_after_the_fence_of_the_previous_boot_would_have_ended(plan, is_survivor, seconds):
+    environment, unit, _ = texts(plan("/dev/blank", detection=6.6, is_survivor=is_survivor))
+    assert f'SBD_DELAY_START="{seconds}"' in environment
+    assert f"TimeoutStartSec={seconds + 180}" in unit
+
+
 def test_a_watchdog_that_another_program_holds_is_reported_with_the_alternatives(plan):
     for name in ("watchdog", "watchdog0", "watchdog1"):
         (sbd.DEV / name).touch()
