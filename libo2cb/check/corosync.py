@@ -37,7 +37,7 @@ def check_corosync() -> Iterator[CheckLine]:
     found = [*_directories(written, running or written), *_own_test(path), *_masked()]
     found += changed_settings(written, running)
     found += () if "totem.key" in written else _changed_key(running, started)
-    yield from found or [passed(TOPIC, "it can store its ring id, and could start again")]
+    yield from found or [passed(TOPIC, "it could start again: its configuration and its state directory are in order")]
 
 
 def parse(text: str) -> dict[str, str]:
@@ -139,7 +139,7 @@ def _own_test(path: str) -> Iterator[CheckLine]:
 
 def _masked() -> Iterator[CheckLine]:
     if Path("/etc/systemd/system/corosync.service").is_char_device():
-        yield failed(TOPIC, "corosync.service is masked, so no boot starts it", "systemctl unmask corosync")
+        yield failed(TOPIC, "corosync.service is masked, so it will not start at boot", "systemctl unmask corosync")
 
 
 def _changed_key(running: Mapping[str, str], started: float) -> Iterator[CheckLine]:

@@ -14,7 +14,7 @@ from libo2cb.volumes.index import Seen
 
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
 RISK: Final = "if a node fails, OCFS2 can lose its flushed direct writes into sparse or preallocated files"
-REMEDY: Final = f"use the page cache, and for a guest qcow2 with cache=writeback: see {_MANUAL}"
+REMEDY: Final = f"avoid O_DIRECT, and give guests qcow2 disks with cache=writeback: see {_MANUAL}"
 
 
 def check_layouts(seen: Seen, cluster: str) -> Iterator[CheckLine]:

@@ -58,7 +58,7 @@ def _check_sbd(table: FenceDevice, timeout: float) -> Iterator[CheckLine]:
     for disk in disks:
         device = block.in_sysfs(disk)
         if why := device and (shared_disk.divergence(device) or shared_disk.need_of_cluster(device)):
-            yield failed("fencing", f"{disk} is no disk for sbd: {why}", shared_disk.ALTERNATIVES)
+            yield failed("fencing", f"{disk} cannot be used for sbd: {why}", shared_disk.ALTERNATIVES)
         with suppress(DeviceError):
             headers.append(sbd.Sbd(options.get("sbd_path") or sbd.PROGRAM, timeout).header(disk))
     if not headers:

@@ -44,4 +44,6 @@ def check_stuck(config: Config) -> Iterator[CheckLine]:
         what = f"timeouts.stuck is {seconds:g} s, so a node may be fenced while its storage paths fail over"
         yield note("fencing", what, f"set it to at least {least} on all nodes, then: ocfs2_ctl replace")
     else:
-        yield passed("fencing", f"a node that alone loses its disks or the DLM's network is fenced after {seconds:g} s")
+        yield passed(
+            "fencing", f"if a single node loses its disks or the DLM's network, it is fenced after {seconds:g} s"
+        )

@@ -22,7 +22,7 @@ SECONDS: Final = 1.3
 """The default time limit, which includes the counting of the locks."""
 FIRST_TURN_SECONDS: Final = 3.0
 """How long the first piece of every table is waited for in any case. A starved machine must not miss a small table."""
-NO_TIME: Final = "there was no time to read all locks; to read on: ocfs2_ctl status --lock-time 60"
+NO_TIME: Final = "there was no time to read all locks; to allow more time: ocfs2_ctl status --lock-time 60"
 NO_DEBUGFS: Final = "the DLM's debugfs is missing; if the kernel has it: mount -t debugfs debugfs /sys/kernel/debug"
 NOT_ROOT: Final = "only root can read the lock tables"
 _CHUNK: Final = 1 << 15

@@ -215,13 +215,14 @@ def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request, wa
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if (kind := engine_kind(config.engine.kind)).classic_volumes:
-        steps.append(f"Then prove fencing:    {kind.fence_drill}")
+        steps.append(f"Then test fencing:     {kind.fence_drill}")
     elif report.fencing.kind == "command":
         drill = shlex.join((COMMAND, "validate", "--crash", str(request.mount_point)))
-        steps.append(f"Then prove fencing while the volume is empty:  {drill}")
-        steps.append(f"Or, in a cluster that is in use:               {COMMAND} fence now NODE")
+        steps.append(f"Then test fencing, which crashes this node, while the volume is empty:  {drill}")
+        steps.append(f"If the cluster already holds data, fence an idle node instead:  {COMMAND} fence now NODE")
     else:
-        steps.append(f"Then set up fencing (see {COMMAND} fence setup --help), and prove it:  {COMMAND} fence now NODE")
+        steps.append(f"Then set up fencing, or a node's failure freezes the volume:  {COMMAND} fence setup --help")
+        steps.append(f"Test it by fencing an idle node, which then has to reboot:    {COMMAND} fence now NODE")
     if proxmox.is_installed():
         steps.append(f"Then on one node:      {proxmox.add_storage(request.mount_point)}")
     if type_of(wanted.volume) == "ocfs2":

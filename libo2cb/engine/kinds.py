@@ -28,7 +28,8 @@ class EngineKind:
         revive: advice for when it hangs, with the same placeholders.
         remedies: advice for values in its configuration that the kernel cannot use.
         dlm_remedies: the same with the dlm driver, if they differ.
-        dlm_addresses: its MembershipPort takes `dlm=True`, and then chooses the nodes' addresses for the DLM.
+        dlm_addresses: its MembershipPort takes `dlm=True` and `in_use`, and then chooses the addresses for the DLM.
+        title: what messages call it.
     """
 
     membership: str = ""
@@ -47,6 +48,7 @@ class EngineKind:
     classic_volumes: bool = False
     dlm_remedies: Remedies | None = None
     dlm_addresses: bool = False
+    title: str = "the membership layer"
 
     @property
     def fence_drill(self) -> str:
@@ -66,12 +68,14 @@ ENGINES: Final = {
         remedies=REMEDIES["corosync"],
         dlm_remedies=DLM_REMEDIES["corosync"],
         dlm_addresses=True,
+        title="corosync",
     ),
     "o2cb": EngineKind(
         membership="libo2cb.engine.o2cb.ports:membership",
         channel="libo2cb.engine.o2cb.ports:channel",
         takes_config=True,
         classic_volumes=True,
+        title="the O2CB engine",
         real_machines=True,
         start="fix the cause shown; O2CB must be online (systemctl start o2cb), and the control volume mounted",
         revive=(

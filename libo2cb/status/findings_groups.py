@@ -30,7 +30,6 @@ from protocol.health import Kind
 
 QUORUM_ADVICE: Final = f"{BRING_UP}; umount works without quorum"
 """The advice if the daemon gives none."""
-NO_ENGINE: Final = "the membership layer is unavailable"
 
 
 def blocked(facts: Facts, group: Group) -> str | None:
@@ -105,7 +104,7 @@ def _why_stopped(facts: Facts, group: Group, asked: Reason | None) -> Finding:
     engine, unfenced = facts.ocfs2.engine if facts.ocfs2 else None, _unfenced(group)
     failing = {condition.name: condition.why or condition.name for condition in group.conditions if not condition.ok}
     if engine and not engine.up:
-        return finding_for(engine_down(engine), NO_ENGINE)
+        return finding_for(engine_down(engine), facts.setup.engine_unavailable)
     if "quorum" in failing:
         # In a minority partition all other nodes look failed. Fencing them would power off the healthy side.
         names = listed(sorted({lost.name for each in facts.groups for lost in _unfenced(each)}))
@@ -149,7 +148,7 @@ def _since(facts: Facts, group: Group) -> Iterator[tuple[str, str]]:
     if group.stopped_for is not None:
         yield ("at", moment_before(report.made, group.stopped_for))
     if report.freezes:
-        yield ("now", "anything that needs a new lock waits, including umount")
+        yield ("now", "programs that need a new lock on the volume wait, and so does umount")
     else:
         unsafe = report.engine.quorate and any(not lost.fenced for lost in group.lost)
         fence = "; only fencing stops a failed node from writing" if unsafe else ""
@@ -189,5 +188,5 @@ def unseen_findings(facts: Facts) -> Iterator[Finding]:
     reported = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
         if not lost.fenced and not lost.deferred and lost.number not in reported:
-            head = f"{lost.name} has not been seen since startup and may still write: the first mounts wait"
+            head = f"{lost.name} has not been seen since startup and may still write: mounts wait for its fence"
             yield finding_for(_fence_reason(facts, lost, unseen=True), head, node=lost.number)

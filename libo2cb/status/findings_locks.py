@@ -88,7 +88,7 @@ def notes(facts: Facts, only: str | None = None) -> list[str]:
         if why and only in {None, lockspace}:
             by_reason[why].append(facts.fs_name(lockspace))
     return [
-        clean(f"note: a wait for a lock of {some(names)} may be missing: {why}") for why, names in by_reason.items()
+        clean(f"note: not all lock waits on {some(names)} could be checked: {why}") for why, names in by_reason.items()
     ]
 
 

@@ -7,7 +7,7 @@ from typing import Final
 from libo2cb.engine.advice import SAMPLE, SAMPLE_DANGER, SET_UP_COROSYNC, is_sample, partition_advice
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, finding_for
-from libo2cb.status.findings_groups import NO_ENGINE, QUORUM_ADVICE, blocked, engine_down
+from libo2cb.status.findings_groups import QUORUM_ADVICE, blocked, engine_down
 from libo2cb.status.human import counted, moment
 from libo2cb.status.older_daemons import queue_reason, readiness_code, wait_reason
 from libo2cb.status.reason import (
@@ -48,7 +48,7 @@ def engine_findings(facts: Facts) -> Iterator[Finding]:
         if by_group and not by_group.up and (engine.up, engine.reason) == (by_group.up, by_group.reason):
             continue
         if not engine.up:
-            finding = finding_for(engine_down(engine), NO_ENGINE)
+            finding = finding_for(engine_down(engine), facts.setup.engine_unavailable)
         elif needs_quorum(facts, report) and not stopped:
             head = f"no quorum ({engine.votes or 'votes unknown'}): nothing can be mounted"
             finding = finding_for(action(NO_QUORUM, "", engine.do or QUORUM_ADVICE), head)

@@ -298,7 +298,7 @@ def _services(facts: Facts) -> list[str]:
     if facts.pending_services and facts.unmounted:
         lines.append(f"  then {clean(', '.join(facts.pending_services))} will be started")
     if facts.services_left_alone:
-        lines.append("NOT STARTED  the boot leaves these services alone; use systemctl start for any that should run")
+        lines.append("NOT STARTED  these services will not start with their volume; use systemctl start if needed")
     return lines + [f"  why  {clean(unit)}: {clean(why)}" for unit, why in facts.services_left_alone]
 
 

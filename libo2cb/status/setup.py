@@ -56,6 +56,11 @@ class Setup:
         return shlex.join(("o2cb_sandbox", *home, *words))
 
     @property
+    def engine_unavailable(self) -> str:
+        """Says so, with the name by which the administrator knows the engine."""
+        return f"{self.kind.title} is unavailable"
+
+    @property
     def start_engine(self) -> str:
         """What to do while the cluster engine cannot be used."""
         return self._filled(self.kind.start)

@@ -36,7 +36,7 @@ def suspension(state: State) -> Reason | None:
     if state.may_change:
         return None
     if not state.engine.up:
-        why = f"the membership layer is unavailable ({state.engine.reason}): nothing is changed until it is back"
+        why = f"{state.setup.engine_unavailable} ({state.engine.reason}): nothing is changed until it is back"
         return action(MEMBERSHIP_DOWN, why, state.engine.do or state.setup.start_engine)
     if state.tree is Tree.EXISTS:
         return waiting(STARTING, "the membership is not known yet")
@@ -171,7 +171,7 @@ def local_node_problem(state: State) -> Reason | None:
         return action(_NODELIST, why, f"{leave}, then systemctl restart corosync: {_NO_RELOAD}")
     here = next((c for c in engine.configured if c.number == engine.local), None)
     if here is None:
-        do = "add it to the nodelist on all nodes, then restart the membership layer here; or unmount, and stop it"
+        do = f"add it to the nodelist on all nodes, then restart {state.setup.kind.title} here; or unmount, and stop it"
         return action(_NODELIST, f"the nodelist does not contain this node (number {engine.local})", do)
     invalid = why_invalid(identity_of(here, state.port), state.remedies, state.limits)
     return action("node_invalid", invalid, "") if invalid else None  # status has the remedy with the node itself

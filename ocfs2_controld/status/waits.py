@@ -114,7 +114,7 @@ def _engine_waits(state: State, now: float) -> Iterator[Wait]:
     if reason := exchange_wait(state, now):
         yield Wait("the membership change", state.channel.since, reason)
     if (pending := undelivered_for(state, now)) is not None:
-        why = f"the membership layer has not delivered them for {pending:.0f} s"
+        why = f"{state.settings.setup.kind.title} has not delivered them for {pending:.0f} s"
         why = ": ".join(filter(None, (why, detection_wait(state, pending))))
         yield Wait("delivery of this node's messages", state.in_flight_since, silence_wait(state, pending, why))
 

@@ -69,10 +69,10 @@ def plan(old: FileChange, own: FstabLine | None, wanted: Wanted) -> tuple[list[C
     entry = require_working(table.table_for(text), wanted)
     if entry.unit and entry.noauto:
         words = ("systemctl", "add-wants", "remote-fs.target", Path(entry.unit).name)
-        return [Command(f"Enable {entry.unit}, so that a boot mounts the volume", words)], entry
+        return [Command(f"Enable {entry.unit}, so that the volume is mounted at boot", words)], entry
     if text == old.text:
         return [], entry
-    why = "This removes noauto: every boot will mount the volume. Answer no if a script or Pacemaker is to mount it."
+    why = "This removes noauto: the volume will mount at boot. Answer no if a script or Pacemaker is to mount it."
     return [FileChange(old.path, old.before, text, why if own and own.noauto else "")], entry
 
 

@@ -65,7 +65,9 @@ def without_disks(text: str, names: Collection[str]) -> str:
             continue
         if not rest:
             what = f"no disk would be left for {old.agent}"
-            raise Failure(f"{what}: add --replacement DEVICE, or delete that table and set up another fence method")
+            raise Failure(
+                f"{what}: add --replacement DEVICE, or delete its [[fencing.device]] and fence in another way"
+            )
         assignment = rf"""(?m)^([^#\n]*\bdevices["']?\s*=\s*(["'])){re.escape(listed)}(?=\2)"""
         text = re.sub(assignment, r"\g<1>" + rest.replace("\\", r"\\"), text)
     if list(map(_disks_of, parse(text).fencing.device)) != list(map(_disks_of, wanted.device)):

@@ -17,7 +17,7 @@ def verify(wanted: boot_entry.Wanted) -> None:
     point, volume = wanted.mount_point, wanted.volume
     entry = boot_entry.require_working(table.read_table(), wanted)
     if not entry.automatic:
-        raise Failure(f"no boot mounts {point}: enable {entry.origin}")
+        raise Failure(f"{point} will not be mounted at boot: enable {entry.origin}")
     mount = table.mounted().get(str(point))
     if mount is None or not fstab_edit.same_device(mount.source, wanted.device):
         what = f"{mount.source if mount else 'nothing'} is mounted on {point}, and it should be {wanted.device}"

@@ -194,7 +194,7 @@ def reboot_after_a_panic(config: Config) -> Iterator[Change]:
         comment = "# Written by ocfs2_ctl fence setup. A node can panic when a fence takes its disks away."
         yield edit_file(panic.SYSCTL_FILE, lambda _: f"{comment}\nkernel.panic = {panic.REBOOT_SECONDS}\n")
         write = f"echo {panic.REBOOT_SECONDS} >{shlex.quote(str(panic.SETTING))}"
-        yield Command(f"Have this node reboot {panic.REBOOT_SECONDS} s after a kernel panic", ("sh", "-c", write))
+        yield Command(f"Make this node reboot {panic.REBOOT_SECONDS} s after a kernel panic", ("sh", "-c", write))
 
 
 def configured_disks(fencing: Fencing, kind: Kind | None = None) -> list[str]:
@@ -251,7 +251,8 @@ def _owners(engine: EngineUp) -> dict[int, str]:
     owners: dict[int, str] = {}
     for node in engine.nodes:
         if (other := owners.setdefault(keys.hashed(engine.cluster, node.name), node.name)) != node.name:
-            raise Failure(f"{other} and {node.name} would get the same key: give each a table with its own option key")
+            do = "give each node its own [[fencing.device]] section, with a different `key` in its options"
+            raise Failure(f"{other} and {node.name} would get the same key: {do}")
     return owners
 
 

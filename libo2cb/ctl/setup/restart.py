@@ -26,7 +26,7 @@ def with_restart(plan: Sequence[Change], config: Config, path: Path) -> tuple[li
         return list(plan), f"{COMMAND} replace; {COMMAND} check"
     edited = any(isinstance(each, FileChange) and each.path == path and each.text != each.old_text for each in plan)
     if edited or running_config.differences(config, OCFS2, int(pid)) != []:
-        plan = [*plan, Command("Restart the daemons; mounts are kept", ("systemctl", "try-restart", O2CB, OCFS2))]
+        plan = [*plan, Command("Restart the daemons; volumes stay mounted", ("systemctl", "try-restart", O2CB, OCFS2))]
     return list(plan), f"{COMMAND} check"
 
 

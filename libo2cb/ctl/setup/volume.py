@@ -131,7 +131,7 @@ def plan(request: Request, node: Node) -> Plan:
     if node.disabled:
         changes.append(Command("Start the daemons at every boot", ("systemctl", "enable", *node.disabled)))
     if at_boot or not mounted:
-        changes.append(Command(f"Have systemd read {entry.origin}", ("systemctl", "daemon-reload")))
+        changes.append(Command(f"Reload systemd, so that it sees {entry.origin}", ("systemctl", "daemon-reload")))
     if wanted.group and not request.shared:  # lvcreate leaves a volume active in exclusive mode
         name = "/".join(disk.logical_volume)
         changes.append(Command("Share the logical volume", ("lvchange", "--activate", "sy", name)))

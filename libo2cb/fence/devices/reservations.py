@@ -170,7 +170,11 @@ class ReservationDevice(Device):
                 f"{node} is running, but its key {key:#x} is not on {missing[0]}",
                 RebootTested(f"update or reboot {node}"),
             )
-        state = f"not registered, and registers key {key:#x} before it mounts" if missing else f"on, with key {key:#x}"
+        state = (
+            f"not registered, and registers key {key:#x} before it mounts"
+            if missing
+            else f"registered with key {key:#x}"
+        )
         text = f"{name} answers: {node} is {state}"
         return Caveat(f"{text}; {unknown[0]}") if unknown else text
 

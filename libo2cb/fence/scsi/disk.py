@@ -97,7 +97,7 @@ class Disk:
         is_lio = self.tool is not NVME_CLI and lio.serves(self.path)
         if is_lio is None and _has_driver(self.path):
             return "the disk is missing or does not name its vendor, so its abort is not trusted"
-        return "the storage is Linux's own target (LIO), whose abort is unsafe" if is_lio else ""
+        return "the storage is Linux's own target (LIO), on which PREEMPT AND ABORT is unsafe" if is_lio else ""
 
     def live_paths(self) -> list[str]:
         """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""

@@ -166,7 +166,7 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     if state.fencing.self_fenced:
         return EIO, mount_wait(state, join.fs, now).why
     if not engine.up and state.table is not None:
-        return ENOTCONN, f"the membership layer is unavailable: {engine.why}"
+        return ENOTCONN, f"{state.settings.setup.engine_unavailable}: {engine.why}"
     if engine.ring is not None and not engine.quorate:
         return ENOTCONN, f"no quorum ({len(engine.members)}/{len(engine.nodes)} nodes present)"
     # A node that was never seen may be about to start its daemon.

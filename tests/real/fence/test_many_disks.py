@@ -148,7 +148,7 @@ def test_a_path_that_this_node_cannot_ask_is_not_taken_for_dead(n1, monkeypatch)
 def test_the_disks_are_tested_once_for_all_nodes_and_again_in_the_next_round(n1, array):
     tester = FenceTester(n1.fencing, n1.context)
     for node, rounds in (("n1", 1), ("n2", 1), ("n1", 2)):
-        assert tester.test(node, runs=True)[0].text.endswith(f"{node} is on, with key 0x{node[1]}")
+        assert tester.test(node, runs=True)[0].text.endswith(f"{node} is registered with key 0x{node[1]}")
         assert (Counter(array.sent("-k")), len(array.sent("-A"))) == (dict.fromkeys(PATHS, rounds), rounds * DISKS)
 
 

@@ -147,7 +147,7 @@ def test_no_wait_is_lost_between_two_reads_of_a_long_table(tmp_path, file):
     file.write_text((HARMLESS["cached"] + resource(WRITE, 0, lock(3, EX), lock(2, NL, PR))) * 2000 + "\n")
     facts = lock_tables.with_waits(FACTS, 600, tmp_path)
     assert [wait.holders for wait in facts.lock_waits] == [(3,)] * 2000
-    assert "may be missing" not in screen(facts)
+    assert "could be checked" not in screen(facts)
 
 
 def test_status_says_if_the_kernel_is_too_slow_or_has_no_debugfs(monkeypatch, tmp_path, file):

@@ -204,7 +204,7 @@ def test_unseen_boots_block_the_first_mount_and_are_shown() -> None:
     manual = Fencing(kind="manual", alone=False, sentence="an operator acknowledges")
     found = findings(Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,), fencing=manual)))
     assert found[0].verdict is Verdict.ACTION
-    assert "first mounts wait" in found[0].head
+    assert "mounts wait for its fence" in found[0].head
 
 
 def test_a_stopped_volume_is_listed_before_an_unresponsive_daemon_but_the_exit_code_is_incomplete() -> None:
