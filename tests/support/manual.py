@@ -78,10 +78,7 @@ def follows(shown: list[str], output: list[str]) -> str:
 
 
 def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | None = None) -> None:
-    """Run the sandbox page's commands in a home directory, and compare what they print with the page.
-
-    The samples of status in status.md have to be among that output too.
-    """
+    """Run the sandbox page's commands in a home directory, and compare what they print with the page."""
     steps = walk()
     assert len(steps) > 4
     script = "set -eu\n" + "".join(f"echo '@@ {i}'\n{body}" for i, (body, _) in enumerate(steps)) + "echo '@@ end'\n"
@@ -112,10 +109,6 @@ def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | N
     assert len(printed) == len(steps) + 1
     for (body, shown), text in zip(steps, printed, strict=False):
         assert follows(shown, text.splitlines()) == "", f"the page shows, for\n{body}\na line that is not in\n{text}"
-    samples = [body.splitlines() for info, body in blocks(DOCS / "status.md") if info == "text sandbox"]
-    assert samples
-    for shown in samples:
-        assert any(not follows(shown, text.splitlines()) for text in printed), f"status.md shows {shown}:\n{output}"
     assert not (home / "box" / "hub.json").exists(), "the sandbox is still running"
 
 

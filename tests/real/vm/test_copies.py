@@ -105,6 +105,23 @@ def test_a_logical_volume_mounts_after_pvmove_and_its_snapshot_does_not():
         assert "naa." in is_refused(cluster, 2, f"vgchange {lvm} {first},{third} -ay vg; {mount}")
 
 
+@pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
+def test_a_crashed_volume_is_read_without_its_cluster_and_its_disk_stays_as_it_is(fstype):
+    with site(nodes=1, luns=2) as cluster:
+        disk = cluster.disks[1].device
+        make_volume(cluster, fstype, 1)
+        snapshot(cluster)
+        typed(cluster, 1, f"{FORGET}; systemctl stop ocfs2_controld; systemctl stop o2cb_controld corosync")
+        before = typed(cluster, 1, f"cksum {disk}")
+        prose = {
+            2: "o2cluster --show-ondisk /run/tmp/image | grep ^cman" if fstype == "ocfs2" else "true",
+            3: "seq 20000 | cmp - /mnt/rescue/ledger",
+        }
+        names = {"DISK": disk, "IMAGE": "/run/tmp/image"}
+        follow(cluster, "Reading a volume without its cluster", prose, names=names, fstype=fstype)
+        assert typed(cluster, 1, f"cksum {disk}") == before
+
+
 def test_replicas_of_another_cluster_are_taken_over():
     with site(nodes=1, luns=2) as cluster:
         lost, replica = (disk.device for disk in cluster.disks)
