@@ -9,6 +9,7 @@
     process.py        detects corosync's exit when its connections do not show it
     worker.py         the thread for calls that may block
     nodelist.py       the configured nodes, from cmap keys (no I/O)
+    renamed.py        which cluster name is served under mounts
     names.py          node names (no I/O)
     addresses.py      node addresses (no I/O)
     resolver.py       host name resolution
