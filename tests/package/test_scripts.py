@@ -165,6 +165,7 @@ def test_an_update_restarts_the_daemons_only_if_the_new_ones_can_start(node, dri
         ("stop", "active", '"survives_corosync_restart": true', ["stop"]),
         ("restart", "active", '"survives_corosync_restart": true', []),
         ("restart", "active", '"survives_corosync_restart": false', ["try-restart"]),
+        ("restart", "active", '"survives_corosync_restart": false, "code": "membership_down"', []),
         ("restart", "active", '"ocfs2": null', ["try-restart"]),
         ("restart", "activating", '"survives_corosync_restart": false', []),
         ("", "active", "", []),
