@@ -8,6 +8,7 @@ import pytest
 from tests.failures import series
 from tests.failures.checker import Checker
 from tests.failures.cluster import Cluster
+from tests.failures.fencing import before_corosync
 from tests.failures.plan import LIAR, Plan
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.pool import VmLab
@@ -90,7 +91,9 @@ def test_checks_report_both_faults_of_direct_writes_with_the_old_settings(tmp_pa
 
 
 @pytest.mark.apart
-def test_a_node_that_boots_during_its_fence_by_sbd_is_not_switched_off_again(tmp_path):
+def test_a_node_that_boots_during_its_fence_by_sbd_is_not_switched_off_again(tmp_path, monkeypatch):
+    """Its corosync starts slowly, because a node that has rejoined needs no second attempt."""
+    monkeypatch.setattr("tests.failures.fencing.before_corosync", lambda plan: f"{before_corosync(plan)}; sleep 30")
     plan = Plan(0, FASTEST, 3, "sbd", ("ocfs2",), token=12_000, why_patient="the guest must boot before it is missed")
     assert play(plan, ["quick-reboot"], tmp_path).rounds[1][:3] == ("quick-reboot", 1, "passed")
 

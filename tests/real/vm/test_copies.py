@@ -114,6 +114,7 @@ def test_a_crashed_volume_is_read_without_its_cluster_and_its_disk_stays_as_it_i
         typed(cluster, 1, f"{FORGET}; systemctl stop ocfs2_controld; systemctl stop o2cb_controld corosync")
         before = typed(cluster, 1, f"cksum {disk}")
         prose = {
+            1: "modprobe loop",  # the lab does not load it on demand
             2: "o2cluster --show-ondisk /run/tmp/image | grep ^cman" if fstype == "ocfs2" else "true",
             3: "seq 20000 | cmp - /mnt/rescue/ledger",
         }

@@ -197,11 +197,11 @@ class Installation:
         self.perform(typing(healthy))
         if self.due != DONE:
             return
-        self.everywhere(f"mountpoint {POINT}; hostname >>{POINT}/names")
+        self.everywhere(f"mountpoint {POINT}; hostname >{POINT}/name.$HOSTNAME")
         self.everywhere(
-            f"grep n1 {POINT}/names; grep n2 {POINT}/names; sg_persist -k {bare.LUN} | grep ' 2 registered'"
+            f"grep n1 {POINT}/name.n1; grep n2 {POINT}/name.n2; sg_persist -k {bare.LUN} | grep ' 2 registered'"
         )
-        run(self.machines.nodes[0], f"rm {POINT}/names")
+        run(self.machines.nodes[0], f"rm {POINT}/name.*")
 
 
 @pytest.fixture(scope="module")
