@@ -24,12 +24,14 @@ from libo2cb.status.reason import (
     waiting,
 )
 from libo2cb.status.schema import EngineState, Group, Lost
-from libo2cb.status.setup import START_ENGINE
+from libo2cb.status.setup import DEFAULT_SETUP, START_ENGINE
 from protocol.client import NO_VOLUME
 from protocol.health import Kind
 
 QUORUM_ADVICE: Final = f"{BRING_UP}; umount works without quorum"
 """The advice if the daemon gives none."""
+NO_ENGINE: Final = DEFAULT_SETUP.engine_unavailable
+"""Earlier releases offered this name."""
 
 
 def blocked(facts: Facts, group: Group) -> str | None:
