@@ -175,7 +175,7 @@ def membership(config: Config, listener: str) -> "MembershipPort":
     if kind.dlm_addresses and traits(config.kernel.driver).lockspaces:
         from libo2cb.kernel.dlm.nodes import DlmNodes
 
-        options = {"dlm": True, "in_use": DlmNodes(choose_dlm(config)).in_use}
+        options = {"dlm": True, "other_cluster": DlmNodes(choose_dlm(config)).other_cluster}
     return cast("MembershipPort", _engine_port(config, kind.membership, listener, **options))
 
 

@@ -28,7 +28,7 @@ class EngineKind:
         revive: advice for when it hangs, with the same placeholders.
         remedies: advice for values in its configuration that the kernel cannot use.
         dlm_remedies: the same with the dlm driver, if they differ.
-        dlm_addresses: its MembershipPort takes `dlm=True` and `in_use`, and then chooses the addresses for the DLM.
+        dlm_addresses: its MembershipPort takes `dlm=True` and `other_cluster`, and chooses the DLM's addresses.
         title: what messages call it.
     """
 

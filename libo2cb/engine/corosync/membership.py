@@ -55,7 +55,7 @@ class CorosyncMembership:
         listener: the name of this daemon, used to name the port's thread.
         enter: called first on each of the port's threads; tests use it to enter a node's namespaces.
         dlm: the addresses are for the DLM, so they may be IPv6 or come from dlm_addr.
-        in_use: reads the cluster of the kernel's lockspaces, whose name is kept (see renamed.py). It may block.
+        other_cluster: reads the cluster of the kernel's lockspaces unless it has this name (renamed.py). May block.
 
     Raises:
         LibraryMissing: a client library of corosync is not installed.
@@ -67,10 +67,10 @@ class CorosyncMembership:
         enter: Callable[[], None] | None = None,
         *,
         dlm: bool = False,
-        in_use: Callable[[], ClusterInUse | None] = lambda: None,
+        other_cluster: Callable[[str], ClusterInUse | None] = lambda _: None,
     ) -> None:
         libraries()
-        self._in_use = in_use
+        self._other_cluster = other_cluster
         self._dlm = dlm
         self._resolver = Resolver(enter)
         self._questions = count(1)
@@ -117,11 +117,10 @@ class CorosyncMembership:
         await self._session.close(leave=False)
 
     def _make_link(self) -> "_MembershipLink":
-        self._link = _MembershipLink(self._session, self._resolver, self._questions, dlm=self._dlm)
+        self._link = _MembershipLink(self._session, self._resolver, self._questions, self._other_cluster, dlm=self._dlm)
         self._link.of_cuts = self._of_cuts
         self._link.of_links = self._of_links
         self._link.channel = self._channel
-        self._link.in_use = self._in_use
         return self._link
 
 
@@ -134,8 +133,15 @@ class _MembershipLink(Connection):
     _configuration: Configuration
 
     def __init__(
-        self, session: Connector[MembershipEvent], resolver: Resolver, questions: "count[int]", *, dlm: bool
+        self,
+        session: Connector[MembershipEvent],
+        resolver: Resolver,
+        questions: "count[int]",
+        other_cluster: Callable[[str], ClusterInUse | None],
+        *,
+        dlm: bool,
     ) -> None:
+        self._other_cluster = other_cluster
         self._dlm = dlm
         self._session = session
         self._resolver = resolver
@@ -150,7 +156,6 @@ class _MembershipLink(Connection):
         self._watch: asyncio.Task[None] | None = None
         self._stop: asyncio.Task[None] | None = None
         self._kept_name = ""
-        self.in_use: Callable[[], ClusterInUse | None] = lambda: None
         self.channel: Suspendable | None = None
         self.of_cuts: Callable[[frozenset[Cut]], None] | None = None
         self.of_links: Callable[[Network], None] | None = None
@@ -173,7 +178,8 @@ class _MembershipLink(Connection):
         self._configuration = self._read()
         while list(self._cmap.take(MAX_KEY_CHANGES)):  # a reload happened meanwhile: see _on_read
             self._configuration = self._read()
-        self._kept_name = renamed.name_to_keep(self._configuration, self._local, self.in_use())
+        in_use = self._other_cluster(self._configuration.cluster)
+        self._kept_name = renamed.name_to_keep(self._configuration, self._local, in_use)
         self._configuration = renamed.with_name(self._configuration, self._kept_name)
         self._quorum.track()
 

@@ -18,10 +18,12 @@ from libo2cb.wording import shown
 def name_to_keep(found: Configuration, local: int, in_use: ClusterInUse | None) -> str:
     """Return the kernel's name if it has to stand in for corosync's, and otherwise an empty string.
 
+    `in_use` is the cluster of the kernel's lockspaces if its name is not corosync's, and otherwise None.
+
     Raises:
         O2cbError: the nodes differ too. The quorum of another cluster says nothing about this one's volumes.
     """
-    if in_use is None or in_use.name in ("", found.cluster):
+    if in_use is None:
         return ""
     witnesses = [node for node in in_use.nodes if not node.local] or in_use.nodes
     has_same_id = any(node.local and node.number == local for node in in_use.nodes)

@@ -78,11 +78,14 @@ class DlmNodes:
         """Return all node entries, complete or not, sorted by number."""
         return self._calls.nodes()
 
-    def in_use(self) -> ClusterInUse | None:
-        """Return the cluster that the kernel's lockspaces belong to; None if it has no lockspace."""
-        if not self._calls.directories(*LOCKSPACES) or not (nodes := self.nodes()):
+    def other_cluster(self, expected: str) -> ClusterInUse | None:
+        """Return the cluster of the kernel's lockspaces; None if it has the expected name, or there are none."""
+        if not self._calls.directories(*LOCKSPACES):
             return None
-        return ClusterInUse(self._calls.read(*CLUSTER, "cluster_name"), tuple(nodes))
+        name = self._calls.read(*CLUSTER, "cluster_name")
+        if name in ("", expected) or not (nodes := self.nodes()):
+            return None
+        return ClusterInUse(name, tuple(nodes))
 
     def add_node(self, number: int, addresses: Sequence[str], *, local: bool = False) -> None:
         """Create a node entry, completely or not at all. An incomplete entry is replaced."""

@@ -474,7 +474,7 @@ def test_configuration_that_changed_during_the_read_is_never_reported() -> None:
 
         worker = Worker("w")
         session = SimpleNamespace(worker=worker, pause=lambda _: None, resume=lambda _: None, emit=sink)
-        link: Any = _MembershipLink(session, Resolver(), count(1), dlm=False)  # type: ignore[arg-type]
+        link: Any = _MembershipLink(session, Resolver(), count(1), lambda _: None, dlm=False)  # type: ignore[arg-type]
         link._cmap, link._cfg, link._attached = Keys(), None, True
         link._configuration = nodelist.read({}, 1, "n1", {})
         link._handle_key_change(KeyChanged("config.reload_in_progress"))

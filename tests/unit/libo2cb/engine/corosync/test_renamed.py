@@ -16,8 +16,7 @@ def listing(name, *addresses):
     return Configuration(name, nodes, two_node=False, notes=())
 
 
-def test_corosyncs_name_counts_if_it_is_the_same_or_nothing_is_mounted():
-    assert name_to_keep(listing("prod", "10.7.0.1", "10.7.0.2"), 1, PAIR) == ""
+def test_corosyncs_name_counts_if_the_kernel_has_no_other():
     assert name_to_keep(listing("new", "10.0.0.1", "10.0.0.2"), 1, None) == ""
 
 
