@@ -26,7 +26,7 @@ def why_cannot_serve(state: State, cluster: str) -> str:
         return e.sentence()
     if state.expected and cluster != state.expected:
         return (
-            f"the membership layer reports cluster {shown(cluster)}, but cluster.name in the configuration is"
+            f"{state.setup.kind.title} reports cluster {shown(cluster)}, but cluster.name in the configuration is"
             f" {shown(state.expected)}: correct {state.remedies.cluster_key}, or cluster.name in controld.toml"
         )
     return ""

@@ -177,11 +177,11 @@ def local_node_problem(state: State) -> Reason | None:
     return action("node_invalid", invalid, "") if invalid else None  # status has the remedy with the node itself
 
 
-def unlisted_member(number: int) -> Reason:
+def unlisted_member(number: int, engine: str) -> Reason:
     """Return the reason for a member that is not in the nodelist."""
     do = (
         "make the nodelist the same on all nodes; if it now has another number for node"
-        f" {number}, unmount there and restart the membership layer: {_NO_RELOAD}"
+        f" {number}, unmount there and restart {engine}: {_NO_RELOAD}"
     )
     return action(_NODELIST, "it is a cluster member, but the nodelist has no node of that number", do)
 

@@ -56,7 +56,7 @@ def current_waits(state: State) -> dict[str, Wait]:
     if state.may_change and engine.up and (wrong := local_node_problem(state)):
         found["addition of this node"] = Wait(wrong, node=engine.local)
     for number in unlisted_members(state):
-        found[f"addition of node {number}"] = Wait(unlisted_member(number), node=number)
+        found[f"addition of node {number}"] = Wait(unlisted_member(number, state.setup.kind.title), node=number)
     difference = state.difference()
     renewed = difference.renewed()
     for number in difference.differing():

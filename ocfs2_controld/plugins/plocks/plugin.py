@@ -315,8 +315,8 @@ class PlockPlugin(Plugin):
         name = self._state.engine.name(node)
         if not service.present:
             return (
-                "this daemon is not connected to the membership layer",
-                "make sure that corosync is running on this node",
+                f"this daemon is not connected to {self._state.settings.setup.kind.title}",
+                "make sure that it is running on this node",
             )
         if not node:
             return "it is not known yet which nodes have the volume", ""
