@@ -20,39 +20,41 @@ EDITS = (
 )
 
 
-def test_systemd_starts_both_successors_after_corosync_has_moved_to_another_network():
-    with site(nodes=2, storage=Disks()) as cluster:
-        for node, flags in ((1, "--format"), (2, "")):
-            cluster.run(node, f"ocfs2_ctl setup volume --yes {flags} /dev/vda /srv/vm; mountpoint /srv/vm").check()
-        for node in cluster.on:
-            typed(cluster, node, f"ip address add 10.7.0.{node}/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
-        typed(cluster, 1, "touch /srv/vm/log")
-        everywhere(cluster, "systemctl restart corosync; date >>/srv/vm/log")
-        typed(cluster, 2, "systemctl try-restart o2cb_controld ocfs2_controld")
-        cluster.wait(1, "ocfs2_ctl status --details | grep 'running  *n1 n2'")
-        assert "[restart_needed]" in typed(cluster, 2, "ocfs2_ctl status", fails=True)
-        everywhere(cluster, "date >>/srv/vm/log")
-
-
-def test_a_new_cluster_name_keeps_the_volume_running_but_another_cluster_is_not_joined():
+@pytest.fixture
+def cluster():
+    """Two nodes with systemd, and a mounted volume."""
     with site(nodes=2, storage=Disks()) as cluster:
         for node, flags in ((1, "--format"), (2, "")):
             cluster.run(node, f"ocfs2_ctl setup volume --yes {flags} /dev/vda /srv/vm; mountpoint /srv/vm").check()
         typed(cluster, 1, "touch /srv/vm/log")
-        typed(cluster, 2, f"sed -i.good 's/cluster_name: .*/cluster_name: other/' {CONF}")
-        for units in ("corosync", "o2cb_controld ocfs2_controld"):
-            typed(cluster, 2, f"systemctl try-restart {units}")
-            everywhere(cluster, "date >>/srv/vm/log")
-            cluster.wait(2, """ocfs2_ctl status | grep 'corosync.conf is now "other"'""")
+        yield cluster
 
-        typed(cluster, 1, "systemctl stop /srv/vm")
-        typed(cluster, 2, f"ip address add 10.7.0.2/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
-        typed(cluster, 2, "systemctl restart corosync; ocfs2_ctl replace ocfs2_controld")
-        cluster.wait(2, "ocfs2_ctl status | xargs -d '\\n' | grep 'which *has *other *nodes'")
-        typed(cluster, 2, f"mv {CONF}.good {CONF}; systemctl restart corosync")
-        typed(cluster, 1, "systemctl start /srv/vm")
+
+def test_systemd_starts_both_successors_after_corosync_has_moved_to_another_network(cluster):
+    for node in cluster.on:
+        typed(cluster, node, f"ip address add 10.7.0.{node}/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
+    everywhere(cluster, "systemctl restart corosync; date >>/srv/vm/log")
+    typed(cluster, 2, "systemctl try-restart o2cb_controld ocfs2_controld")
+    cluster.wait(1, "ocfs2_ctl status --details | grep 'running  *n1 n2'")
+    assert "[restart_needed]" in typed(cluster, 2, "ocfs2_ctl status", fails=True)
+    everywhere(cluster, "date >>/srv/vm/log")
+
+
+def test_a_new_cluster_name_keeps_the_volume_running_but_another_cluster_is_not_joined(cluster):
+    typed(cluster, 2, f"sed -i.good 's/cluster_name: .*/cluster_name: other/' {CONF}")
+    for units in ("corosync", "o2cb_controld ocfs2_controld"):
+        typed(cluster, 2, f"systemctl try-restart {units}")
         everywhere(cluster, "date >>/srv/vm/log")
-        assert "cluster_name" not in cluster.run(2, "ocfs2_ctl status").out
+        cluster.wait(2, """ocfs2_ctl status | grep 'corosync.conf is now "other"'""")
+
+    typed(cluster, 1, "systemctl stop /srv/vm")
+    typed(cluster, 2, f"ip address add 10.7.0.2/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
+    typed(cluster, 2, "systemctl restart corosync; ocfs2_ctl replace ocfs2_controld")
+    cluster.wait(2, "ocfs2_ctl status | xargs -d '\\n' | grep 'which *has *other *nodes'")
+    typed(cluster, 2, f"mv {CONF}.good {CONF}; systemctl restart corosync")
+    typed(cluster, 1, "systemctl start /srv/vm")
+    everywhere(cluster, "date >>/srv/vm/log")
+    assert "cluster_name" not in cluster.run(2, "ocfs2_ctl status").out
 
 
 def test_successors_take_over_whatever_a_reload_has_done_to_their_node(boot):

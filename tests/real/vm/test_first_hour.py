@@ -11,7 +11,7 @@ import pytest
 from tests.real.vm.lab import bare
 from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.pair import both, run
-from tests.support.manual import typed
+from tests.support.manual import DOCS, blocks, follows, typed
 from tests.support.recipes import steps
 from tests.support.systemd_guests import POINT
 
@@ -35,6 +35,8 @@ def test_the_installation_guide_gives_a_mounted_volume(machines):
     for node, block in ((n1, "validate"), (n1, "format"), (n2, "volume")):
         assert "manual mount" not in machines.type(node, *typed(block)).check()
     everywhere(machines, "ocfs2_ctl status --strict", "systemctl enable --now san-login", "sync")
+    screens = blocks(DOCS / "status.md")[0][1], run(n1, "ocfs2_ctl status")
+    assert not follows(*(re.sub(r"\b[0-9A-F]{8}\b", "UUID", it).splitlines() for it in screens)), screens[1]
 
 
 def test_the_other_node_goes_on_after_the_drill_and_the_failed_one_returns(machines):
