@@ -88,6 +88,7 @@ class Lio:
             {self.plug_in(number)}
             modprobe -a iscsi_tcp sd_mod
             mkdir -p /etc/iscsi; echo InitiatorName={IQN}:n{number} >/etc/iscsi/initiatorname.iscsi
+            rm -rf /etc/iscsi/nodes/{TARGET}  # after a crash its record may be empty, and cannot be replaced
             setsid iscsid -f >/out/iscsid.output 2>&1 </dev/null &
             for portal in {" ".join(_address(path, _NUMBER) for path in self._paths)}; do
               iscsiadm -m node -T {TARGET} -p $portal -o new
