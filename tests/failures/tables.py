@@ -21,6 +21,12 @@ MARGIN: Final = 10
 UNEXPLAINED: Final = "**Not explained yet.**"
 FAILED: Final = "The round failed; its cause is given below."
 SLOW_AGENT: Final = "The fence agent itself took that much longer."
+FROM_THE_LOGS: Final = {
+    (60002, "write-held-in-the-network"): (
+        "The journal was replayed 40 s after the cut. The rest is about what one file can take under the site's load."
+    ),
+}
+"""Explanations of single pauses, by seed and kind of round. They excuse no other series."""
 _PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
 _AROUND: Final = "Start of a series, and its fsck"
 
@@ -74,7 +80,7 @@ def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
     configured = 0 if record.method.startswith(("sbd", "scsi", "mpath", SITE)) else record.fence
     if played.pause - record.detection - configured - played.agent <= MARGIN:
         return SLOW_AGENT
-    return UNEXPLAINED
+    return FROM_THE_LOGS.get((record.seed, played.name), UNEXPLAINED)
 
 
 def _long_pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:

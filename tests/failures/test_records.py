@@ -160,6 +160,13 @@ def test_an_agent_explains_a_pause_only_by_its_time_beyond_msgwait(agent, why):
     assert why in tables.tables([replace(SERIES, rounds=[ROUNDS[1]._replace(agent=agent)])])
 
 
+def test_an_explanation_from_the_logs_holds_only_for_its_series(monkeypatch):
+    monkeypatch.setitem(tables.FROM_THE_LOGS, (7, "partition"), "A slow replay.")
+    text = tables.tables([SERIES, replace(SERIES, seed=8)])
+    assert "(seed 7) | A slow replay." in text
+    assert f"(seed 8) | {tables.UNEXPLAINED}" in text
+
+
 def test_the_pause_of_a_failed_round_is_not_excused_by_its_kind():
     failed = ROUNDS[1]._replace(name="power-loss-of-most", outcome="failed")
     assert tables.FAILED in tables.tables([replace(SERIES, rounds=[failed])])
