@@ -34,7 +34,7 @@ from ocfs2_controld.plugins.plocks.records import LocalRequest
 from ocfs2_controld.plugins.plocks.remote_deadlocks import Blocked, between_nodes
 from ocfs2_controld.plugins.plocks.service import Groups, LockService
 from ocfs2_controld.plugins.plocks.table import LockTable
-from ocfs2_controld.status.reasons import title
+from ocfs2_controld.status.reasons import engine_title, title
 from protocol.group import Group
 
 NAME: Final = "plocks"
@@ -314,10 +314,8 @@ class PlockPlugin(Plugin):
     def _explain(self, service: LockService, node: int) -> tuple[str, str]:
         name = self._state.engine.name(node)
         if not service.present:
-            return (
-                f"this daemon is not connected to {self._state.settings.setup.kind.title}",
-                "make sure that it is running on this node",
-            )
+            engine = engine_title(self._state)
+            return f"this daemon is not connected to {engine}", f"make sure that {engine} is running on this node"
         if not node:
             return "it is not known yet which nodes have the volume", ""
         if node in service.garbled:
