@@ -762,3 +762,14 @@ def test_events_that_were_lost_are_noticed(dlm: DlmLab, monkeypatch: pytest.Monk
     listener.close()
     events.close()
     dlm.left("G")
+
+
+def test_only_a_lockspace_under_another_name_belongs_to_another_cluster(dlm: DlmLab) -> None:
+    dlm.up()
+    assert dlm.nodes.other_cluster("other") is None, "without a lockspace the name can be changed"
+    dlm.joined()
+    assert dlm.nodes.other_cluster("demo") is None
+    in_use = dlm.nodes.other_cluster("other")
+    assert (in_use.name, sorted(node.number for node in in_use.nodes)) == ("demo", [1, 2])
+    dlm.left()
+    assert dlm.nodes.other_cluster("other") is None

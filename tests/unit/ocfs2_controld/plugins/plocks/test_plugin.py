@@ -140,6 +140,21 @@ def test_locks_are_listed_survive_their_daemon_and_are_released_by_fencing():
     asyncio.run(scenario())
 
 
+def test_a_request_that_waits_for_the_engine_says_so():
+    async def scenario():
+        async with pair() as (a, b):
+            assert await b.call("w", 20) == 0
+            await a.hub.ask("engine", node="n1", do="stop")
+            await eventually(lambda: not a.plugin._service.present)
+            a.ask("w", 10)
+            await eventually(lambda: a.report().waits)
+            [wait] = a.report().waits
+            assert wait.why == "this daemon is not connected to the membership layer"
+            assert wait.do == "make sure that the membership layer is running on this node"
+
+    asyncio.run(scenario())
+
+
 @pytest.mark.parametrize("gap", [0, 600], ids=["at once", "after a turn"])
 def test_an_unlock_on_the_fast_path_reaches_a_waiter_on_another_node(gap, monkeypatch):
     monkeypatch.setattr(plugin, "POLL_SECONDS", 600)
