@@ -100,7 +100,8 @@ def test_the_waiter_the_holder_and_the_master_each_say_what_they_know(boot, suit
     longest = typed(cluster, 2, "ours ocfs2_ctl metrics | grep ^ocfs2_lock_wait_seconds")
     assert sum(float(line.split()[-1]) > 60 for line in longest.splitlines()) == 2
 
-    report = "tar -xOf $(ours ocfs2_ctl report) --wildcards '*/status.txt'"
+    # The report starts five Pythons at once, and each needs several seconds of the one emulated processor.
+    report = "tar -xOf $(ours ocfs2_ctl report --timeout 180) --wildcards '*/status.txt'"
     assert typed(cluster, 2, report).count("[lock_wait]") == 2
 
     typed(cluster, 1, THROTTLE.format("max"))
