@@ -4,6 +4,7 @@ Each test ends with all fsynced files read, fsck and, where the daemons are trac
 """
 
 import io
+import re
 from dataclasses import replace
 
 import pytest
@@ -17,6 +18,8 @@ from tests.real.vm.scenarios import staged
 
 MANUAL = 'kind = "manual"'
 OWN, TRIXIE = Rig(suite="", label="pcmk"), Rig(suite="trixie", label="cman")
+NON_MEMBER = re.compile(r"(?m)^.*WARNING: .* at fs/dlm/lock\.c:\d+ _receive_message(?s:.*?)end trace.*")
+"""The only warning of that function: fs/dlm has dropped a message from a node that is not in the lockspace."""
 
 
 @pytest.mark.parametrize(
@@ -54,6 +57,10 @@ def test_a_paused_node_that_was_acknowledged_as_off_resets_without_a_write() -> 
     rig = emulated("it counts the writes of a guest", nodes=3, suite="trixie", label="cman", fencing=MANUAL)
     with staged(rig) as stage:
         scenarios.pause(stage, 3)
+        # Between its return to corosync and its reset, n3's kernel may send its old requests again.
+        for survivor in stage.cluster.guests.values():
+            survivor.messages()
+            survivor.kernel[:] = NON_MEMBER.sub("", "\n".join(survivor.kernel), count=1).split("\n")
 
 
 @pytest.mark.apart
