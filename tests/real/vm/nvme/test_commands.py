@@ -26,8 +26,10 @@ DISK = "/dev/nvme?n1"
 
 
 class WithoutDaemons(NvmeCluster):
-    def enter(self, *_numbers: int) -> None:
-        pass
+    def enter(self, *numbers: int) -> None:
+        """Start only corosync: the setup refuses a node that still has Debian's sample corosync.conf."""
+        self.each(self._corosync, numbers)
+        self.formed()
 
 
 def connect_as_a_new_host(cluster: NvmeCluster) -> None:
