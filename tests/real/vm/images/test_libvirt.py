@@ -23,11 +23,17 @@ START = """
         'stdio_handler="file"' >qemu.conf
     virtlockd --daemon; libvirtd --daemon --listen
 """
+# Before version 9.0, QEMU without KVM can miss a guest's last changes of its memory during a migration (fixed by its
+# commit 03bfc2188f06). That needs a memory size that is a multiple of 256 KiB, and libvirt rounds to whole MiB.
+EMULATOR = f"""#!/bin/bash
+exec qemu-system-x86_64 "${{@/{16384 << 10}/{16392 << 10}}}" -m 16392k
+"""
 DOMAIN = """<domain type="qemu">
   <name>shop</name><uuid>00000000-0000-4000-8000-000000000001</uuid><memory unit="MiB">16</memory>
   <os><type arch="x86_64" machine="pc">hvm</type><kernel>{kernel}</kernel></os>
   <features><tcg><tb-cache unit="MiB">8</tb-cache></tcg></features>
   <devices>
+    <emulator>/usr/bin/qemu-unaligned</emulator>
     <disk type="file">
       <driver name="qemu" type="qcow2" cache="writeback" queue_size="1024"/><source file="{image}"/>
       <target dev="vda" bus="virtio"/><address type="pci" slot="4"/>
@@ -47,6 +53,7 @@ def test_a_guest_migrates_while_it_writes_and_cannot_be_started_twice(boot, tmp_
     image = Image.new("/mnt/0/shop", "qcow2", 8)
     image.create(cluster.guests[1])
     domain = shlex.quote(DOMAIN.format(kernel=vm.kernel(), image=image.path))
+    everywhere(cluster, f"cd /usr/bin; echo {shlex.quote(EMULATOR)} >qemu-unaligned; chmod +x qemu-unaligned")
     everywhere(cluster, f"{START} echo {domain} >/run/shop.xml; virsh define /run/shop.xml")
     first, second = (cluster.guests[node].out / "shop.ledger" for node in (1, 2))
 
