@@ -71,13 +71,15 @@ def test_a_power_loss_after_a_discard_gives_one_block_to_two_files(suite):
         """).check()
         for _ in power_losses(guest, *(disk.image for disk in cluster.disks)):
             guest.run(f"{MOUNT_COPY}; umount {COPY.point}").check()
-            if FREE_BUT_USED in guest.run(COPY.fsck).out:
+            if FREE_BUT_USED not in guest.run(COPY.fsck).out:
+                continue
+            guest.run(f"pkill -STOP -f '^{writers}'").check()
+            assert int(guest.run(COUNT_X_IN_OLD_FILES).check()) == 0
+            # Small writes, because a large one fails while some blocks are still free.
+            guest.run(f"{MOUNT_COPY}; tr '\\0' x </dev/zero | dd of=/mnt/1/new bs=4k || sync; umount /mnt/1").check()
+            if int(guest.run(COUNT_X_IN_OLD_FILES).check()) >= BLOCK:
                 break
+            # The new file need not use that block for its data.
+            guest.run(f"pkill -CONT -f '^{writers}'").check()
         else:
-            pytest.fail(f"no block was both free and used in {TRIALS} trials; the kernel may have been repaired")
-
-        guest.run(f"pkill -f '^{writers}'")
-        assert int(guest.run(COUNT_X_IN_OLD_FILES).check()) == 0
-        # Small writes, because a large one fails while some blocks are still free.
-        guest.run(f"{MOUNT_COPY}; tr '\\0' x </dev/zero | dd of=/mnt/1/new bs=4k || sync; umount /mnt/1").check()
-        assert int(guest.run(COUNT_X_IN_OLD_FILES).check()) >= BLOCK, "an old file shows data of the new one"
+            pytest.fail(f"no old file showed data of the new one in {TRIALS} trials; the kernel may have been repaired")
