@@ -24,6 +24,8 @@ pytestmark = pytest.mark.apart
 
 METADATA, REVOKES = 300, 301
 TRIALS = 20_000
+ORIGINAL = Volume("gfs2", "/dev/vda", "/mnt/0", barriers=False)
+"""With barriers a copy can have a gap in its journal. That is another fault, which test_gfs2_fsync.py shows."""
 COPY = Volume("gfs2", "/dev/vdb", "/mnt/1")
 MOUNT_COPY = f"set -e; blockdev --flushbufs {COPY.device}; {COPY.mount}"
 COUNT_X_IN_OLD_FILES = f"{MOUNT_COPY}; cat /mnt/1/old? | tr -cd x | wc -c; umount /mnt/1"
@@ -66,7 +68,7 @@ def test_a_power_loss_after_a_discard_gives_one_block_to_two_files(suite):
     with stock(rig) as cluster:
         guest = cluster.guests[1]
         guest.run(f"""
-            set -e; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 /dev/vda; mount -t gfs2 -o noatime /dev/vda /mnt/0
+            set -e; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 /dev/vda; {ORIGINAL.mount}
             {writers} /mnt/0 >/out/writers 2>&1 </dev/null
         """).check()
         for _ in power_losses(guest, *(disk.image for disk in cluster.disks)):
