@@ -9,6 +9,7 @@ strace counts an injection for each thread and each name of a call, and does not
 """
 
 import ctypes
+import errno
 import os
 import re
 import signal
@@ -16,7 +17,7 @@ import socket
 import subprocess
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
@@ -118,7 +119,7 @@ class Places:
     @classmethod
     def of(cls, node: Node, daemon: Daemon, volume: Volume) -> "Places":
         """Read the current ones."""
-        return cls(node.home.root, volume.uuid, dict(_roles(node.process(daemon).pid)))
+        return cls(node.home.root, volume.uuid, dict(socket_roles(node.process(daemon).pid)))
 
     def call(self, thread: int, name: str, arguments: str, nth: int = 0) -> Call | None:
         """Parse a line of strace; None if the call is of no interest."""
@@ -156,26 +157,36 @@ class Places:
         return inodes.get(path) or path.replace("{home}", str(self.home)).replace("{fs}", self.fs)
 
 
-def _roles(pid: int) -> Iterator[tuple[str, str]]:
+def socket_roles(pid: int) -> Iterator[tuple[str, str]]:
     """The role of each socket of a process, found by querying a copy of its descriptor."""
-    libc = ctypes.CDLL(None, use_errno=True)
     whose = os.pidfd_open(pid)
     try:
         for entry in Path(f"/proc/{pid}/fd").iterdir():
-            name = entry.readlink().name
-            if not _SOCKET.match(name):
-                continue
-            copy = libc.syscall(_SYS_PIDFD_GETFD, whose, int(entry.name), 0)
-            if copy < 0:
-                raise OSError(ctypes.get_errno(), f"cannot look at descriptor {entry.name} of process {pid}")
-            with closing(socket.socket(fileno=copy)) as it:
-                own = Path(str(it.getsockname())).name
-                if it.getsockopt(socket.SOL_SOCKET, _SO_ACCEPTCONN):
-                    yield name, f"listening {own}"
-                else:
-                    yield name, Path(str(it.getpeername())).name or own or "wake-up"
+            try:
+                if _SOCKET.match(entry.readlink().name):
+                    yield _role(whose, int(entry.name))
+            except OSError as error:
+                # The process runs on: it may have closed the descriptor, reused it, or not connected it yet.
+                if error.errno not in {errno.ENOENT, errno.EBADF, errno.ENOTSOCK, errno.ENOTCONN}:
+                    raise
     finally:
         os.close(whose)
+
+
+def _role(pidfd: int, descriptor: int) -> tuple[str, str]:
+    copy = ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_GETFD, pidfd, descriptor, 0)
+    if copy < 0:
+        raise OSError(ctypes.get_errno(), f"cannot copy descriptor {descriptor} of the daemon")
+    try:
+        it = socket.socket(fileno=copy)
+    except OSError:
+        os.close(copy)
+        raise
+    with it:
+        name, own = f"socket:[{os.fstat(copy).st_ino}]", Path(str(it.getsockname())).name
+        if it.getsockopt(socket.SOL_SOCKET, _SO_ACCEPTCONN):
+            return name, f"listening {own}"
+        return name, Path(str(it.getpeername())).name or own or "wake-up"
 
 
 class Strace:

@@ -15,7 +15,7 @@ import pytest
 
 from tests.process.kill_scenarios import SCENARIOS, Scenario
 from tests.process.killpoints import KillLab, MissedError, run, share
-from tests.process.killsites import KillPlan, Places, Site, Strace, calls, kill_plans, killed_at
+from tests.process.killsites import KillPlan, Places, Site, Strace, calls, kill_plans, killed_at, socket_roles
 from tests.process.lab import O2CB
 from tests.support.waiting import DEADLINE
 
@@ -29,6 +29,14 @@ for _ in range(4):
     threading.Thread(target=lambda: [time.sleep(0.0005) for _ in range(10**6)], daemon=True).start()
 print("up", flush=True)
 time.sleep(600)
+"""
+_CHURN: Final = """
+import socket, sys
+server = socket.create_server(sys.argv[1], family=socket.AF_UNIX)
+print("up", flush=True)
+while True:
+    socket.socketpair(), socket.socket(socket.AF_UNIX)
+    open("/dev/null")
 """
 
 
@@ -114,6 +122,18 @@ def test_kill_site_is_found_in_the_recording() -> None:
         ("rename", "kernel/tree/demo/node/nN/num"),
     ]
     assert killed_at(LINES[:-2], PLACES) == []
+
+
+@pytest.mark.process
+def test_roles_are_found_while_the_process_opens_and_closes_descriptors(tmp_path: Path) -> None:
+    command = (sys.executable, "-Wignore", "-c", _CHURN, "hub.sock")
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE) as process:
+        try:
+            process.stdout.readline()
+            for _ in range(2000):
+                assert "listening hub.sock" in dict(socket_roles(process.pid)).values()
+        finally:
+            process.kill()
 
 
 def test_sample_does_not_depend_on_the_order() -> None:
