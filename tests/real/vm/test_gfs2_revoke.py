@@ -28,6 +28,8 @@ ORIGINAL = Volume("gfs2", "/dev/vda", "/mnt/0", barriers=False)
 """With barriers a copy can have a gap in its journal. That is another fault, which test_gfs2_fsync.py shows."""
 COPY = Volume("gfs2", "/dev/vdb", "/mnt/1")
 MOUNT_COPY = f"set -e; blockdev --flushbufs {COPY.device}; {COPY.mount}"
+REPLAY_COPY = f"{MOUNT_COPY} --read-only; umount {COPY.point}"
+"""Before Linux 7.2 a writable mount can outrun its own replay, and withdraw. test_gfs2_replay.py shows that."""
 COUNT_X_IN_OLD_FILES = f"{MOUNT_COPY}; cat /mnt/1/old? | tr -cd x | wc -c; umount /mnt/1"
 FREE_BUT_USED = "was 'free', should be data"
 
@@ -72,7 +74,7 @@ def test_a_power_loss_after_a_discard_gives_one_block_to_two_files(suite):
             {writers} /mnt/0 >/out/writers 2>&1 </dev/null
         """).check()
         for _ in power_losses(guest, *(disk.image for disk in cluster.disks)):
-            guest.run(f"{MOUNT_COPY}; umount {COPY.point}").check()
+            guest.run(REPLAY_COPY).check()
             if FREE_BUT_USED not in guest.run(COPY.fsck).out:
                 continue
             guest.run(f"pkill -STOP -f '^{writers}'").check()
