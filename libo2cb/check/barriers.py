@@ -2,9 +2,9 @@
 
 OCFS2 has none unless it is mounted with barrier=1. It then never flushes the disk's cache, not even for fsync.
 
-With barriers GFS2 sends a commit record without waiting for the blocks that it commits. On multipath the record can
-overtake them, and a failure of the node then leaves a journal with a gap. Without barriers GFS2 waits, but does not
-flush the disk's cache. That costs no safety on a disk without a volatile cache: the kernel sends it no flush anyway.
+With barriers GFS2 sends a commit record without waiting for the blocks that it commits. The record can overtake them,
+even on a single path, and a failure of the node then leaves a journal with a gap. Without barriers GFS2 waits, but
+does not flush the disk's cache. That costs no safety on a disk without a volatile cache, which gets no flush anyway.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,8 +21,8 @@ from libo2cb.volumes.profile import BARRIER
 TURN_OFF: Final = "barrier"
 """gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps barriers, and `check` says so."""
 WHY: Final = (
-    f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order"
-    " on multipath. This disk reports no volatile write cache; remove the option before you enable one."
+    f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order."
+    " This disk reports no volatile write cache; remove the option before you enable one."
 )
 _SHOWN_IF_OFF: Final = "nobarrier"
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/gfs2.md"
@@ -48,15 +48,15 @@ def ocfs2_remarks(entry: FstabLine, mount: FstabLine | None) -> list[str]:
 def should_turn_off(device: Path, entry: FstabLine | None) -> bool:
     """Whether a setup adds the option. It leaves the operator's own choice alone, and never rewrites a mount unit."""
     is_open = entry is None or (not entry.unit and {TURN_OFF, _SHOWN_IF_OFF}.isdisjoint(entry.options))
-    return is_open and _on_multipath(device) and not _may_lose_its_cache(device)
-
-
-def _on_multipath(device: Path) -> bool:
-    return block.is_multipath(device) or any(map(_on_multipath, block.below(device)))
+    return is_open and not _may_lose_its_cache(device)
 
 
 def _may_lose_its_cache(device: Path) -> bool:
-    return any(block.attribute(leaf, "queue/write_cache") != "write through" for leaf in block.leaves(device))
+    if device.name.startswith("drbd"):  # it also writes to the peer's disk, which this node cannot see
+        return True
+    if lower := block.below(device):
+        return any(map(_may_lose_its_cache, lower))
+    return block.attribute(device, "queue/write_cache") != "write through"
 
 
 def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
@@ -69,9 +69,7 @@ def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
     if are_off(mount):
         what = "GFS2 has no barriers, and the disk reports a volatile write cache"
         return (what, "unless that cache survives a power loss, turn it off on the array") if volatile else None
-    if not _on_multipath(device):
-        return None
-    what = "GFS2 has barriers on multipath, so a node's failure can damage its journal"
+    what = "GFS2 has barriers, so a node's failure can damage its journal"
     first = "make sure that the array's write cache is off or survives a power loss; then " if volatile else ""
     return what, f"{first}turn barriers off as {_MANUAL} describes"
 

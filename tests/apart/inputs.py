@@ -26,6 +26,7 @@ SUBJECTS: Final = {
     **{f"tests/real/vm/images/test_{name}.py": (*_PROFILE, "libo2cb/ctl/setup") for name in _IMAGES},
     **{f"tests/real/vm/images/test_{name}.py": _PROFILE for name in ("durability", "refcount")},
     **{f"tests/real/vm/test_{name}.py": _PROFILE for name in (*_FAULTS, "rig", "uml")},
+    "tests/real/vm/scsi/test_gfs2_gap.py": _PROFILE,
 }
 """The files that test the kernel, QEMU or the lab, each with the beginnings of the product's paths that concern it."""
 _OF_PACKAGES: Final = ("__main__.py", "conftest.py", "__init__.py")

@@ -10,8 +10,8 @@ existing mount unit is enabled, but never rewritten. One that would not work, or
 would break another mount, is refused before the format.
 
 OCFS2 gets barrier=1, unless its line has barrier=0. A mounted volume has it
-from its next mount. GFS2 on multipath gets an option that turns barriers off,
-if the disk has no volatile write cache.
+from its next mount. GFS2 gets an option that turns barriers off, if the disk
+has no volatile write cache.
 
 --format takes only a blank disk: one that is not in use, has no signature, and
 has zeros in its first and last 16 MiB. There is no option to overwrite one. The

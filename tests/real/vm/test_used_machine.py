@@ -55,15 +55,13 @@ def node(cluster):
 
 
 @pytest.mark.apart
-def test_gfs2_on_multipath_loses_its_barriers_once_the_disk_has_no_volatile_cache(node):
-    """The map is linear, with the UUID that multipathd would give it."""
+def test_gfs2_loses_its_barriers_once_the_disk_has_no_volatile_cache(node):
     path, options = node.disk("200M"), "findmnt -no OPTIONS /srv/web"
-    node(f"dmsetup create lun --uuid mpath-36001405 --table '0 400000 linear {path} 2048'")
-    assert "GFS2 has barriers on multipath" in node(f"{SETUP} --format --type gfs2 /dev/mapper/lun /srv/web")
+    assert "GFS2 has barriers" in node(f"{SETUP} --format --type gfs2 {path} /srv/web")
     assert "nobarrier" not in node(options)
     node(f"echo 'write through' >/sys/block/{path.removeprefix('/dev/')}/queue/write_cache")
     for flag in ("", "--errors-panic"):
-        assert "GFS2 has" not in node(f"{SETUP} {flag} /dev/mapper/lun /srv/web")
+        assert "GFS2 has" not in node(f"{SETUP} {flag} {path} /srv/web")
         assert "nobarrier" in node(options)
     assert "nobarrier" in node(f"systemctl restart /srv/web; {options}")
 

@@ -186,10 +186,11 @@ def gfs2_on(machine, kind, *caches):
         ("mpath", "write through", True, ["turn barriers"], []),
         ("mpath", "write back", False, ["make sure"], ["unless that"]),
         ("mpath", "", False, ["make sure"], ["unless that"]),
-        ("CRYPT", "write through", False, [], []),
+        ("LVM", "write through", True, ["turn barriers"], []),
+        ("LVM", "write back", False, ["make sure"], ["unless that"]),
     ],
 )
-def test_barriers_are_turned_off_on_multipath_only_without_a_volatile_cache(
+def test_barriers_are_turned_off_only_without_a_volatile_cache(
     machine, *, kind, second_cache, added, with_barriers, without
 ):
     def advice(*options):
@@ -200,6 +201,14 @@ def test_barriers_are_turned_off_on_multipath_only_without_a_volatile_cache(
     code, output = machine.run("--yes")
     assert (code, "barrier" in machine.line().options, "in spite of its name" in output) == (0, added, added), output
     assert (advice("rw"), advice("rw", "nobarrier"), advice("ro")) == (with_barriers, without, [])
+
+
+@pytest.mark.parametrize(("layers", "added"), [("", True), ("slaves__drbd0__slaves__sda__", False)])
+def test_barriers_are_turned_off_on_a_plain_disk_but_not_on_drbd(machine, layers, added):
+    machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
+    machine.attributes(**{f"{layers}queue__write_cache": "write through"})
+    code, output = machine.run("--yes")
+    assert (code, "barrier" in machine.line().options) == (0, added), output
 
 
 @pytest.mark.parametrize(
