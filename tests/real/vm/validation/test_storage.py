@@ -65,8 +65,9 @@ def test_a_wrong_clock_and_a_dead_path_are_named():
         cluster.target.cut([1], 2)
         cluster.until("the path is down", lambda: "faulty" in cluster.run(1, "multipath -ll").out)
         result = validate(cluster, 1)
-        (clock,) = result.having("wrong")
+        clock, path = result.having("wrong")
         assert "the clock of n2 is " in clock
+        assert "on n1: the path /dev/sd" in path
         assert ["could not be tried" in line for line in result.having("skipped")] == [True]
 
 
