@@ -5,7 +5,8 @@ import pytest
 from ocfs2_controld.fence.self_check import ASK_FIRST_SECONDS
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
-from tests.cluster.simulated import CLUSTER, uuid
+from tests.cluster.invariants import InvariantViolation
+from tests.cluster.simulated import CLUSTER, OCFS2, uuid
 from tests.cluster.votequorum import QuorumDevice, TwoNodesWithoutWaiting
 from tests.simulation.administration import Administration
 from tests.simulation.scheduler import begin
@@ -63,3 +64,43 @@ def test_silent_devices_delay_the_state_exchange_only_for_a_moment():
     assert not it.cluster.nodes[2].ocfs2.channel.statement_sent
     it.on_seconds(2)
     assert [node.power for node in it.cluster.nodes.values()].count(True) == 1
+
+
+MEET, RESTART = ("partition", (3,)), ("replace", 2, (OCFS2,), 9.0)
+
+
+def n2_has_fenced_n1_unseen(method):
+    """n1 mounts while n3 is cut off, and is then cut off itself. n2 reboots beside n3, fences n1 and mounts."""
+    cluster = HealthyNodes(3, method, 0)
+    it = Administration(cluster, cluster.narrate)
+    begin(cluster)
+    it.on_partition((3,))
+    it.on_mount(1, "F", hold=False)
+    it.on_seconds(2)
+    it.on_power_loss(2, connecting=False)
+    it.on_partition((1,))
+    it.on_boot(2)
+    it.on_mount(2, "F", hold=False)
+    it.on_seconds(100)
+    assert cluster.nodes[2].mounts["F"]
+    return it
+
+
+@pytest.mark.parametrize("events", [(MEET, RESTART), (RESTART, MEET)], ids=["before the exit", "after the exit"])
+@pytest.mark.parametrize(("method", "resets"), [(Method.PORT, 1), (Method.SCSI, 1), (Method.SCRIPT, 2)])
+def test_a_new_daemon_loses_to_the_fenced_node_only_if_that_has_no_device_to_ask(method, resets, events):
+    """The script leaves its target running. That n2 then resets is reason 6 in docs/internals/invariants.md."""
+    it = n2_has_fenced_n1_unseen(method)
+    for event in events:
+        it.apply(*event)
+    it.on_seconds(100)
+    assert [n for n, node in it.cluster.nodes.items() if not node.power] == [resets]
+
+
+@pytest.mark.parametrize("seconds", [1, 10], ids=["daemon down", "daemon back"])
+def test_the_checker_excuses_no_loss_beside_a_current_table(seconds):
+    it = n2_has_fenced_n1_unseen(Method.SCRIPT)
+    it.apply(*RESTART)
+    it.on_seconds(seconds)
+    with pytest.raises(InvariantViolation, match="invariant 8"):
+        it.cluster._check_loss(it.cluster.nodes[3], str(it.cluster.life(2)))
