@@ -20,6 +20,7 @@ RELEASES: Final = (
     Release("1a9a91a3", "0.3.0", 5),
     Release("67c5485e", "0.4.0", 5),
     Release("1b34cb61", "0.5.0", 5),
+    Release("62ae38af", "0.6.0", 5),
 )
 """The oldest first."""
 PREVIOUS: Final = RELEASES[-1]
