@@ -4,7 +4,7 @@ controller.py is the step function, and runtime/daemon.py the loop. Each subpack
 
     runtime/   the event loop, sockets and threads
     drivers/   what dlm and links do differently, behind core/driver.py
-    plugins/   POSIX locks, SCSI reservations, kernel health, stuck nodes, dlm_tool, validation
+    plugins/   services with I/O of their own, such as POSIX locks and reservations; its docstring lists them all
     group/     membership changes, STOP and START
     mount/     checks MOUNT, MRESULT and UNMOUNT; the driver decides when to answer
     fence/     who fences whom, and when

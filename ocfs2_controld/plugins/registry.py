@@ -110,10 +110,12 @@ PLUGINS: Final = (
         _on_corosync,
         "status does not show whether the quorum device votes",
     ),
-    PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _tests_fencing, "fence devices are not tested"),
+    PluginSpec(
+        "fence_monitor", "plugins.fence_devices.monitor:FenceMonitor", _tests_fencing, "fence devices are not tested"
+    ),
     PluginSpec(
         "own_devices",
-        "fence.own_devices:OwnDevicesWatch",
+        "plugins.fence_devices.own_devices:OwnDevicesWatch",
         _tests_fencing,
         "this node cannot find out whether it was fenced, so its volumes may stay stopped after a partition",
     ),
@@ -124,12 +126,14 @@ PLUGINS: Final = (
     # These two serve any fence method. Status and logs know them by the first method that used them.
     PluginSpec(
         "sbd",
-        "fence.readiness:ReadinessWatch",
+        "plugins.fence_devices.readiness:ReadinessWatch",
         _needs_readiness,
         "it is not known whether the other nodes could fence this one",
         blocks_joins=True,
     ),
-    PluginSpec("pacemaker", "fence.pacemaker_history:HistoryWatch", _observes, "a node may be fenced twice"),
+    PluginSpec(
+        "pacemaker", "plugins.fence_devices.pacemaker_history:HistoryWatch", _observes, "a node may be fenced twice"
+    ),
     PluginSpec(
         "peer_check", "plugins.peer_check:PeerCheck", answers_peer_check, "the cluster check gets no answer from here"
     ),

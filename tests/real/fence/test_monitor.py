@@ -9,7 +9,7 @@ from libo2cb.fence.tester import SOCKET
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.fencing import Calls, FencingState
 from ocfs2_controld.core.plugin import PluginSpec
-from ocfs2_controld.fence import monitor
+from ocfs2_controld.plugins.fence_devices import monitor
 from ocfs2_controld.runtime.plugin_host import PluginSlot
 from protocol.frozen import FrozenMap, replace
 from protocol.group import GroupTable, ViewMember

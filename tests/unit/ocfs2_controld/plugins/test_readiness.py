@@ -5,7 +5,7 @@ import asyncio
 from libo2cb.fence.method import FenceMethod
 from libo2cb.fence.secret_file import DeviceError
 from ocfs2_controld.core.plugin import PluginSpec
-from ocfs2_controld.fence import readiness
+from ocfs2_controld.plugins.fence_devices import readiness
 from ocfs2_controld.runtime.plugin_host import PluginSlot
 from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
 

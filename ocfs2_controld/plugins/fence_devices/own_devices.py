@@ -1,4 +1,4 @@
-"""Asks the fence method whether a fence would stop this node, and whether this node is fenced (self_check.py)."""
+"""Asks the fence method whether a fence would stop this node, and whether this node is fenced (fence/self_check.py)."""
 
 import asyncio
 from contextlib import suppress
