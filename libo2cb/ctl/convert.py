@@ -90,6 +90,7 @@ totem {{
     transport: knet
     crypto_cipher: aes256
     crypto_hash: sha256
+    token_coefficient: 125
 }}
 quorum {{
     provider: corosync_votequorum

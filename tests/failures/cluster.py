@@ -123,7 +123,7 @@ class Cluster(StockCluster):
             token=plan.token,
             fencing=f"{plan.fencing}\n{fencing.table(plan)}",
             timeouts=plan.timeouts,
-            storage=Storage(plan.agents, plan.paths) if plan.paths else Disks(),
+            storage=Storage(plan.agents, plan.paths, tgt=plan.tgt) if plan.paths else Disks(),
             why_patient=plan.why_patient,
         )
         return with_two_switches(rig) if plan.two_links else rig
@@ -150,7 +150,7 @@ class Cluster(StockCluster):
         node, seconds = self.running[0].number, 0.0
         if self.sbd_disks:
             seconds += int(self.run(node, f"sbd -d {self.sbd_disks[0]} dump | grep msgwait").check().split()[-1])
-        if self.plan.reservations:  # the target is LIO
+        if self.plan.reservations:  # neither of the lab's targets gets an abort
             seconds += UNSEEN_ABORT_SECONDS
         if self.plan.nodes == 2:
             saved = self._kept / "controld.toml"

@@ -37,6 +37,7 @@ class Plan:
         filesystems: one for each volume.
         lvm: the volumes are logical volumes of one shared group.
         paths: to the iSCSI target; 0 if the guests share virtual disks.
+        tgt: that target is tgt, and not LIO.
         label: the cluster stack of the OCFS2 volumes.
         agents: the release of Debian whose fence_scsi and fence_mpath run.
         panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
@@ -58,6 +59,7 @@ class Plan:
     paths: int = 0
     label: str = "pcmk"
     agents: int = 13
+    tgt: bool = False
     panics: bool = False
     barriers: bool = True
     unsafe_images: bool = False

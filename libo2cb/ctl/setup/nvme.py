@@ -43,10 +43,10 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     unknown = _check_releases(report.nodes if report else (), engine)
     for disk in found.units:
         nvme.require_one_host_id(disk)
-    notes, _ = reservations.examine(fencing, found, agent, engine)
+    examined = reservations.examine(fencing, found, agent, engine)
     changes = [*_keep_controllers(found.units), *reservations.reboot_after_a_panic(config)]
-    changes.append(reservations.edit(fencing, path, found, like, {}))
-    return Plan(tuple(found.units), (*notes, *unknown), tuple(changes))
+    changes.append(reservations.edit(fencing, path, found, like, examined.options))
+    return Plan(tuple(found.units), (*examined.notes, *unknown), tuple(changes))
 
 
 def _keep_controllers(disks: Iterable[str]) -> Iterator[Change]:

@@ -1,4 +1,4 @@
-"""What the setups of SCSI and NVMe reservations share. They only read the disks: the daemons register and reserve."""
+"""What the setups of SCSI and NVMe reservations share. They change no disk: the daemons register and reserve."""
 
 import os
 import re
@@ -17,7 +17,7 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.scsi import keys, nvme, tables, topology
+from libo2cb.fence.scsi import abort, keys, nvme, tables, topology
 from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
@@ -29,7 +29,7 @@ from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
 from libo2cb.volumes.fstab import device_path
 from libo2cb.volumes.table import mounted, read_table
-from protocol.frozen import frozen
+from protocol.frozen import FrozenMap, frozen
 
 BY_ID: Final = Path("/dev/disk/by-id")
 _MULTIPATH_LINKS: Final = "dm-uuid-mpath-*"
@@ -103,6 +103,21 @@ class Found:
     others: tuple[str, ...]
 
 
+@frozen
+class Examined:
+    """What the disks have answered.
+
+    Attributes:
+        notes: for the operator.
+        keeps_keys: some disk can keep its keys over a restart of the storage.
+        options: those that the disks need in their [[fencing.device]].
+    """
+
+    notes: tuple[str, ...]
+    keeps_keys: bool
+    options: FrozenMap[str, object]
+
+
 def refuse_given_keys(old: Iterable[FenceDevice], path: Path) -> None:
     """Raise Failure if controld.toml sets the nodes' keys itself, which the setup's new section would change."""
     if any(dict(table.options).keys() & {"key", "plug", "port", "nodename"} for table in old):
@@ -139,8 +154,8 @@ def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
     return Found(kind, dict(sorted((_stable_name(unit, kind), unit) for unit in reasons)), reasons, left)
 
 
-def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp | None) -> tuple[list[str], bool]:
-    """Ask the disks. Returns the notes for the operator, and whether any disk can keep its keys.
+def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp | None) -> Examined:
+    """Ask the disks what they support.
 
     Raises:
         Failure, DeviceError: one cannot be used.
@@ -148,10 +163,16 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
     disks = [Disk(name, "", agent, tool_of(agent) or SG_PERSIST, fencing.timeout) for name in found.units]
     known = any(map(topology.names_reservations, fencing.device))
     owners = _owners(engine) if engine else {}
-    notes, warnings = [], []
+    notes, warnings, options = [], [], dict[str, object]()
     for disk in disks:
         reading, why = _require_reservations(disk), found.reasons[found.units[disk.path]]
         notes.append(f"{disk.path} supports reservations{f' (it {why})' if why else ''}")
+        if disk.lacks_only_abort(0, reading):
+            options[tables.PLAIN_PREEMPT] = True
+            notes.append(
+                f"{disk.path} has no PREEMPT AND ABORT, so {tables.PLAIN_PREEMPT} is set: a fence removes the key, and"
+                f" then waits {abort.UNSEEN_ABORT_SECONDS:g} s for the failed node's last writes"
+            )
         warnings += _check_keys(reading, owners, engine, known=known) if engine else []
     for why, do in topology.lvm_reservations(found.units, fencing.timeout):
         raise Failure(f"{why}. Run: {do}")
@@ -163,7 +184,7 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
     if found.others:
         do = f"ocfs2_ctl fence setup {(SCSI if found.kind is NVME else NVME).command} {shlex.join(found.others)}"
         notes.append(f"WARNING: a shared volume is also on disks of another kind. For those, run: {do}")
-    return notes + warnings, len(forgetful) < len(disks)
+    return Examined((*notes, *warnings), len(forgetful) < len(disks), FrozenMap(options))
 
 
 def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options: Mapping[str, object]) -> Change:

@@ -44,13 +44,13 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     agent = FenceAgent(like, fencing.timeout)
     programs = {tool.option.removesuffix("_path"): tool for tool in (SG_PERSIST, MPATHPERSIST)[: 1 + multipath]}
     require_programs({it: tool.package for it, tool in programs.items() if agent.option(tool.option) == it})
-    notes, persistent = reservations.examine(fencing, found, agent, engine)
+    examined = reservations.examine(fencing, found, agent, engine)
     # The option only permits the flag. Each disk is asked whether it takes it.
-    options = {} if multipath else {"key_value": "hash", **({"aptpl": True} if persistent else {})}
+    options = {} if multipath else {"key_value": "hash", **({"aptpl": True} if examined.keeps_keys else {})}
     changes = list(_multipath({wwid(unit) for unit in units})) if multipath else []
     changes += reservations.reboot_after_a_panic(config)
-    changes.append(reservations.edit(fencing, path, found, like, options))
-    return Plan(tuple(found.units), tuple(notes), tuple(changes))
+    changes.append(reservations.edit(fencing, path, found, like, {**options, **examined.options}))
+    return Plan(tuple(found.units), examined.notes, tuple(changes))
 
 
 def _multipath(wwids: Collection[str]) -> Iterator[Change]:

@@ -96,7 +96,10 @@ class ReservationDevice(Device):
                 case rules.Preempt() if step in tried:
                     cause = tried[step] or "the disk has ignored the command, or it was registered again"
                     why = f"key {step.key:#x} is still on {step.disk}: {cause}"
-                    command = abort.command_name(aborts=not self._disks[step.disk].why_no_abort())
+                    disk = self._disks[step.disk]
+                    if disk.lacks_only_abort(own.key, readings[step.disk]):
+                        raise DeviceError(why, abort.TURN_OFF, urgent=True)
+                    command = abort.command_name(aborts=not disk.why_no_abort())
                     raise DeviceError(why, f"check that the storage supports {command}")
                 case rules.Preempt() if delay:
                     time.sleep(delay)  # then everything is decided anew
@@ -194,13 +197,12 @@ class ReservationDevice(Device):
 
     def _test_abort(self, reading: rules.Reading, own: int) -> str:
         """Fail if the disk lacks the command that a fence sends. Returns why that is not known; empty if it has it."""
-        disk, command = self._disks[reading.disk], abort.command_name(aborts=True)
-        answer = disk.try_preempt(own, reading)
-        if answer.outcome is Outcome.UNSUPPORTED and disk.why_no_abort():
-            answer, command = disk.try_preempt(own, reading, abort=False), abort.command_name(aborts=False)
+        disk = self._disks[reading.disk]
+        aborts = not disk.why_no_abort()
+        answer, command = disk.try_preempt(own, reading, abort=aborts), abort.command_name(aborts=aborts)
         if answer.outcome is Outcome.UNSUPPORTED:
             why = f"{reading.disk} does not support {command}, so no node can be fenced: {answer.text}"
-            raise DeviceError(why, "use other storage, or another method such as: ocfs2_ctl fence setup sbd DEVICE")
+            raise DeviceError(why, abort.TURN_OFF if disk.lacks_only_abort(own, reading) else abort.OTHER_STORAGE)
         if answer.outcome is Outcome.NOT_INSTALLED:  # the readings can do without the program
             raise tools.failure(answer, disk.transport.tool)
         if answer.outcome in {Outcome.DONE, Outcome.CONFLICT}:

@@ -221,6 +221,12 @@ class Disk:
                 break
         return answer
 
+    def lacks_only_abort(self, own: int, reading: Reading) -> bool:
+        """Whether a fence would send an abort that the disk does not know, as on tgt, although it has PREEMPT."""
+        if self.why_no_abort() or self.try_preempt(own, reading).outcome is not Outcome.UNSUPPORTED:
+            return False
+        return self.try_preempt(own, reading, abort=False).outcome in _FROM_THE_DISK
+
     def drain(self, reading: Reading) -> None:
         """Read one block past our cache, so that it queues behind the writes that the storage still holds.
 

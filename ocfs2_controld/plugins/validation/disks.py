@@ -15,7 +15,6 @@ from ocfs2_controld.plugins.validation.turn import KeyRemoved, RemoveKey
 from protocol.frozen import replace
 
 _STORAGE_LOG: Final = "see the storage's log"
-_OTHER_STORAGE: Final = "use other storage, or another method such as: ocfs2_ctl fence setup sbd DEVICE"
 _RESULTS: Final[dict[Outcome, Write]] = {
     Outcome.DONE: True,
     Outcome.CONFLICT: False,
@@ -60,13 +59,15 @@ def remove_key(disk: Disk | None, action: RemoveKey, own: int, cluster: rules.Cl
         return KeyRemoved(False, "its key is not known, or is also that of another node", "see ocfs2_ctl status")
     plain = action.plain or _abort_may_harm(disk, cluster)
     answer = disk.send_preempt(key, own, abort=not plain)
+    if answer.outcome is Outcome.UNSUPPORTED:
+        why = f"{disk.path} does not support {abort.command_name(aborts=not plain)}: {answer.text}"
+        do = abort.TURN_OFF if not plain and disk.lacks_only_abort(own, disk.read()) else abort.OTHER_STORAGE
+        return KeyRemoved(False, why, do, plain=plain)
     return replace(_check_removal(disk, key, abort.command_name(aborts=not plain), answer, run_dir), plain=plain)
 
 
 def _check_removal(disk: Disk, key: int, command: str, answer: Answer, run_dir: Path) -> KeyRemoved:
     """Judge the disk's answer, read the keys on all paths, and read a block."""
-    if answer.outcome is Outcome.UNSUPPORTED:
-        return KeyRemoved(False, f"{disk.path} does not support {command}: {answer.text}", _OTHER_STORAGE)
     if not answer.ok:
         why = f"{command} has failed on {disk.path}: {answer.text}"
         return KeyRemoved(False, why, _STORAGE_LOG, pending=answer.outcome is Outcome.UNANSWERED)
@@ -74,7 +75,8 @@ def _check_removal(disk: Disk, key: int, command: str, answer: Answer, run_dir: 
     if trouble := rules.unreadable([reading]):
         return KeyRemoved(True, trouble.why, trouble.do)
     if key in reading.keys:
-        return KeyRemoved(True, f"{disk.path} has confirmed the command, but still lists key {key:#x}", _OTHER_STORAGE)
+        why = f"{disk.path} has confirmed the command, but still lists key {key:#x}"
+        return KeyRemoved(True, why, abort.OTHER_STORAGE)
     try:
         disk.drain(reading)
     except DeviceError as error:

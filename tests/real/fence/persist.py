@@ -6,6 +6,7 @@ With "cannot_save" the disk answers as LIO does without its directory pr/. "prke
 "fails" gives the exit code of an action that is refused, and "fails_after" that of one that is carried out first.
 With "blank" it answers that it has neither keys nor a reservation, and with "ignores" a preemption changes nothing.
 With "unenforced" it accepts the writes of an initiator without a key. "aborts" counts the preemptions with an abort.
+With "lacks_abort" it refuses those as unknown commands, as tgt does.
 """
 
 # It starts very often, so it does without pathlib and subprocess.
@@ -132,7 +133,12 @@ def carry_out(tool, me, action, disk, words):
     if me in disk["attention"] and tool == "sg":  # mpathpersist retries by itself
         disk["attention"].remove(me)
         return UNIT_ATTENTION
-    if code := disk.get("fails", {}).get(action) or ILLEGAL_REQUEST * (persistent and not disk.get("capable", True)):
+    aborts = "-A" in words or "--preempt-abort" in words or key("--racqa") == 2
+    unknown = (persistent and not disk.get("capable", True)) or (aborts and disk.get("lacks_abort", False))
+    if unknown and aborts and tool == "nvme":
+        print("NVMe status: Invalid Field in Command(0x4002)", file=sys.stderr)
+        return 1
+    if code := disk.get("fails", {}).get(action) or ILLEGAL_REQUEST * unknown:
         print("Illegal request" if code == ILLEGAL_REQUEST else "Transport error", file=sys.stderr)
         return code
     if "--eds" in words and disk.get("short_host_ids"):
@@ -149,7 +155,7 @@ def carry_out(tool, me, action, disk, words):
     taken = tool == "nvme" and action == "ignore" and disk["keys"].get(me, new) != new
     if taken or not change(disk, me, action, key("-K", "--param-rk", "--crkey"), new):
         return conflict(tool)
-    disk["aborts"] += "-A" in words or "--preempt-abort" in words or key("--racqa") == 2
+    disk["aborts"] += aborts
     if action in {"ignore", "register"} and disk.get("cannot_save"):
         print("PR out (Register): Device not ready", file=sys.stderr)
         return NOT_READY

@@ -56,14 +56,39 @@ def test_a_fence_reads_all_paths_and_preempts_on_one(array):
     assert (array.sent("-A"), set(array.sent("-k"))) == (["/dev/sda"], {"/dev/sda", "/dev/sdb"})
 
 
+def page(*types):
+    """An identification page with designators of these types. Their data looks like further headers."""
+    designators = b"".join(bytes((1, 0x90 | each, 0, 8, 1, 1, 0, 0, 1, 4, 0, 0)) for each in types)
+    return bytes((0, 0x83, *divmod(len(designators), 256))) + designators
+
+
 @pytest.mark.parametrize(
-    ("attribute", "value"), [("wwid", "naa.6001405abc"), ("wwid", "t10.LIO-ORG disk:1"), ("vendor", "LIO-ORG ")]
+    ("attribute", "value"),
+    [
+        ("wwid", b"naa.6001405abc\n"),
+        ("wwid", b"naa.6e843b6abc\n"),
+        ("wwid", b"t10.LIO-ORG disk:1\n"),
+        ("vendor", b"LIO-ORG \n"),
+        pytest.param("vpd_pg83", page(3, 1, 4, 5, 6, 8, 8), id="its page"),
+        pytest.param("vpd_pg83", page(3, 1, 4, 8, 8), id="its page without ALUA groups"),
+        pytest.param("vpd_pg83", page(1, 4, 5, 6, 8), id="its page without a serial number"),
+    ],
 )
-def test_linux_s_own_target_gets_the_probe_but_no_abort_of_a_real_key(array, attribute, value):
-    (array.sysfs.sys / "sdb" / "device" / attribute).write_text(f"{value}\n")
+def test_linux_s_own_target_gets_no_abort(array, attribute, value):
+    (array.sysfs.sys / "sdb" / "device" / attribute).write_bytes(value)
     result = array.n1.fence()
-    assert (result.ok, "waiting" in result.output, array.sent("-A"), array.sent("-P")) == (True, True, [], ["/dev/sda"])
-    assert (array.n1.test().ok, array.sent("-A")) == (True, ["/dev/sda"])
+    assert (result.ok, "waiting" in result.output, array.sent("-P")) == (True, True, ["/dev/sda"])
+    assert (array.n1.test().ok, array.sent("-A")) == (True, [])
+
+
+@pytest.mark.parametrize(
+    "content",
+    [page(0, 1, 4, 5, 2, 3), page(1, 3, 8, 4, 5, 8), page(3, 1, 8, 8, 4, 5, 6), page(3, 1, 4, 5, 6, 8)[:-10], b""],
+    ids=["SCST", "CTL", "SPDK", "cut short", "empty"],
+)
+def test_the_page_of_another_target_leaves_its_abort_trusted(array, content):
+    (array.sysfs.sys / "sdb" / "device" / "vpd_pg83").write_bytes(content)
+    assert array.n1.disks[0].why_no_abort() == ""
 
 
 def test_a_gateway_that_the_reservation_has_not_reached_fails_the_test_and_is_not_reserved(array):

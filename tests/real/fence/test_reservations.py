@@ -113,6 +113,24 @@ def test_the_test_of_the_devices_finds_a_target_without_preempt_and_abort(tmp_pa
     assert (n1.test().ok, n1.test().caveat) == (True, True)
 
 
+@every_agent
+def test_the_option_is_advised_for_a_disk_that_lacks_only_the_abort(tmp_path, agent):
+    storage = Storage(tmp_path, agent)
+    n1, _ = pair(storage)
+    storage.luns[0].set(lacks_abort=True)
+    assert "plain_preempt = true" in n1.test().do
+    assert "plain_preempt = true" in n1.fence().text
+    n1 = Machine(storage, 1, plain_preempt=True)
+    assert (n1.test().ok, n1.fence().proved) == (True, Proof.STORAGE_LOST)
+
+
+def test_the_option_is_not_advised_for_a_disk_without_any_preempt(tmp_path):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    storage.luns[0].set(fails={"preempt": 5})
+    assert "use other storage" in n1.test().do
+
+
 def test_the_key_of_that_test_is_never_a_nodes(tmp_path):
     storage = Storage(tmp_path)
     n1, _ = pair(storage)

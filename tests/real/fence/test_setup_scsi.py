@@ -329,6 +329,17 @@ def test_the_controllers_of_a_namespace_are_kept_now_and_after_a_boot(machine):
     assert '=="nqn.2007-09.invalid:*a*b", ATTR{ctrl_loss_tmo}="-1"' in nvme.UDEV_RULES.read_text()
 
 
+@pytest.mark.parametrize("kind", ["scsi", "nvme"])
+def test_a_disk_without_the_abort_gets_the_plain_preempt(machine, capsys, kind):
+    lun = machine.lun("sda", "1") if kind == "scsi" else machine.namespace("nvme0n1", "1")
+    assert machine.set_up(lun.path, kind=kind) == 0
+    assert "plain_preempt" not in machine.config.read_text()
+    lun.set(lacks_abort=True)
+    assert machine.set_up(lun.path, kind=kind) == 0
+    assert "plain_preempt = true" in machine.config.read_text()
+    assert ("has no PREEMPT AND ABORT" in capsys.readouterr().out, lun["log"]) == (True, [])
+
+
 def test_a_change_to_multipath_keeps_the_plain_preempt(machine):
     lun = machine.multipath_lun()
     table = Storage(machine.programs).table("n1", devices=lun.path, plain_preempt=True)

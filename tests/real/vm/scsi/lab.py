@@ -1,4 +1,4 @@
-"""Storage whose volumes are LUNs of an iSCSI target (lio.py)."""
+"""Storage whose volumes are LUNs of an iSCSI target (lio.py, or tgt.py)."""
 
 import re
 import shlex
@@ -14,7 +14,7 @@ from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import Rig, StockCluster, stock
-from tests.real.vm.scsi import lio
+from tests.real.vm.scsi import lio, tgt
 from tests.real.vm.scsi.lio_setup import TARGET
 from tests.support.manual import DOCS, typed
 
@@ -28,6 +28,15 @@ _LINKS: Final = """
 mkdir -p /dev/disk/by-id  # in place of udev
 for disk in /sys/block/sd?; do
   ln -s ../../${disk##*/} /dev/disk/by-id/wwn-0x$(cut -d. -f2 $disk/device/wwid)
+done
+"""
+_SHORTER_PAGES: Final = r"""
+for page in /sys/block/sd?/device/vpd_pg83; do
+  at=4  # the first four designators stay: udev and multipathd read them
+  for _ in 1 2 3 4; do at=$((at + 4 + $(od -An -tu1 -j$((at + 3)) -N1 $page))); done
+  copy=$(mktemp -p /run)
+  { printf "\\0\\203\\0\\$(printf %o $((at - 4)))"; head -c $at $page | tail -c +5; } >$copy
+  mount --bind $copy $page
 done
 """
 _MULTIPATH: Final = """
@@ -55,7 +64,9 @@ class Storage(Disks):
         paths: to each LUN. With more than one they run multipathd.
         gateways: each path leads to a gateway that keeps reservations of its own.
         controllers: each path leads to a controller with an ALUA state of its own.
-        disguised: the target does not show that it is LIO, like many NAS boxes. So its abort is trusted.
+        disguised: LIO has a vendor and identifiers of its own, as on many NAS boxes.
+        unrecognised: the guests do not see the layout of its identification page either. So its abort is trusted.
+        tgt: the target is tgt, and not LIO.
         covered: how many of the LUNs `ocfs2_ctl fence setup scsi` gets whenever a node is configured.
     """
 
@@ -64,13 +75,15 @@ class Storage(Disks):
     gateways: bool = False
     controllers: bool = False
     disguised: bool = False
+    unrecognised: bool = False
+    tgt: bool = False
     covered: int = 0
 
     needs_switch = True
 
     def device(self, volume: int) -> str:
         """A volume's stable name in the guests."""
-        wwn = lio.wwn(volume, disguised=self.disguised)
+        wwn = tgt.wwn(volume) if self.tgt else lio.wwn(volume, disguised=self.disguised or self.unrecognised)
         return f"/dev/disk/by-id/{'dm-uuid-mpath-3' if self.paths > 1 else 'wwn-0x'}{wwn}"
 
     @property
@@ -79,8 +92,10 @@ class Storage(Disks):
         return (*PACKAGES, *(PYTHON_PACKAGES if self.release else ()), *(MULTIPATH_PACKAGES if self.paths > 1 else ()))
 
     def serve(self, lab: VmLab, images: Sequence[Path]) -> lio.Lio:
-        options = {name: getattr(self, name) for name in ("gateways", "controllers", "disguised")}
-        return lio.Lio(lab, images, self.paths, **options)
+        target, disguised = tgt.Tgt if self.tgt else lio.Lio, self.disguised or self.unrecognised
+        return target(
+            lab, images, self.paths, gateways=self.gateways, controllers=self.controllers, disguised=disguised
+        )
 
     def equip(self, cluster: StockCluster, hardware: Hardware) -> Hardware:
         assert hardware.cards == 1, "the paths take the cards after the first"
@@ -97,7 +112,7 @@ class Storage(Disks):
 
     def connect(self, target: lio.Lio, number: int, luns: int) -> str:
         """The script with which a guest gets its agents and the stable names of its LUNs."""
-        script = f"{target.login(number)}\n"
+        script = f"{target.login(number)}\n{_SHORTER_PAGES if self.unrecognised else ''}"
         if self.release:
             tree = shlex.quote(str(cache.compiled(storage_agents(self.release))))
             agents = "usr/share/fence/fencing.py usr/share/fence/__pycache__ usr/sbin/fence_scsi usr/sbin/fence_mpath"

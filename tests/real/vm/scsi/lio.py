@@ -27,8 +27,8 @@ PACKAGES: Final = ("open-iscsi", "libopeniscsiusr", "libisns0")
 """What an initiator needs."""
 STANDBY, UNAVAILABLE = 2, 3
 """ALUA states."""
-_NUMBER: Final = 100
-PORTAL: Final = f"10.8.1.{_NUMBER}"
+NUMBER: Final = 100
+PORTAL: Final = f"10.8.1.{NUMBER}"
 """The target's address on the first path."""
 _FIRST_LUN: Final = "/sys/kernel/config/target/core/iblock_0/lun0"
 
@@ -50,14 +50,16 @@ class Lio:
     nor the identifiers show that it is LIO.
     """
 
+    packages: tuple[str, ...] = ("dmsetup", "libdevmapper1.02.1")
+
     def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1, **options: bool) -> None:
         self._lab = lab
         self._option = "".join(f"--{name} " for name, wanted in options.items() if wanted)
         self._delay = 0
         self._paths = range(1, paths + 1)
-        tools = cache.layer("dmsetup", "libdevmapper1.02.1")
+        tools = cache.layer(*self.packages)
         self._hardware = replace(
-            lab.hardware(_NUMBER),
+            lab.hardware(NUMBER),
             name="lio",
             memory=192 if lab.kind == "uml" else 384,
             disks=images,
@@ -69,9 +71,9 @@ class Lio:
 
     def _serve(self) -> None:
         self.guest.ready()
-        portals = " ".join(_address(path, _NUMBER) for path in self._paths)
+        portals = " ".join(_address(path, NUMBER) for path in self._paths)
         setup = f"{sys.executable} -IS {lio_setup.__file__} {self._option}{portals}"
-        self.guest.run(f"{self.plug_in(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
+        self.guest.run(f"{self.plug_in(NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
 
     def plug_in(self, number: int) -> str:
         """The script that gives a guest its address on each path."""
@@ -90,7 +92,7 @@ class Lio:
             mkdir -p /etc/iscsi; echo InitiatorName={IQN}:n{number} >/etc/iscsi/initiatorname.iscsi
             rm -rf /etc/iscsi/nodes/{TARGET}  # after a crash its record may be empty, and cannot be replaced
             setsid iscsid -f >/out/iscsid.output 2>&1 </dev/null &
-            for portal in {" ".join(_address(path, _NUMBER) for path in self._paths)}; do
+            for portal in {" ".join(_address(path, NUMBER) for path in self._paths)}; do
               iscsiadm -m node -T {TARGET} -p $portal -o new
               until iscsiadm -m node -T {TARGET} -p $portal --login; do sleep 0.5; done
             done

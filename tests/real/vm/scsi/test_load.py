@@ -23,9 +23,9 @@ def test_a_busy_survivor_keeps_the_disk_when_it_fences_the_holder(paths):
         load.goes_on()
 
 
-@pytest.mark.parametrize("disguised", [False, True])
-def test_a_busy_node_is_not_disturbed_by_the_validation_of_the_holder(disguised):
-    with cluster_on(Storage(disguised=disguised)) as cluster:
+@pytest.mark.parametrize("unrecognised", [False, True])
+def test_a_busy_node_is_not_disturbed_by_the_validation_of_the_holder(unrecognised):
+    with cluster_on(Storage(unrecognised=unrecognised)) as cluster:
         cluster.mount_all()
         holder = cluster.target.holder()
         cluster.umount(holder).check()
@@ -33,7 +33,7 @@ def test_a_busy_node_is_not_disturbed_by_the_validation_of_the_holder(disguised)
         load = Load(cluster, 3 - holder)
         result = validate(cluster, holder)
         assert ["by PREEMPT, on" in line for line in result.having("fine", "storage")] == [True]
-        assert any("the abort was not tested" in line for line in result.having("note")) == disguised
+        assert any("the abort was not tested" in line for line in result.having("note")) == unrecognised
         load.goes_on()
 
 

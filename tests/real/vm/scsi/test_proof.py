@@ -51,8 +51,8 @@ def test_two_gateways_are_reported_and_prove_no_fence_even_after_one_is_lost() -
 
 
 def test_a_fence_passes_a_dead_path_and_does_not_count_while_the_target_holds_a_write() -> None:
-    """The target is disguised, so this is the way of an array whose abort is trusted."""
-    with cluster_on(Storage(paths=2, disguised=True), nodes=2) as cluster:
+    """The target is not recognised as LIO, so this is the way of an array whose abort is trusted."""
+    with cluster_on(Storage(paths=2, unrecognised=True), nodes=2) as cluster:
         disk, target = cluster.disks[0], cluster.target
 
         def sector() -> bytes:

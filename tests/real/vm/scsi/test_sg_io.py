@@ -25,7 +25,7 @@ assert sg_io.read(path, 60) == reading
 
 
 def test_the_answers_are_those_of_sg_persist_and_four_disks_are_fenced_past_a_dead_path():
-    with cluster_on(Storage(paths=2, disguised=True), luns=4) as cluster:
+    with cluster_on(Storage(paths=2, unrecognised=True), luns=4) as cluster:
         settled(cluster)
         cluster.wait(1, "sg_persist -n -k /dev/sda | grep '4 registered'")
         cluster.run(1, f"{sys.executable} -c {shlex.quote(COMPARISON)}").check()

@@ -83,6 +83,16 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
 
 
 @pytest.mark.apart
+def test_two_nodes_on_tgt_are_validated_and_then_pass_the_drill():
+    with empty_cluster(Plan(0, FASTEST, 2, "scsi", ("ocfs2",), paths=1, tgt=True)) as cluster:
+        unmount(cluster)
+        result = validate(cluster, 2)
+        assert (result.passed, len(result.having("fine", "storage"))) == (True, 2)
+        mount(cluster)
+        passes(cluster, 1, "cut off from the storage")
+
+
+@pytest.mark.apart
 def test_a_power_agent_passes_after_all_that_is_refused():
     with empty_cluster(Plan(0, FASTEST, 3, "power", ("ocfs2", "ocfs2"))) as cluster:
         assert "would also damage /mnt/1" in refusal(cluster, 1)
@@ -168,7 +178,7 @@ def test_a_killed_drill_ends_the_silence_and_without_a_fence_the_node_returns():
 @pytest.mark.parametrize("plain", [False, True], ids=["exposes it", "passes with the option"])
 def test_the_manual_s_drill_under_load_on_a_target_that_hides_lio(plain):
     (load,) = re.findall(r"(?s)```text load\n(.*?)```", (DOCS / "validation.md").read_text())
-    with cluster_on(Storage(disguised=True)) as cluster:
+    with cluster_on(Storage(unrecognised=True)) as cluster:
         for number in cluster.on if plain else ():
             cluster.run(number, "sed -i 's/^options = {/&plain_preempt = true, /' /etc/ocfs2/controld.toml").check()
             cluster.stop(number, OCFS2, "USR1")
