@@ -12,6 +12,7 @@ from libo2cb.check.copies import check_backings
 from libo2cb.client import messages
 from libo2cb.client.messages import CheckMessage
 from libo2cb.config import Config
+from libo2cb.engine.advice import IF_DISKLESS, IF_DISKLESS_HERE
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
 from libo2cb.kernel.syn_probe import SynProbe
@@ -211,7 +212,8 @@ def _views(
                     else ""
                 )
                 + "make controld.toml the same on all nodes; where it was changed: "
-                + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all),
+                + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all)
+                + (_if_diskless(value, view.settings[key]) if key == "fencing.kind" else ""),
             )
             for key, value in ours.items()
             if view.settings.get(key, value) != value
@@ -221,3 +223,8 @@ def _views(
             yield skipped("ports", f"{name} cannot probe this node: {view.trouble}")
         if not found and number != engine.local:
             yield passed("peers", f"{name} has the same names, addresses and settings")
+
+
+def _if_diskless(our_kind: str, their_kind: str) -> str:
+    """The further remedy if one of two nodes has no fencing."""
+    return f"; {IF_DISKLESS}" if their_kind == "manual" else f"; {IF_DISKLESS_HERE}" if our_kind == "manual" else ""

@@ -63,6 +63,16 @@ class Cluster(ConfigTable):
     same_disks: SameDisks = ()
 
 
+class Node(ConfigTable):
+    """Table [node]: what may differ between the nodes.
+
+    Attributes:
+        diskless: this member has no shared disk. It joins no lockspace, and ignores the table [fencing].
+    """
+
+    diskless: bool = False
+
+
 class Engine(ConfigTable):
     """Table [engine].
 
@@ -231,6 +241,7 @@ class Config(ConfigTable):
     engine: Engine
     kernel: Kernel
     cluster: Cluster = Cluster.model_construct()
+    node: Node = Node.model_construct()
     sockets: Sockets = Sockets.model_construct()
     fencing: Fencing = Fencing.model_construct()
     log: Log = Log.model_construct()
@@ -262,12 +273,22 @@ class Config(ConfigTable):
             raise AtKey("driver", 'engine.kind = "o2cb" works only with driver = "dlm"')
         return kernel
 
+    @field_validator("node")
+    @classmethod
+    def _diskless_fits(cls, node: Node, info: ValidationInfo) -> Node:
+        if node.diskless and "engine" in info.data and info.data["engine"].kind == "o2cb":
+            raise AtKey("diskless", 'with engine.kind = "o2cb" every node needs the control volume: remove this key')
+        if node.diskless and "kernel" in info.data and info.data["kernel"].driver != "dlm":
+            raise AtKey("diskless", 'works only with kernel.driver = "dlm": remove this key')
+        return node
+
     @field_validator("fencing")
     @classmethod
     def _fencing_fits_engine(cls, fencing: Fencing, info: ValidationInfo) -> Fencing:
         if "engine" in info.data and info.data["engine"].kind != "o2cb" and fencing.kind == "heartbeat":
             raise AtKey("kind", '"heartbeat" needs engine.kind = "o2cb"; on corosync, use "agents"')
-        return fencing
+        # So a copy of the other nodes' file serves, and no daemon or command asks a device that is not there.
+        return Fencing.model_construct() if "node" in info.data and info.data["node"].diskless else fencing
 
     def with_port(self, port: int | None) -> "Config":
         """Return the configuration with `--port` applied. None changes nothing."""

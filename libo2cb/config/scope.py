@@ -22,6 +22,8 @@ def why_unused(config: Config, key: str) -> str:
         return f"with the driver {config.kernel.driver}, which runs no ocfs2_controld"
     if key in _OF_THE_DLM | _OF_THE_DLM_ON_DISKS and not driver.lockspaces:
         return f"with the driver {config.kernel.driver}, only with dlm"
+    if key == "timeouts.stuck" and config.node.diskless:
+        return "on a node without a shared disk"
     in_sandbox = driver.simulated or (driver.lockspaces and config.kernel.root is not None)
     if key in {*_OF_THE_DLM_ON_DISKS, "kernel.dirty_limit_mib"} and in_sandbox:
         return "in a sandbox, which has no disks"

@@ -32,6 +32,7 @@ from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
+from libo2cb.engine.advice import IS_DISKLESS
 from libo2cb.engine.corosync.quorum_device import nodes_with_vote
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
@@ -109,6 +110,8 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
     local = names.get(engine.local if engine else 0) or socket.gethostname()
     if traits(config.kernel.driver).disk_heartbeat:
         yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
+    elif config.node.diskless:
+        yield passed("fencing", f"{IS_DISKLESS}: it joins no lockspace, and fences nobody")
     elif o2cb.has_reservations(config):
         yield failed("fencing", o2cb.NO_RESERVATIONS, o2cb.RELEASE_THE_DISKS)
     else:
@@ -124,7 +127,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
     yield from () if in_sandbox(config) else check_paths(config.fencing, local)
-    yield from _check_volumes(config, engine, damage=bool(facts.ocfs2 and facts.ocfs2.damaged_volumes))
+    yield from _check_volumes(config, engine, facts)
 
 
 def _engine_name(config: Config) -> str:
@@ -140,7 +143,7 @@ def _facts(config: Config) -> Facts:
     return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"fencing": untested}))
 
 
-def _check_volumes(config: Config, engine: EngineUp | None, *, damage: bool) -> Iterator[CheckLine]:
+def _check_volumes(config: Config, engine: EngineUp | None, facts: Facts) -> Iterator[CheckLine]:
     try:
         mounted = [device for device, _ in common.mounted(config)]
     except (O2cbError, OSError, common.Failure) as error:
@@ -170,6 +173,11 @@ def _check_volumes(config: Config, engine: EngineUp | None, *, damage: bool) -> 
         yield skipped("volumes", "a sandbox has no disks to check, and nothing is mounted")
         return
     name, count = (engine.cluster, len(engine.nodes)) if engine else (config.cluster.name or "", 0)
+    if config.node.diskless and not mounted:
+        do = "remove its line or its mount unit; or remove that key, and run ocfs2_ctl replace"
+        wanted = (entry.mount_point for entry in entries if entry.is_cluster_volume)
+        yield from (failed("fstab", f"{point} is a cluster volume, but {IS_DISKLESS}", do) for point in wanted)
+        return
     seen = asyncio.run(volumes.read_all(paths))
     yield from volumes.check_volumes(
         seen,
@@ -177,11 +185,12 @@ def _check_volumes(config: Config, engine: EngineUp | None, *, damage: bool) -> 
         mounted,
         driver=config.kernel.driver,
         cluster=name,
-        nodes=count,
+        nodes=count - len(facts.diskless),
         devices=volumes.identities(path for path, it in seen.items() if isinstance(it, volumes.Volume)),
         shared_groups=groups,
         classic_volumes=engine_kind(config.engine.kind).classic_volumes,
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
     yield from direct_writes.check_layouts(seen, name)
+    damage = bool(facts.ocfs2 and facts.ocfs2.damaged_volumes)
     yield from () if in_sandbox(config) else check_mounts(entries, damage=damage)

@@ -61,6 +61,8 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
 
 def _check(report: Ocfs2Report, node: str) -> None:
     """Refuse before the confirmation what the daemon is sure to refuse after it."""
+    if report.declared_diskless:
+        raise Failure("this node has no shared disk, and fences nobody; run the command on another node")
     if report.fencing.kind != "command":
         ack = f"ocfs2_ctl fence ack {shlex.quote(node)}"
         raise Failure(f"no fence device is configured; power {clean(node)} off, then run {ack}")

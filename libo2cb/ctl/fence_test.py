@@ -14,6 +14,7 @@ from libo2cb.config import Config, Fencing, find_config
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.operands import node_name
 from libo2cb.drivers import traits
+from libo2cb.engine.advice import IS_DISKLESS
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import METHODS, is_testable, method_for
@@ -23,6 +24,7 @@ from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
+from protocol.frozen import replace
 
 
 def run(options: argparse.Namespace) -> int:
@@ -56,6 +58,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
     if cluster is not None:
         engine, members = cluster
         context = FenceContext.of(config, engine.local, engine.nodes, members.members)
+        context = replace(context, diskless=common.group_facts(config, common.REPORT_TIMEOUT).diskless)
         # This node's devices are tested by the others, but a missing one is reported here too.
         lacks = not method_for(config.fencing).covers(context.local)
         names = [n.name for n in engine.nodes if n.name != context.local or lacks]
@@ -110,6 +113,8 @@ def require_devices(config: Config) -> None:
     """Raise Failure unless the configured method has devices."""
     if traits(config.kernel.driver).disk_heartbeat:
         raise Failure("kernel.driver is classic, which has no fence devices: a node fences itself by disk heartbeat")
+    if config.node.diskless:
+        raise Failure(f"{IS_DISKLESS}, so it uses no fence device: run this on another node")
     if not is_testable(config.fencing):
         kinds = " and ".join(f'"{kind}"' for kind, method in METHODS.items() if method.testable)
         raise Failure(f'fencing.kind is "{config.fencing.kind}", which has no fence devices; only {kinds} have')

@@ -19,6 +19,7 @@ from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import boot_entry, changes, conditions, held_mount, locate, other_users, outcome, proxmox, volume
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.drivers import traits
+from libo2cb.engine.advice import IF_DISKLESS, IF_DISKLESS_HERE
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
@@ -155,7 +156,8 @@ def _require_fencing(config: Config, engine: EngineUp, report: Ocfs2Report) -> N
     if lacking and (fencing := [name for name in kinds if name not in lacking]):
         why = f"fencing is set up on {listed(fencing)}, but not on {listed(lacking)}"
         do = f"run the same `{COMMAND} fence setup` there, or copy controld.toml and run `{COMMAND} replace`"
-        raise Failure(f"nothing was changed: {why}; {do}")
+        diskless = IF_DISKLESS_HERE if lacking == ["this node"] else IF_DISKLESS
+        raise Failure(f"nothing was changed: {why}; {do}; {diskless}")
     if report.fencing.kind == "manual" != config.fencing.mode:
         why = "fencing is set up in controld.toml, but the daemons here have not read that yet"
         raise Failure(f"nothing was changed: {why}; run `{COMMAND} fence setup` again, or `{COMMAND} replace`")

@@ -15,6 +15,15 @@ UNSAFE: Final = "fencing is none: a failed node that still writes destroys data"
 
 _IF_OFF: Final = "; only if they are certainly off, continue without them:"
 _CANCEL_WAIT: Final = f"{_IF_OFF} corosync-cmapctl -s quorum.cancel_wait_for_all u8 1"
+IF_DISKLESS: Final = (
+    "if that node has no shared disk, set diskless = true under [node] in its controld.toml, and run ocfs2_ctl replace"
+    " there"
+)
+IF_DISKLESS_HERE: Final = (
+    "if this node has no shared disk, set diskless = true under [node] in controld.toml, and run ocfs2_ctl replace"
+)
+IS_DISKLESS: Final = "this node has no shared disk (node.diskless in controld.toml)"
+UNDECLARE_DISKLESS: Final = "if it has one now, remove that key, and run ocfs2_ctl replace"
 BRING_UP: Final = "bring the missing nodes up, or repair the network to them"
 """What to do if nodes are missing for quorum. They may be running, and have quorum themselves."""
 

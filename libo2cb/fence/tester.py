@@ -47,7 +47,11 @@ class FenceTester:
         if node in self._tested:
             self._tested, self._shared = set(), {}
         self._tested.add(node)
-        for table in self._fencing.devices_of(node):
+        tables = self._fencing.devices_of(node)
+        if node in self._context.diskless and not (tables := [table for table in tables if not table.is_sbd]):
+            what = f"{node} has no shared disk, and no device can fence it: while it is off, a first mount"
+            return [outcome(node, "", Caveat(f"{what} may need ocfs2_ctl fence ack"))]
+        for table in tables:
             try:
                 device = device_for(table, self._fencing, self._context)
                 device.shared_tests = self._shared

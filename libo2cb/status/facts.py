@@ -103,6 +103,11 @@ class Facts:
         return [point for point, mounted in self.expected_mounts if not mounted]
 
     @property
+    def diskless(self) -> frozenset[str]:
+        """The names of the members that have no shared disk."""
+        return frozenset(peer.name for peer in (self.ocfs2.nodes if self.ocfs2 else ()) if peer.diskless)
+
+    @property
     def reports(self) -> list[O2cbReport | Ocfs2Report]:
         """Those of the daemons that have answered."""
         return [*([self.o2cb] if self.o2cb else ()), *([self.ocfs2] if self.ocfs2 else ())]

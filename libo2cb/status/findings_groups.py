@@ -165,7 +165,7 @@ def _fence_reason(facts: Facts, lost: Lost, *, unseen: bool = False) -> Reason:
         # Nothing starts, so nobody needs a fence yet.
         return waiting(NO_QUORUM, "fencing waits for quorum")
     off = facts.setup.switch_off(lost.name, unseen=unseen)
-    if facts.ocfs2 is None or not facts.ocfs2.fencing.alone:
+    if facts.ocfs2 is None or not (facts.ocfs2.fencing.alone or lost.by):
         return action(FENCE_MANUAL, f"fencing is manual: an operator must confirm that {lost.name} is off", off)
     attempt = f"{facts.ocfs2.fencing.attempt} for {lost.name}" + (f" on {lost.by}" if lost.by else "")
     if not lost.attempts:

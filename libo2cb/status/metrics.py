@@ -86,7 +86,9 @@ def _cluster(facts: Facts) -> Iterator[Metric]:
     yield _metric("corosync_up", "Whether the daemons are connected to corosync.", all(it.up for it in engines))
     yield _metric("quorate", "Whether this node has quorum.", any(it.up and it.quorate for it in engines))
     yield _metric(
-        "degraded", "Whether a node, a vote or a link is missing, or one failure loses quorum.", bool(degraded(facts))
+        "degraded",
+        "Whether a node, a vote, a link or a fencer is missing, or one failure loses quorum.",
+        bool(degraded(facts)),
     )
     states = {(name, str(state)): state is now for name, now in node_states(facts).items() for state in NodeState}
     yield _metric("node_state", "1 for each configured node's state, 0 for the others.", states, "node state")

@@ -5,7 +5,7 @@ would stop it.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Final
 
@@ -78,6 +78,7 @@ def _reasons(facts: Facts) -> Iterator[str]:
         yield f"{listed(missing)} {'is' if len(missing) == 1 else 'are'} missing"
     if idle := [name for name, state in states.items() if state is NodeState.NO_DAEMON]:
         yield f"ocfs2_controld does not respond on {listed(idle)}"
+    yield from _unable_to_fence(facts, states)
     yield from _detour_reasons(member_detours(facts))
     if facts.classic:  # its filesystems do not depend on quorum
         return
@@ -85,6 +86,19 @@ def _reasons(facts: Facts) -> Iterator[str]:
         yield device_without_vote([node.name for node in nodes if node.number in device.no_vote_for])
     if critical := [node.name for node in nodes if node.critical]:
         yield f"quorum is lost if {listed(critical, 'or')} fails"
+
+
+def _unable_to_fence(facts: Facts, states: Mapping[str, NodeState]) -> Iterator[str]:
+    """The members that cannot fence although this node can. Left alone with a failed node, they would stay frozen."""
+    report = facts.ocfs2
+    if report is None or not any(peer.can_fence for peer in report.nodes if peer.number == report.local):
+        return
+    online = (peer for peer in report.nodes if states.get(peer.name) is NodeState.ONLINE)
+    unable = [peer for peer in online if peer.can_fence is False and not peer.diskless]
+    if lacking := [peer.name for peer in unable if not peer.has_fence_method]:
+        yield f"{listed(lacking)} cannot fence: fencing is not set up there (see ocfs2_ctl check)"
+    if hindered := [peer.name for peer in unable if peer.has_fence_method]:
+        yield f"{listed(hindered)} cannot fence now (see ocfs2_ctl status there)"
 
 
 def member_detours(facts: Facts) -> list[Detour]:

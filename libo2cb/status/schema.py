@@ -362,6 +362,7 @@ class Ocfs2Report(_Report):
         barred: why no lockspace can be joined here; None when one can.
         survives_corosync_restart: no peer fences this node while its corosync restarts, so it need not unmount.
         votes_lowered: there is quorum only because the expected votes were lowered.
+        declared_diskless: the daemon runs with node.diskless.
         admissions: with the dlm driver, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: counts for each lockspace that has any.
@@ -390,6 +391,7 @@ class Ocfs2Report(_Report):
     barred: JoinBar | None = None
     survives_corosync_restart: bool = False
     votes_lowered: bool = False
+    declared_diskless: bool = False
     admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()

@@ -239,6 +239,9 @@ class PeerDaemon(Part):
         fenced_in: seconds until an away daemon's node is fenced; None when that is not due.
         up_at_least: the daemon does not report when it started, so `up` counts from when this one first saw it.
         earlier_release: it speaks an earlier version of the group protocol, whose rules then apply to all nodes.
+        diskless: its configuration declares that it has no shared disk, and it has no lockspace.
+        has_fence_method: its fencing is neither manual nor none. None if it is absent, and before release 0.7.
+        can_fence: it has a fence method, and nothing keeps it from using it. Likewise None.
     """
 
     name: Text
@@ -250,6 +253,9 @@ class PeerDaemon(Part):
     fenced_in: Seconds | None = None
     up_at_least: bool = False
     earlier_release: bool = False
+    diskless: bool = False
+    has_fence_method: bool | None = None
+    can_fence: bool | None = None
 
 
 class LastDeath(Part):

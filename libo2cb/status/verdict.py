@@ -19,6 +19,7 @@ from libo2cb.status.findings_heartbeat import timeout_findings
 from libo2cb.status.findings_kernel import kernel_findings
 from libo2cb.status.findings_locks import lock_findings
 from libo2cb.status.findings_nodes import engine_findings, node_findings, readiness_findings, unreachable_findings
+from libo2cb.status.human import some
 from libo2cb.status.older_daemons import UNKNOWN, wait_reason, wait_summary
 from libo2cb.status.reason import DAEMON_ABSENT, FENCE_HELD, Reason, action
 from libo2cb.status.schema import Wait
@@ -50,6 +51,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
             found.append(finding)
     found += unseen_findings(facts)
     found += _failed_tests(facts)
+    found += _diskless_with_lockspace(facts)
     found += _failed_plugins(facts)
     found += _failing_corosync(facts)
     found += _unwritable(facts)
@@ -87,6 +89,14 @@ def _failed_tests(facts: Facts) -> Iterator[Finding]:
         if not test.ok:
             reason = action("fence_test_failed", test.text, test.do or "")
             yield finding_for(reason, f"fencing of {test.node} has failed its test")
+
+
+def _diskless_with_lockspace(facts: Facts) -> Iterator[Finding]:
+    used = [facts.fs_name(group.fs) for group in facts.groups if group.here and group.state != "joining"]
+    if used and facts.ocfs2 and facts.ocfs2.declared_diskless:
+        do = "unmount its volumes and stop its lockspaces; or remove that key, and run ocfs2_ctl replace"
+        reason = action("diskless_in_use", "node.diskless is set in controld.toml, so its fencing is off", do)
+        yield finding_for(reason, f"this node is declared to have no shared disk, but uses {some(used)}")
 
 
 def _failed_plugins(facts: Facts) -> Iterator[Finding]:

@@ -6,6 +6,7 @@ from libo2cb.fence.proof import STOPS, FenceEffect
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from ocfs2_controld.core.driver import Driver
 from protocol.frozen import frozen
+from protocol.group import Equipment
 
 
 class FencingKind(Enum):
@@ -46,6 +47,7 @@ class Settings:
             found out.
         fence_call_seconds: how long another node's fence call is taken to go on after its daemon has left.
         same_disks: lists of identifiers that the configuration declares to be the same disk.
+        diskless: this node has no shared disk, so it joins no lockspace. Its fencing is then manual.
     """
 
     boot: str
@@ -74,3 +76,11 @@ class Settings:
     fence_effect: FenceEffect = STOPS
     fence_call_seconds: float = 0.0
     same_disks: tuple[tuple[str, ...], ...] = ()
+    diskless: bool = False
+
+    @property
+    def equipment(self) -> Equipment:
+        """What this node tells the others about its fence method."""
+        if self.diskless:
+            return Equipment.DISKLESS
+        return Equipment.METHOD if self.fencing is FencingKind.COMMAND else Equipment.NOTHING

@@ -11,10 +11,10 @@ from ocfs2_controld.core.driver import Driver
 from ocfs2_controld.core.events import JoinBlock
 from ocfs2_controld.core.fencing import FencingState, Hold
 from ocfs2_controld.core.filesystem import IDLE, Local, Session
-from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.core.table import is_bound
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.group import Group, GroupTable, Message, View, ViewMember
+from protocol.group import Equipment, Group, GroupTable, Message, View, ViewMember
 from protocol.group.features import Features, features_of
 from protocol.identity import Life, NodeIdentity, Ring, life
 
@@ -175,9 +175,34 @@ class State:
         return self.complete and self.has_quorum and self.leader == self.engine.local
 
     @property
+    def member_has_method(self) -> bool:
+        """Whether a present node that is not being evicted has a fence method."""
+        return any(peer.has_method and n not in self.evictions for n, peer in self.present.items())
+
+    @property
+    def needs_acknowledgement(self) -> bool:
+        """Whether a fence waits for an operator, because fencing is manual here and no other member has a method."""
+        return self.settings.fencing is FencingKind.MANUAL and not self.member_has_method
+
+    @property
     def fencer(self) -> int:
-        """The node that fences: the lowest present one that is able to and is not being evicted; 0 for none."""
-        return min((n for n in self.present if n not in self.evictions and n not in self.fencing.unable), default=0)
+        """The node that fences: the lowest present one that is able to and is not being evicted; 0 for none.
+
+        A node without a fence method is passed over if any member has one. Releases up to 0.6.0 do not know that rule.
+        Such a daemon without a method never says that it is unable, so the higher ones of those releases wait for it,
+        and are passed over too.
+        """
+        able = [n for n in sorted(self.present) if n not in self.evictions and n not in self.fencing.unable]
+        if not self.member_has_method:
+            return min(able, default=0)
+        awaited = 0
+        for node in able:
+            is_older = self.present[node].equipment is Equipment.UNSTATED
+            if self.present[node].has_method and not (is_older and awaited):
+                return node
+            if is_older:
+                awaited = awaited or node
+        return awaited
 
     def hold_on(self, node: int) -> Hold | None:
         """Return the hold that delays the fence of an absent node, if it has one.

@@ -15,7 +15,7 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import lost_lives
 from protocol.frozen import FrozenMap, replace
-from protocol.group import Fenced, Machine, Statement, View, Watching
+from protocol.group import Equipment, Fenced, Machine, Statement, View, Watching
 from protocol.identity import Life, NodeIdentity
 
 
@@ -33,6 +33,17 @@ def for_statement(state: State, identity: NodeIdentity, view: View) -> FrozenMap
     staying = {p.life for p in state.present.values() if p.member in members}
     others = {life: machine for life, machine in state.fencing.machines.items() if life not in staying}
     return FrozenMap(others | {state.me: _listed(state, identity, own)})
+
+
+def has_method(state: State, statement: Statement) -> bool:
+    """Whether the sender has a fence method. Of an earlier release, its list of fence agents tells that.
+
+    A release that is too old for such a list is taken to be set up like this node.
+    """
+    if statement.equipment is not Equipment.UNSTATED:
+        return statement.equipment is Equipment.METHOD
+    own = statement.machines.get(statement.life)
+    return state.settings.equipment is Equipment.METHOD if own is None else own.agents is not None
 
 
 def change_completed(s: Step, statements: Sequence[Statement]) -> None:

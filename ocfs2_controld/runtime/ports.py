@@ -69,6 +69,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         fence_attempt=method_for(config.fencing).description.attempt,
         fence_agents=_fence_agents(config),
         same_disks=config.cluster.same_disks,
+        diskless=config.node.diskless,
         fence_effect=method_for(config.fencing).assumed_effect,
         # Heartbeat fencing only waits, so a call of it cannot hit a new boot.
         fence_call_seconds=0.0 if method_for(config.fencing).description.heartbeat else config.fencing.timeout,

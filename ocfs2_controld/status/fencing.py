@@ -97,7 +97,7 @@ def _name_taken(state: State, life: Life) -> Reason:
 
 
 def _not_due(state: State, life: Life, now: float) -> Reason | None:
-    hold, manual = state.hold_on(life.node), state.settings.fencing is FencingKind.MANUAL
+    hold, manual = state.hold_on(life.node), state.needs_acknowledgement
     # The join delay has its own messages, and never delays the request for an acknowledgement.
     join_delay = hold is not None and hold.cause in _JOIN_DELAYS and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
@@ -111,7 +111,7 @@ def _not_due(state: State, life: Life, now: float) -> Reason | None:
 def is_deferred(state: State, life: Life, now: float) -> bool:
     """Whether nothing waits for the fence of this unseen node. The next first mount starts it, without an operator."""
     table = state.table
-    if table is None or life not in table.unseen or state.settings.fencing is FencingKind.MANUAL:
+    if table is None or life not in table.unseen or state.needs_acknowledgement:
         return False
     wanted = any(x.node == life.node for x in needs_fence(table)) or any(state.driver.pending_mounts(state))
     since = state.engine.quorate_since if state.has_quorum else None
@@ -146,5 +146,5 @@ def _hold_reason(state: State, life: Life, hold: Hold, now: float) -> str:
 def _deadline(state: State, life: Life, until: float, now: float) -> str:
     fence = state.fences.get(life)
     left = max(until, 0.0 if fence is None else fence.due) - now
-    verb = "has to be fenced" if state.settings.fencing is FencingKind.MANUAL else "is fenced"
+    verb = "has to be fenced" if state.needs_acknowledgement else "is fenced"
     return f"it {verb} in {left:.0f} s"

@@ -7,6 +7,7 @@ from libo2cb.status.reason import GROUP_CHANGING, STARTING, remedy_code, waiting
 from libo2cb.status.schema import (
     Admission,
     EngineState,
+    Fencing,
     JoinBar,
     ListedNode,
     Ocfs2Report,
@@ -53,7 +54,8 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         notes=(*facts.notes, *state.driver.warnings(state), *deferred_notes(state, now)),
         driver=facts.driver,
         freezes=traits(facts.driver).stop_freezes,
-        fencing=METHODS[facts.fence_method or state.settings.fencing.name.lower()].description,
+        fencing=_fencing(state, facts),
+        declared_diskless=state.settings.diskless,
         o2cb=state.locks.connected,
         votes_lowered=votes_lowered(state),
         survives_corosync_restart=_survives_restart(state),
@@ -78,6 +80,15 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
             for x in reversed(state.driver.refused_joins(state))
         ),
     )
+
+
+def _fencing(state: State, facts: Facts) -> Fencing:
+    own = METHODS[facts.fence_method or state.settings.fencing.name.lower()].description
+    if not state.settings.diskless:
+        return own
+    sentence = "this node has no shared disk, and leaves fencing to the other nodes"
+    title = "by other nodes (no shared disk here)"
+    return own.model_copy(update={"alone": state.member_has_method, "title": title, "sentence": sentence})
 
 
 def _join_block(state: State, seconds: float) -> JoinBar | None:

@@ -54,7 +54,8 @@ to the table, are used only in a change in which all members support it. In 1.5:
 - If all support it, the claim of an unseen node is stale once a member has made a START without it.
 
 In any version a member's HaveLock may carry `backings`, with which a joiner that knows the field tells a copy of the
-volume from its original (ocfs2_controld/drivers/dlm/copies.py). The table does not depend on it.
+volume from its original (ocfs2_controld/drivers/dlm/copies.py). The table does not depend on it. Nor does it depend on
+a Statement's `equipment`, by which the daemons that know the field choose a fencer that has a fence method.
 """
 
 from protocol.group.codec import (
@@ -74,6 +75,7 @@ from protocol.group.messages import (
     CanFence,
     Claim,
     Envelope,
+    Equipment,
     Expel,
     FenceBegun,
     Fenced,
@@ -118,6 +120,7 @@ __all__ = [
     "CanFence",
     "Claim",
     "Envelope",
+    "Equipment",
     "Expel",
     "FenceBegun",
     "FenceFailed",

@@ -25,6 +25,8 @@ WITHOUT_SELF_CHECK = next(release for release in RELEASES if release.commit == "
 """The last release that asks no fence device about its own node, and keeps no account of running calls."""
 WITHOUT_RECORD = next(release for release in RELEASES if release.commit == "1a9a91a3")
 """The last release that forgets the fenced boots when its own node reboots."""
+WITHOUT_ELECTION = next(release for release in RELEASES if release.commit == "62ae38af")
+"""The last release in which the lowest node is chosen to fence although it has no fence method."""
 _PACKAGE = "ocfs2_controld"
 _SHARED = ("core.actions", "core.events", "core.filesystem", "core.settings", "drivers.dlm.state")
 _USED = (

@@ -5,6 +5,7 @@ from tests.mutation.edit import Mutation
 COORDINATOR = "ocfs2_controld/fence/coordinator.py"
 CROSSING = "ocfs2_controld/core/crossing.py"
 REQUESTS = "ocfs2_controld/fence/requests.py"
+STATE = "ocfs2_controld/core/state.py"
 STORAGE = "ocfs2_controld/fence/storage.py"
 TIMING = "ocfs2_controld/fence/timing.py"
 RECONCILE = "ocfs2_controld/group/reconcile.py"
@@ -89,6 +90,9 @@ OF_FENCING: tuple[Mutation, ...] = (
         "        s.send(CanFence(able))",
         "        pass",
     ),
+    Mutation("a-manual-node-is-the-fencer", "invariant 3", STATE, "if not self.member_has_method:", "if True:"),
+    Mutation("a-node-that-waits-is-the-fencer", "invariant 3", STATE, " and not (is_older and awaited)", ""),
+    Mutation("earlier-releases-wait-for-a-manual-node", "invariant 3", COORDINATOR, " and not is_passed_over", ""),
     Mutation(
         "older-peers-are-sent-can-fence", "invariant 13", COORDINATOR, "state.features.storage_fences and able", "able"
     ),

@@ -211,7 +211,7 @@ class Canon:
         return encoder(value, names)
 
     def _make(self, kind: type) -> Encoder:
-        if issubclass(kind, Driver):
+        if any(base.__name__ == Driver.__name__ for base in kind.__mro__):  # also that of an earlier release
             return _plain
         if issubclass(kind, Enum):
             return _enum

@@ -5,10 +5,13 @@ from dataclasses import replace
 
 from libo2cb.sandbox.engine.model import Activity as Power
 from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.settings import FencingKind, Settings
+from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import votes_lowered
 from protocol.frozen import FrozenMap
 from tests.cluster.own_devices import FABRICS, SwitchPorts
+from tests.cluster.previous_release import WITHOUT_ELECTION, released
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.simulated import Choice, SimNode
 from tests.search.checks import InvariantViolation
@@ -155,8 +158,32 @@ class PortsModel(SwitchPorts, OperatorModel):
         return not self.choices() and super().at_rest()
 
 
+class UnequalModel(OperatorModel):
+    """Some nodes have no fence method, and some run release 0.6.0. No operator acknowledges anything."""
+
+    def _begin(self, node: SimNode, settings: Settings) -> State:
+        manual = node.number in self.scenario.manual
+        kind, agents = (FencingKind.MANUAL, None) if manual else (FencingKind.COMMAND, ())
+        settings = replace(settings, fencing=kind, fence_agents=agents)
+        if node.number not in self.scenario.outdated:
+            return super()._begin(node, settings)
+        old = released(WITHOUT_ELECTION)
+        return old.controller.begin(replace(settings, driver=old.driver.DLM))
+
+    def _controller(self, state: State):
+        return super()._controller(state) if isinstance(state, State) else released(WITHOUT_ELECTION).controller
+
+    def _ocfs2_act(self, node: SimNode) -> None:
+        action = node.ocfs2_todo[0]
+        if isinstance(action, ocdo.RunFence) and any(target == action.life.node for _, target in self.fences):
+            raise InvariantViolation(f"invariant 23: n{node.number} fences n{action.life.node} beside another node")
+        super()._ocfs2_act(node)
+
+
 def model_of(scenario: Scenario) -> SearchModel:
     """Return the model of a scenario, in its initial state."""
+    if scenario.manual:
+        return UnequalModel(scenario)
     if scenario.ports:
         return PortsModel(scenario)
     if scenario.gfs2:

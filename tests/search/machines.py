@@ -144,10 +144,13 @@ class Machines(CheckedModel):
         key = id(state), *[(e.sender, id(e.envelope)) if isinstance(e, ocev.MessageDelivered) else e for e in taken]
         known: Any = self._steps.get(key)
         if known is None:
-            known = ocfs2_controller.step(state, self.now, taken)
+            known = self._controller(state).step(state, self.now, taken)
             self._steps[key] = (*known, state, taken)
             self.lasting[id(known[0])] = known[0]
         return known[0], known[1]
+
+    def _controller(self, _state: OcState) -> Any:
+        return ocfs2_controller
 
     def _waits(self, node: SimNode, action: Any) -> bool:
         """Actions that no other party can observe are performed at once, even on a careful node."""

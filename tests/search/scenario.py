@@ -96,6 +96,8 @@ class Scenario:
         ports: a fence closes the switch ports of its target.
         silent: the nodes whose own ports do not answer them, until some later time.
         one_log: the membership is that of the O2CB engine.
+        manual: the nodes without a fence method.
+        outdated: the nodes that run the real controller of the previous release.
     """
 
     name: str
@@ -127,6 +129,8 @@ class Scenario:
     gfs2: bool = False
     replays: bool = False
     one_log: bool = False
+    manual: tuple[int, ...] = ()
+    outdated: tuple[int, ...] = ()
 
 
 class Option(NamedTuple):

@@ -433,6 +433,12 @@ def _ports(name: str, about: str, budget: Budget, mounted: tuple[int, ...], **mo
     return _fencing(name, about, 3, budget, mounted, ports=True, silent=(1,), fast_network=True, **more)
 
 
+def _manual(name: str, about: str, size: int, budget: Budget, **more: Any) -> Scenario:
+    """n1 has no fence method and no mount. The last node fails."""
+    more = {"manual": (1,), "victims": (size,), "fast_network": True, **more}
+    return _fencing(f"manual{name}", about, size, budget, tuple(range(2, size + 1)), **more)
+
+
 _APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
 _N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
 # These scenarios cover the order of commands to the disks. `duel` covers all message orders, without a further fault.
@@ -482,6 +488,18 @@ FENCING = (
         (1, 2, 3),
         luns=1,
         **_FAST,
+    ),
+    _manual("", "n1 has no fence method, and n3 dies", 3, Budget(off=1), fast_network=False),
+    _manual("-cut", "the same with a partition, and a fence that fails", 3, Budget(cut=1, fail=1)),
+    _manual("-killed", "the same, and a daemon is killed", 3, Budget(off=1, kill_c=1)),
+    *(
+        _manual(f"-{name}", about, size, Budget(off=1), outdated=outdated, fast_network=False)
+        for name, about, size, outdated in (
+            ("old", "n1 has no fence method and runs 0.6.0", 3, (1,)),
+            ("beside-old", "n1 has no fence method, and the others run 0.6.0", 3, (2, 3)),
+            ("two-old", "n2 runs 0.6.0 and waits for n1, which does too; so n3 fences", 4, (1, 2)),
+            ("one-old", "n2 runs 0.6.0, and n3 leaves the fence to it", 4, (2,)),
+        )
     ),
     _ports("ports", "one of three is cut off, and its ports are closed", Budget(cut=1), (1, 2)),
     _ports(
@@ -591,7 +609,7 @@ SHORT = (
     "group3-fence-fails",
     "group4-halves",
     *("dlm-gfs2-join", "dlm-replay-killed"),
-    *("fencing-now", "fencing-now-storage", "fencing-unfence", "o2cb-death", "o2cb-removed"),
+    *("fencing-now", "fencing-now-storage", "fencing-unfence", "fencing-manual", "o2cb-death", "o2cb-removed"),
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )

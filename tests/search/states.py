@@ -155,7 +155,7 @@ class States:
 
     def _whole(self, state: OcState, inner: list[Part]) -> OcState:
         values = {name: part.value for name, part in zip(self._fields, inner, strict=True)}
-        return replace(OcState(state.settings), **values)
+        return replace(type(state)(state.settings), **values)
 
     def _split_port(self, port: Port) -> list[Part]:
         found = [self._canon.plain((port.pid, port.attached, port.view, port.outbox))]

@@ -25,6 +25,7 @@ from protocol.group import (
     CanFence,
     Claim,
     Envelope,
+    Equipment,
     Expel,
     FenceBegun,
     Fenced,
@@ -198,6 +199,7 @@ statements = st.builds(
     unsure=st.booleans(),
     unfenced=many_lives,
     opaque=st.booleans(),
+    equipment=st.sampled_from(Equipment),
 )
 words = st.one_of(
     statements,

@@ -64,7 +64,18 @@ def shown_default(field: FieldInfo) -> str:
 
 def test_every_table_of_the_configuration_is_documented_and_no_other() -> None:
     headings = re.findall(r"^### \[(\w+)\]$", (DOCS / "configuration.md").read_text(), re.MULTILINE)
-    assert headings == ["cluster", "engine", "kernel", "sockets", "fencing", "log", "timeouts", "status", "o2cb"]
+    assert headings == [
+        "cluster",
+        "engine",
+        "kernel",
+        "node",
+        "sockets",
+        "fencing",
+        "log",
+        "timeouts",
+        "status",
+        "o2cb",
+    ]
     assert set(headings) == set(tables())
 
 

@@ -14,7 +14,7 @@ from libo2cb.config import DEFAULT_PATH, Config, ConfigError, find_config, syste
 from libo2cb.ctl.setup import changes
 from libo2cb.ctl.setup.o2cb import online_cluster
 from libo2cb.drivers import traits
-from libo2cb.engine.advice import SAMPLE, SAMPLE_DANGER, SET_UP_COROSYNC, is_sample
+from libo2cb.engine.advice import IS_DISKLESS, SAMPLE, SAMPLE_DANGER, SET_UP_COROSYNC, UNDECLARE_DISKLESS, is_sample
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence import pacemaker
@@ -29,6 +29,7 @@ def for_volume(option: str | None) -> tuple[Config, EngineUp]:
     """Begin `setup volume`. `option` is the value of --config, here and below."""
     require_root(option)
     config = common.configuration(option)
+    _require_disk(config)
     _require_boot_mounts(config, option)
     return config, _running(cluster(config))
 
@@ -111,11 +112,17 @@ def _for_fence(option: str | None) -> tuple[Config, EngineUp | CheckLine]:
     config = common.configuration(option)
     if traits(config.kernel.driver).disk_heartbeat:
         raise Failure("kernel.driver is classic, which fences by its own disk heartbeat")
+    _require_disk(config)
     engine = cluster(config)
     if pacemaker.fences(config.fencing.timeout):
         why = f"Pacemaker fences this cluster, and {pacemaker.TWO_FENCERS}"
         raise Failure(f"nothing was changed, because {why}. Instead, {pacemaker.USE_IT}")
     return config, engine
+
+
+def _require_disk(config: Config) -> None:
+    if config.node.diskless:
+        raise Failure(f"nothing was changed, because {IS_DISKLESS}, and needs no setup; {UNDECLARE_DISKLESS}")
 
 
 def _require_boot_mounts(config: Config, option: str | None) -> None:

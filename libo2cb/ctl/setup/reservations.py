@@ -13,6 +13,7 @@ from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
+from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
@@ -137,7 +138,8 @@ def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
     others: dict[Path, None] = {}
     for source, why in sources.items():
         if source in configured and not Path(source).exists():
-            raise Failure(f"{source} is configured, but this node has no such device: attach it; {if_gone(source)}")
+            do = f"attach it; {IF_DISKLESS_HERE}; {if_gone(source)}"
+            raise Failure(f"{source} is configured, but this node has no such device: {do}")
         device = _block_device(source)
         if unshared := shared_disk.divergence(device):
             what = f"{source}, which {why}" if why else source
@@ -227,7 +229,7 @@ def configured_disks(fencing: Fencing, kind: Kind | None = None) -> list[str]:
 def _block_device(path: str) -> Path:
     if (device := block.in_sysfs(path)) is None:
         missing = f"there is no device {path}: connect the disk to this node first, and check its name with lsblk"
-        raise Failure(f"{path} is not a block device" if Path(path).exists() else missing)
+        raise Failure(f"{path} is not a block device" if Path(path).exists() else f"{missing}; {IF_DISKLESS_HERE}")
     return device
 
 

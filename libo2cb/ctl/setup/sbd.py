@@ -16,6 +16,7 @@ from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.guard import guarded
 from libo2cb.ctl.usage.fence_setup_sbd import MULTIPATH_WATCHDOG_SECONDS, WATCHDOG_SECONDS
+from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.secret_file import DeviceError
@@ -278,7 +279,9 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # another node may have written to it
             start = file.read(USED_BYTES)
     except OSError as error:
-        raise Failure(f"cannot use {disk} for sbd: {error.strerror}; it needs a small shared disk of its own") from None
+        do = "it needs a small shared disk of its own"
+        do += f"; {IF_DISKLESS_HERE}" if isinstance(error, FileNotFoundError) else ""
+        raise Failure(f"cannot use {disk} for sbd: {error.strerror}; {do}") from None
     if start.startswith(b"SBD_SBD_"):  # never advise erasing it: other nodes may depend on it
         raise Failure(f"{disk} has an sbd header, but sbd cannot read it: see `sbd -d {disk} dump`")
     if len(start) < USED_BYTES:

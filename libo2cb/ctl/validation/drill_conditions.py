@@ -13,6 +13,7 @@ from libo2cb.ctl import ok_to_stop
 from libo2cb.ctl.validation import journal
 from libo2cb.ctl.validation.daemons import Daemons
 from libo2cb.ctl.validation.output import LAST_RESULT, has_failed
+from libo2cb.engine.advice import IS_DISKLESS
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.scsi import validated
 from libo2cb.fence.scsi.disk import agents_of, disks_of
@@ -57,6 +58,8 @@ def _require_method(config: Config) -> None:
         raise Failure("a sandbox has no volume to write to: fail a node with o2cb_sandbox kill NODE instead")
     if engine_kind(config.engine.kind).classic_volumes:
         raise Failure("the drill silences corosync, and this cluster runs on O2CB: power a node off instead")
+    if config.node.diskless:
+        raise Failure(f"{IS_DISKLESS}: run the drill on another node")
     if config.fencing.mode != "command":
         raise Failure(f'fencing.kind is "{config.fencing.kind}", so no fence would come: ocfs2_ctl fence setup --help')
 

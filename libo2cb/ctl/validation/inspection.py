@@ -46,7 +46,9 @@ def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterat
     lines = [line for line in checked if line.topic != validation.TOPIC]  # this validation is about to settle those
     devices = list(_remaining(node, "devices", [line for line in lines if line.topic == "fencing"]))
     fencing, drill = config.fencing, engine_kind(config.engine.kind).fence_drill
-    if method_for(fencing).description.heartbeat:
+    if config.node.diskless:
+        yield passed("devices", f"{node} has no shared disk, and needs no fence device")
+    elif method_for(fencing).description.heartbeat:
         yield note("devices", f"{node} relies on O2CB's heartbeat, which needs no fence device")
     elif not is_testable(fencing):
         do = drill if fencing.mode == "command" else "ocfs2_ctl fence setup --help"

@@ -29,6 +29,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
+from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.status.reason import RebootHere
 from protocol.frozen import frozen, replace
 
@@ -314,6 +315,8 @@ def _disk_problem(own: Registration, readings: Sequence[Reading]) -> Fenced | Bl
     if own.fenced:
         return Fenced(f"another node has removed this node's key {own.key:#x} from {own.fenced}")
     trouble = unreadable(readings)
+    if trouble and not own.disks and all(each.error and not each.split for each in readings):
+        return replace(trouble, do=f"{trouble.do}; {IF_DISKLESS_HERE}")
     return trouble and replace(trouble, may_fence=bool(own.disks) and not own.lost)
 
 

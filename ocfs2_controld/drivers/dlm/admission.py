@@ -7,8 +7,9 @@ This *admission* reserves nothing. The actual join and leave are later uevents f
 of its result, its unmount request and its exit do not affect the mount group.
 """
 
-from errno import EBUSY, EINVAL, ETIMEDOUT
+from errno import EBUSY, EINVAL, EPERM, ETIMEDOUT
 
+from libo2cb.engine.advice import IS_DISKLESS, UNDECLARE_DISKLESS
 from libo2cb.events import Event, log
 from ocfs2_controld.core.filesystem import Details, MountEvent, Role, Usage
 from ocfs2_controld.core.step import Step
@@ -50,6 +51,8 @@ def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
         return EINVAL, wrong_cluster(mounter.cluster, state.engine.cluster)
     if state.local(fs).usage is Usage.USED:
         return ALREADY, with_warning(s, "Already mounted, go ahead")
+    if state.settings.diskless:
+        return EPERM, f"{IS_DISKLESS}; {UNDECLARE_DISKLESS}"
     if state.join_block is not None and state.join_block.confirmed:
         return EBUSY, state.join_block.why
     reason = admission_wait(state, fs, s.now)

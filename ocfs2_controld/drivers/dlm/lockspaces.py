@@ -11,16 +11,16 @@ The kernel handles one join or leave at a time, and waits for the answer indefin
 a join only briefly. Longer waits happen outside the kernel (admission.py).
 """
 
-from errno import EAGAIN, EBUSY, EHOSTUNREACH, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT, EUCLEAN
+from errno import EAGAIN, EBUSY, EHOSTUNREACH, EINVAL, EIO, ENOENT, ENOTCONN, EPERM, ETIMEDOUT, EUCLEAN
 from typing import Final
 
+from libo2cb.engine.advice import IS_DISKLESS, UNDECLARE_DISKLESS
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTested
 from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
-from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import recovery, replay_hold, stagger
@@ -55,7 +55,9 @@ def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> Non
     if state.local(fs).usage is Usage.USED:
         leave(s, fs)  # the lockspace that we know ended without an event, just before this daemon started
     update(state, join=WaitingJoin(fs, s.now + state.settings.join_seconds, asked_at=s.now))
-    if invalid := _invalid(state, fs):
+    if state.settings.diskless:
+        refuse(s, fs, EPERM, IS_DISKLESS, UNDECLARE_DISKLESS)
+    elif invalid := _invalid(state, fs):
         refuse(s, fs, *invalid)
 
 
@@ -171,7 +173,7 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
         return ENOTCONN, f"no quorum ({len(engine.members)}/{len(engine.nodes)} nodes present)"
     # A node that was never seen may be about to start its daemon.
     pending = unfenced(state, (x for x in state.group(join.fs).lost if not x.unknown))
-    if pending and state.settings.fencing is FencingKind.MANUAL:
+    if pending and state.needs_acknowledgement:
         return EAGAIN, fence_wait(state, pending[0], now).why
     if join.deadline <= now:
         after = "" if votes.unacknowledged(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"

@@ -19,6 +19,8 @@ from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.fence import calls
+from protocol.frozen import replace
+from protocol.group import Equipment
 
 FIRST_RETRY: Final = 10.0
 """Seconds before a failed test is retried. The device may allow only one session, held by another node's test."""
@@ -41,6 +43,7 @@ class FenceMonitor(Plugin):
         self._engine = Engine()
         self._fence_running = False
         self._peers: dict[str, bool] = {}  # whether each is a member
+        self._diskless: frozenset[str] = frozenset()  # as each node has last declared it
         self._results: dict[str, list[FenceTest]] = {}
         self._switch_ports: dict[str, list[str]] = {}
         self._due: dict[str, float] = {}
@@ -67,6 +70,8 @@ class FenceMonitor(Plugin):
             # A disk that was late at boot has appeared. Its failed test would be shown for up to an hour.
             self._due |= dict.fromkeys(self._due.keys() & self._pauses.keys(), 0.0)
             self._wakeup.set()
+        if self._state is None or state.present is not self._state.present:
+            self._follow_declarations(state)
         self._state = state
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
         targets = calls.known_targets(state)
@@ -81,6 +86,14 @@ class FenceMonitor(Plugin):
             self._peers = peers
         self._postpone(targets)
         self._wakeup.set()
+
+    def _follow_declarations(self, state: State) -> None:
+        """Test a node again when it declares that it has no shared disk, or takes that back."""
+        declared = {state.engine.name(n): peer.equipment is Equipment.DISKLESS for n, peer in state.present.items()}
+        if changed := {name for name, diskless in declared.items() if diskless != (name in self._diskless)}:
+            self._diskless ^= changed
+            self._due |= dict.fromkeys(self._due.keys() & changed, 0.0)
+            self._wakeup.set()
 
     def _postpone(self, targets: set[int]) -> None:
         """Put off the test for a member that may just have been fenced, whose device would rightly report it as off.
@@ -173,7 +186,7 @@ class FenceMonitor(Plugin):
     async def _test(self, name: str) -> float:
         """Test a node's devices, and return the seconds until the next test."""
         runs, config, engine = self._peers[name], self.context.config, self._engine
-        context = self.context.fence_context(engine)
+        context = replace(self.context.fence_context(engine), diskless=self._diskless)
         method = self._method = self._method or method_for(config.fencing, context)
         try:
             self._switch_ports[name] = await in_thread(partial(method.switch_ports, name), f"fence test {name}")

@@ -12,7 +12,7 @@ from libo2cb.events import Event, log
 from libo2cb.fence.scsi.disk import Disk, on_disks
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.disk_users import users_of
-from libo2cb.status.check_line import CheckLine, Grade, failed, note, skipped
+from libo2cb.status.check_line import CheckLine, Grade, failed, note, passed, skipped
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.plugin import PluginContext
@@ -108,6 +108,8 @@ class TurnRunner:
         # A fault that the daemon has found by itself, such as paths that disagree, is the result of this test too.
         if (obstacle := self._state.fencing.join_obstacle) and obstacle.do:
             return [failed(TOPIC, f"{me} cannot be tested: {obstacle.why}", obstacle.do)], False
+        if self._state.settings.diskless:
+            return [passed(TOPIC, f"{me} has no shared disk to test")], False
         if reservations is None or not reservations.disks:
             do = f"to test its fence: {engine_kind(self._context.config.engine.kind).fence_drill}"
             return [note(TOPIC, f"{me} is not fenced by reservations", do)], False
