@@ -20,8 +20,9 @@ from libo2cb.check.mounts import check_mounts
 from libo2cb.check.panic import check_panic
 from libo2cb.check.paths import check_paths
 from libo2cb.check.peers import check_peers
+from libo2cb.check.san_login import check_san_login
 from libo2cb.check.stacks import check_other_stacks
-from libo2cb.check.stuck import check_stuck
+from libo2cb.check.stuck import check_stuck, volume_devices
 from libo2cb.check.validation import check_validated
 from libo2cb.choose import in_sandbox
 from libo2cb.client.messages import answers_peer_check
@@ -163,6 +164,7 @@ def _check_volumes(config: Config, engine: EngineUp | None, facts: Facts) -> Ite
         yield from errors_panic.check_errors_panic(config.fencing, (*entries, *mounts))
         yield from barriers.check_barriers(mounts)
         yield from check_disk_names(config.fencing, entries)
+        yield from check_san_login(volume_devices())
         yield from direct_writes.check_writers(mounts)
         yield from check_dirty_limit(config.kernel, mounts)
         yield from check_images(mounts)

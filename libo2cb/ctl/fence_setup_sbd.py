@@ -12,6 +12,7 @@ from libo2cb.ctl.setup import changes, conditions, guard, sbd
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
+from libo2cb.ctl.setup.summary import summarized
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.agent import install_advice
@@ -27,6 +28,10 @@ _SECONDS: Final = range(5, 121)
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, and change."""
+    return summarized(options, partial(_set_up, options))
+
+
+def _set_up(options: argparse.Namespace, made: list[changes.Change]) -> int:
     seconds = options.watchdog_timeout
     if seconds is not None and seconds not in _SECONDS:
         raise Failure(f"--watchdog-timeout is {_SECONDS[0]} to {_SECONDS[-1]} seconds")
@@ -53,7 +58,7 @@ def run(options: argparse.Namespace) -> int:
         is_survivor=engine.two_node and preferred == engine.local,
     )
     plan, then = with_restart(with_stuck(plan, config, path, disks), config, path)
-    if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
+    if changes.apply(plan, yes=options.yes, dry_run=options.dry_run, made=made) and made:
         words = [*(("--watchdog-timeout", str(seconds)) if seconds else ()), *disks]
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(words)}\n"

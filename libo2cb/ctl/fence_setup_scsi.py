@@ -3,6 +3,7 @@
 import argparse
 import shlex
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
@@ -13,6 +14,7 @@ from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_stuck
+from libo2cb.ctl.setup.summary import summarized
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.human import clean
@@ -28,6 +30,10 @@ def run(options: argparse.Namespace) -> int:
 
 def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
     """Run `fence setup scsi` or `fence setup nvme`, whichever `command` names. `planner` lists its changes."""
+    return summarized(options, partial(_set_up, options, command, planner))
+
+
+def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: list[changes.Change]) -> int:
     config, engine = conditions.for_reservations(options.config)
     try:
         plan = planner(config, find_config(options.config), options.devices, engine)
@@ -36,7 +42,7 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
     path = find_config(options.config)
     steps, then = with_restart(with_stuck(plan.changes, config, path, plan.disks), config, path)
-    if changes.apply(steps, yes=options.yes, dry_run=options.dry_run):
+    if changes.apply(steps, yes=options.yes, dry_run=options.dry_run, made=made) and made:
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join(plan.disks)}\n"
             f"Then on every node:    {then}\n"

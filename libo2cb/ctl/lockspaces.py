@@ -15,14 +15,15 @@ from typing import Final
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
 from libo2cb.kernel import gfs2_sysfs
-from libo2cb.kernel.labels import labels
+from libo2cb.kernel.labels import labels, labels_of_blkid
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.facts import Facts
-from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, owner
+from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, is_volume, owner
 from libo2cb.status.schema import Group
 
 COUNT_SECONDS: Final = 0.5
 """The time limit for counting the locks of all lockspaces together, in seconds."""
+PROBE_SECONDS: Final = 2.0
 _CHUNK: Final = 1 << 16
 
 
@@ -32,6 +33,8 @@ def with_uses(config: Config, facts: Facts, *, count_locks: bool = True) -> Fact
         return facts
     if not in_sandbox(config):
         facts = with_labels(facts, labels())
+        if any(is_volume(it.fs) and not (it.label or it.here) and it.state == "running" for it in facts.groups):
+            facts = with_labels(facts, _labels_on_fence_disks(config))
     seconds = COUNT_SECONDS if count_locks else 0.0
     found = _sandbox_uses(facts.groups) if in_sandbox(config) else uses(facts.groups, seconds=seconds)
     return replace(facts, lockspaces=tuple(found))
@@ -43,6 +46,16 @@ def with_labels(facts: Facts, known: Mapping[str, str]) -> Facts:
         return facts
     groups = tuple(g.model_copy(update={"label": g.label or known.get(g.fs, "")}) for g in facts.groups)
     return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"groups": groups}))
+
+
+def _labels_on_fence_disks(config: Config) -> dict[str, str]:
+    """The labels that udev has missed, because another node formatted the disk. Only a child waits for a slow disk."""
+    from libo2cb.fence.runner import execute  # noqa: PLC0415 (seldom needed)
+    from libo2cb.fence.scsi.disk import named_disks  # noqa: PLC0415
+
+    disks = [disk for table in config.fencing.device for disk in named_disks(dict(table.options))]
+    words = ("blkid", "--cache-file", "/dev/null", "--output", "udev", "--", *disks)
+    return labels_of_blkid(execute("blkid", words, PROBE_SECONDS).output) if disks else {}
 
 
 def _sandbox_uses(groups: Sequence[Group]) -> Iterator[LockspaceUse]:

@@ -4,10 +4,12 @@ import argparse
 import asyncio
 import shlex
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from errno import ENOTUNIQ
+from functools import partial
 from pathlib import Path
+from typing import Final
 
 from libo2cb.check import barriers, direct_writes, errors_panic
 from libo2cb.check.keys import foreign_reservation
@@ -16,8 +18,20 @@ from libo2cb.check.volumes import shared_volume_groups, too_few_slots
 from libo2cb.config import Config
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import boot_entry, changes, conditions, held_mount, locate, other_users, outcome, proxmox, volume
-from libo2cb.ctl.setup.disk import Disk
+from libo2cb.ctl.setup import (
+    boot_entry,
+    changes,
+    conditions,
+    guard,
+    held_mount,
+    locate,
+    other_users,
+    outcome,
+    proxmox,
+    volume,
+)
+from libo2cb.ctl.setup.disk import Disk, NotBlank
+from libo2cb.ctl.setup.summary import summarized
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import IF_DISKLESS, IF_DISKLESS_HERE
 from libo2cb.engine.kinds import engine_kind
@@ -39,24 +53,85 @@ from libo2cb.volumes.fstab import CLUSTER_TYPES
 from libo2cb.volumes.index import Volume, type_of
 from libo2cb.wording import describe_invisible
 
+SHARE_SECONDS: Final = 60.0
+"""How long --format waits for a node that has the logical volume exclusively to begin its format, or share it."""
+
+
+class _Overtaken(Exception):
+    """Another node has begun to format, so the plan is outdated."""
+
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, change, and check."""
     if (options.type or options.small_files) and not options.format:
         raise UsageError("--type and --small-files require --format")
+    return summarized(options, partial(_activate_and_set_up, options))
+
+
+def _activate_and_set_up(options: argparse.Namespace, made: list[changes.Change]) -> int:
     config, engine = conditions.for_volume(options.config)
     report = ready_report(common.facts(config, common.REPORT_TIMEOUT))
     _require_fencing(config, engine, report)
     storage = locate.Storage()
     logical = storage.logical_volume(storage.path_of(options.device))
-    if logical is None or logical.active:
-        return _set_up(options, config, report, engine, storage)
-    activation = locate.activation(logical)
+    with ExitStack() as stack:
+        if logical is not None and not logical.active:
+            if not _activate(options, config, logical, made):
+                return 0
+            stack.enter_context(locate.deactivated_on_failure(logical))
+            storage = locate.Storage()
+        while True:
+            with suppress(_Overtaken):
+                return _set_up(options, config, report, engine, storage, made=made)
+            common.print_result("Another node was formatting a disk, so the plan is made anew.\n")
+            report, storage = ready_report(common.facts(config, common.REPORT_TIMEOUT)), locate.Storage()
+
+
+def _activate(
+    options: argparse.Namespace, config: Config, logical: lvm.LogicalVolume, made: list[changes.Change]
+) -> bool:
+    """Make a logical volume appear. Returns False after a dry run."""
+    plan, yes, until = locate.activation(logical), options.yes, 0.0
     common.print_result(f"{clean(logical.full_name)} is not active here. The rest of the plan follows once it is.\n")
-    if not changes.apply(activation, yes=options.yes, dry_run=options.dry_run):
-        return 0
-    with locate.deactivated_on_failure(logical):
-        return _set_up(options, config, report, engine, locate.Storage())
+    while True:
+        try:
+            return changes.apply(plan, yes=yes, dry_run=options.dry_run, made=made)
+        except changes.CommandFailed as failure:
+            # lvcreate leaves it active in exclusive mode. The same command on that node shares it after the format.
+            if not options.format or "Failed to lock logical volume" not in str(failure):
+                raise
+            if guard.await_format(config) or not until:
+                until = time.monotonic() + SHARE_SECONDS
+            if time.monotonic() >= until:
+                raise
+            plan, yes = [failure.command], True
+            time.sleep(5 * guard.POLL_SECONDS)
+
+
+@contextmanager
+def _unless_overtaken(config: Config, disk: Disk, found: Volume | None) -> Iterator[None]:
+    """Turn a refusal to format into _Overtaken, if another node's format explains it."""
+    try:
+        yield
+    except guard.Busy:
+        time.sleep(guard.POLL_SECONDS)
+        guard.await_format(config)
+        raise _Overtaken from None
+    except NotBlank:
+        if guard.await_format(config) or disk.volume() != found:
+            raise _Overtaken from None
+        raise
+
+
+def _request(options: argparse.Namespace, config: Config, storage: locate.Storage) -> volume.Request:
+    disk, point = Disk.named(storage.path_of(options.device)), _mount_point(options.directory)
+    if why := refusal(config.fencing, disk.path) or foreign_reservation(config.fencing, disk.path):
+        raise Failure(why)
+    if logical := storage.logical_volume(volume.portable_path(disk)):
+        locate.require_shareable(logical)
+    shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
+    new_type = (options.type or "ocfs2") if options.format else ""
+    return volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
 
 
 def _set_up(
@@ -65,16 +140,17 @@ def _set_up(
     report: Ocfs2Report,
     engine: EngineUp,
     storage: locate.Storage,
+    *,
+    made: list[changes.Change],
 ) -> int:
-    disk, point = Disk.named(storage.path_of(options.device)), _mount_point(options.directory)
-    if why := refusal(config.fencing, disk.path) or foreign_reservation(config.fencing, disk.path):
-        raise Failure(why)
-    if logical := storage.logical_volume(volume.portable_path(disk)):
-        locate.require_shareable(logical)
-    shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
-    new_type = (options.type or "ocfs2") if options.format else ""
-    request = volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
-    plan, wanted, entry, adopts = volume.plan(request, _this_node(config, engine, storage))
+    request = _request(options, config, storage)
+    disk, point = request.disk, request.mount_point
+    node, found = _this_node(config, engine, storage), disk.volume()
+    # mkfs writes the superblock before the journals. So a volume is complete only if nobody formats after it was read.
+    if str(point) not in node.mounts and guard.await_format(config):
+        raise _Overtaken
+    with _unless_overtaken(config, disk, found):
+        plan, wanted, entry, adopts = volume.plan(request, node, found)
     if type_of(wanted.volume) == "gfs2":
         of_options = [*errors_panic.remarks(config.fencing, entry), *([barriers.WHY] if wanted.drops_barriers else [])]
     else:
@@ -82,13 +158,14 @@ def _set_up(
     for remark in (*_remarks(config, report, engine, disk), *of_options):
         common.print_result(f"{clean(remark)}\n")
     if adopts and isinstance(wanted.volume, Superblock):
-        other_users.warn(config, disk.path, wanted.volume, ask=not (options.yes or options.dry_run))
+        other_users.warn(config, disk.path, wanted.volume, yes=options.yes, dry_run=options.dry_run)
     formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
     began = time.monotonic()
     try:
-        if not changes.apply(plan, yes=options.yes, dry_run=options.dry_run, question=question):
-            return 0
+        with _unless_overtaken(config, disk, found):
+            if not changes.apply(plan, yes=options.yes, dry_run=options.dry_run, question=question, made=made):
+                return 0
     except changes.CommandFailed as failure:
         if failure.command.purpose != volume.MOUNT:
             raise
@@ -101,7 +178,8 @@ def _set_up(
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
-    common.print_result("\n".join(("", *map(clean, _next_steps(config, report, request, wanted)))))
+    if made:
+        common.print_result("\n".join(("", *map(clean, _next_steps(config, report, request, wanted)))))
     return code
 
 

@@ -16,6 +16,12 @@ def labels(disks: Path = DISKS) -> dict[str, str]:
     return {uuid.replace("-", "").upper(): by_device[device] for uuid, device in uuids.items() if device in by_device}
 
 
+def labels_of_blkid(output: str) -> dict[str, str]:
+    """Like `labels`, from the output of `blkid --output udev`."""
+    entries = (dict(re.findall(r"(?m)^ID_FS_(UUID|LABEL_ENC)=(.*)$", each)) for each in output.split("\n\n"))
+    return {it["UUID"].replace("-", "").upper(): _unescaped(it.get("LABEL_ENC", "")) for it in entries if "UUID" in it}
+
+
 def _links(directory: Path) -> dict[str, Path]:
     found = {}
     with suppress(OSError):

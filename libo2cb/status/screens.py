@@ -420,7 +420,11 @@ def _notes(facts: Facts) -> list[str]:
         lines += [f"note: {clean(note)}" for note in (report.notes if report else ())]
     if facts.changed_keys:
         keys = ", ".join(facts.changed_keys)
-        lines.append(f"note: controld.toml differs from what the daemons use in {keys}; to apply it: ocfs2_ctl replace")
+        do = "to apply it: ocfs2_ctl replace"
+        # A copied file is not enough: the setup also configures multipathd, sbd and kernel.panic.
+        if "fencing.kind" in facts.changed_keys and facts.ocfs2 and facts.ocfs2.fencing.kind == "manual":
+            do = f"on a new node, repeat the cluster's `ocfs2_ctl fence setup`; otherwise, {do}"
+        lines.append(f"note: controld.toml differs from what the daemons use in {keys}; {do}")
     for report in (facts.o2cb, facts.ocfs2):
         if report and report.signals_refused:
             counts = ", ".join(f"{clean(name)} {count}" for name, count in sorted(report.signals_refused.items()))

@@ -134,8 +134,18 @@ def edit_configuration(
     return edit_file(path, edit)
 
 
-def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False, question: str = QUESTION) -> bool:
+def apply(
+    changes: Sequence[Change],
+    *,
+    yes: bool = False,
+    dry_run: bool = False,
+    question: str = QUESTION,
+    made: list[Change] | None = None,
+) -> bool:
     """Show the changes, ask, and make them in order. Returns False after a dry run.
+
+    Args:
+        made: is extended by each change that is made, or would be. A command that fails may have changed something.
 
     Raises:
         Failure: the operator declines or cannot be asked, or a change fails. Those before it stay.
@@ -145,7 +155,9 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
         common.print_result("\n".join(_describe(each)) + "\n")
     if not due:
         common.print_result("Nothing needs to change on this node.")
+    made = [] if made is None else made
     if dry_run:
+        made += due
         return False
     if due and not yes:
         confirm(question)
@@ -155,7 +167,13 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
     if any(isinstance(each, Command) and each.guard for each in due):
         _require_writable([each for each in due if isinstance(each, FileChange)])
     for each in due:
-        common.print_result(clean(_run(each) if isinstance(each, Command) else _write(each)))
+        try:
+            done = _run(each) if isinstance(each, Command) else _write(each)
+        except CommandFailed:
+            made.append(each)
+            raise
+        made.append(each)
+        common.print_result(clean(done))
     return True
 
 

@@ -27,6 +27,10 @@ EDGE_BYTES: Final = 16 * MIB
 UDEV_DATA: Final = Path("/run/udev/data")
 
 
+class NotBlank(Failure):
+    """The disk holds data, or is in use."""
+
+
 @frozen
 class Disk:
     """A block device.
@@ -102,12 +106,12 @@ class Disk:
             used_end = self._used_end()
         except OSError as error:
             why = "it is mounted, or otherwise in use" if error.errno == errno.EBUSY else error.strerror
-            raise Failure(f"{refused}: {why}. {only_blank}") from None
+            raise NotBlank(f"{refused}: {why}. {only_blank}") from None
         if found := " and ".join(layers.signatures(self.path)):
-            raise Failure(f"{refused}: it has the signature of {found}. {only_blank}")
+            raise NotBlank(f"{refused}: it has the signature of {found}. {only_blank}")
         if used_end:
             why = f"it has data at its {used_end}, as the raw disk of a guest or an encrypted disk has"
-            raise Failure(f"{refused}: {why}. {only_blank}")
+            raise NotBlank(f"{refused}: {why}. {only_blank}")
 
     def _used_end(self) -> str:
         """Which end of the disk is not zero: "start", "end" or neither."""

@@ -4,6 +4,7 @@ Fencing and unfencing never come here: the lock is not granted while a fence is 
 """
 
 import signal
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -15,12 +16,21 @@ from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Command
 from libo2cb.drivers import traits
 from libo2cb.kernel.dlm.user_lock import exclusive_lock
+from libo2cb.status.human import clean, listed
 from libo2cb.status.redundancy import NodeState, node_states
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 
 LOCKSPACE: Final = "ocfs2_setup"
 """It has one lock for all disks, because the nodes may know one disk by different names."""
+POLL_SECONDS: Final = 1.0
+_RETRY_SECONDS: Final = 30.0
+"""Each request for the lock joins its lockspace, which the kernels log. A format can take hours."""
+_SIGNALS: Final = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM)
+
+
+class Busy(Failure):
+    """Another node holds the lock."""
 
 
 def guarded(
@@ -53,18 +63,66 @@ def cluster_has_lock(config: Config) -> bool:
     return {NodeState.UNCLEAN, NodeState.NO_DAEMON}.isdisjoint(node_states(facts).values()) and report.ready
 
 
+def await_format(config: Config) -> bool:
+    """Wait until no node is formatting a disk, and return whether one was. A signal ends the wait."""
+    waited, retry = False, 0.0
+    while members := _in_lockspace(config):
+        # A holder that was killed stays in the lockspace, so only the lock itself tells.
+        if time.monotonic() >= retry:
+            if _is_free():
+                break
+            retry = time.monotonic() + _RETRY_SECONDS
+        if not waited:
+            common.print_result(clean(f"Waiting for {listed(members)} to finish a format. Ctrl-C gives up.\n"))
+        waited = True
+        time.sleep(POLL_SECONDS)
+    return waited
+
+
+def _in_lockspace(config: Config) -> list[str]:
+    group = common.facts(config, common.REPORT_TIMEOUT).group(LOCKSPACE)
+    return [member.name for member in group.members] if group else []
+
+
+def _is_free() -> bool:
+    try:
+        with _signals_deferred(), exclusive_lock(LOCKSPACE, "format"):
+            return True
+    except BlockingIOError:
+        return False
+    except OSError as error:
+        why = f"cannot tell whether another node is formatting a disk: {error.strerror}"
+        raise Failure(f"{why}; see why: ocfs2_ctl status") from None
+
+
+@contextmanager
+def _signals_deferred() -> Iterator[None]:
+    """A process that dies within the lockspace leaves it behind. The mask covers only this thread."""
+    received: list[int] = []
+    with ExitStack() as undo:
+        for number in _SIGNALS:
+            undo.callback(signal.signal, number, signal.signal(number, lambda it, _: received.append(it)))
+        undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS))
+        try:
+            yield
+        finally:
+            undo.close()
+            for each in received:
+                signal.raise_signal(each)
+
+
 @contextmanager
 def _alone_with(path: str, require_blank: Callable[[], None], has_lock: Callable[[], bool]) -> Iterator[list[int]]:
     """Keep other nodes from formatting, and only then look at the disk: of two nodes, the second finds it used."""
     with ExitStack() as held:
         # An interrupted mkfs leaves a disk that is neither blank nor a volume, and a killed holder its lockspace.
-        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM):
+        for number in _SIGNALS:
             held.callback(signal.signal, number, signal.signal(number, signal.SIG_IGN))
         try:
             descriptors = [held.enter_context(exclusive_lock(LOCKSPACE, "format"))] if has_lock() else []
         except BlockingIOError:
             do = "run this again when that has finished, unless it is the same disk"
-            raise Failure(f"{path} will not be formatted, because another node is formatting a disk: {do}") from None
+            raise Busy(f"{path} will not be formatted, because another node is formatting a disk: {do}") from None
         except OSError as error:
             why = f"the cluster lock cannot be taken: {error.strerror}"
             raise Failure(f"{path} will not be formatted, because {why}; see why: ocfs2_ctl status") from None

@@ -50,12 +50,10 @@ class NewVolume:
     def superblock(self) -> Volume:
         """Its identity, as it will be read from the disk."""
         slots, digits = max(self.nodes + SPARE_SLOTS, MIN_SLOTS), self.identity.hex
-        label = re.sub(r"[^\w-]", "_", self.mount_point.name, flags=re.ASCII)[:63]
+        choices = labels(self.fstype, self.mount_point, self.cluster, digits)
+        label = choices[-1] if udev_link("LABEL", choices[0]) in self.taken else choices[0]
         if self.fstype == "gfs2":
-            # The name is that of its lockspace, so it must be unique in the cluster. Old tools allow 16 characters.
-            return Gfs2Superblock(digits.upper(), f"{self.cluster}:{label[:11]}_{digits[:4]}", slots=slots)
-        if udev_link("LABEL", label) in self.taken:
-            label = f"{label[:58]}_{digits[:4]}"
+            return Gfs2Superblock(digits.upper(), label, slots=slots)
         return Superblock(digits.upper(), label, profile.BLOCK_BYTES, 0, slots, self.stack, self.cluster, False)
 
     def command(self, disk: Disk) -> tuple[str, ...]:
@@ -69,6 +67,15 @@ class NewVolume:
             options = [f"--label={label}", *profile.layout(disk.size, slots, small_files=self.small_files)]
             options += [f"--cluster-stack={self.stack}", f"--cluster-name={self.cluster}"]
         return (f"mkfs.{self.fstype}", *options, "-U", str(self.identity), disk.path)
+
+
+def labels(fstype: str, mount_point: Path, cluster: str, digits: str) -> tuple[str, ...]:
+    """The labels that a new volume can get, best first. `digits` are those of its UUID, which make a label unique."""
+    name, suffix = re.sub(r"[^\w-]", "_", mount_point.name, flags=re.ASCII), digits[:4].lower()
+    if fstype == "gfs2":
+        # The name is that of its lockspace, so it must be unique in the cluster. Old tools allow 16 characters.
+        return (f"{cluster}:{name[:11]}_{suffix}",)
+    return name[:63], f"{name[:58]}_{suffix}"
 
 
 def format_disk(disk: Disk, volume: NewVolume) -> Command:

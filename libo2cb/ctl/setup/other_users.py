@@ -5,6 +5,7 @@ volume's slot map, which shows such a user. But a crash leaves its entries there
 """
 
 import re
+import sys
 from typing import Final
 
 from libo2cb.config import Config
@@ -13,41 +14,62 @@ from libo2cb.kernel.superblock import Superblock
 from libo2cb.programs import run_program
 from libo2cb.status.human import clean, listed
 from libo2cb.tools import common
+from libo2cb.tools.common import Failure
 
 READ_SECONDS: Final = 60.0
 QUESTION: Final = "Are you sure that no other machine has this volume mounted?"
 
 
-def warn(config: Config, device: str, volume: Superblock, *, ask: bool) -> None:
-    """Warn if the volume has a user although no member of this cluster has it mounted.
+def warn(config: Config, device: str, volume: Superblock, *, yes: bool, dry_run: bool) -> None:
+    """Warn if the volume has a user that is no member of its mount group, and ask whether to go on.
 
     Raises:
-        Failure: the operator was asked, and is not sure.
+        Failure: the operator is not sure, or has given --yes, which does not answer this question.
     """
-    if not (sign := _sign_of_use(device)):
-        return
-    # Asked after the disk was read, since a member joins the group before it takes a slot.
-    group = common.facts(config, common.REPORT_TIMEOUT).group(volume.uuid)
-    if group and group.members:
+    if not (sign := _sign_of_use(config, device, volume)):
         return
     lines = (
-        f"WARNING: another machine may have {device} mounted. No member of this cluster has, but {sign}.",
+        f"WARNING: another machine may have {device} mounted: {sign}.",
         f"If that machine is in another cluster named {volume.cluster}, a mount here destroys the volume.",
         "Run corosync-quorumtool -s on every machine that sees the disk: all must list the same nodes.",
         "If the volume's last user has crashed, or this is a copy of a mounted volume, it is safe to go on.",
     )
     common.print_result("\n".join(map(clean, lines)) + "\n")
-    if ask:
-        changes.confirm(QUESTION)
+    if dry_run:
+        return
+    if yes or sys.stdin is None or not sys.stdin.isatty():
+        do = "if you are sure that none has, run this at a terminal without --yes, and answer its question"
+        raise Failure(f"{device} is not set up, because another machine may have it mounted; {do}")
+    changes.confirm(QUESTION)
 
 
-def _sign_of_use(device: str) -> str:
-    """debugfs.ocfs2 reads past the page cache. It exits with 0 even if it fails, so its table's heading counts."""
+def _sign_of_use(config: Config, device: str, volume: Superblock) -> str:
+    # A member joins the group before it takes a slot, and leaves it after it has freed the slot.
+    before = _members(config, volume)
+    users, trouble = _slot_map(device)
+    members = before | _members(config, volume)
+    if trouble:
+        return "" if members else f"no member of this cluster has, and its slot map cannot be read ({trouble})"
+    others = [f"node {number}" for number in users if number not in members]
+    return f"its slot map shows {listed(others)}, of which this cluster knows no mount" if others else ""
+
+
+def _members(config: Config, volume: Superblock) -> set[int]:
+    """The nodes of this cluster that may have a slot. A failed one keeps it until it is recovered."""
+    group = common.facts(config, common.REPORT_TIMEOUT).group(volume.uuid)
+    return {it.number for it in group.members} | {it.number for it in group.lost} if group else set()
+
+
+def _slot_map(device: str) -> tuple[list[int], str]:
+    """The nodes that have a slot, or why that is unknown.
+
+    debugfs.ocfs2 reads past the page cache. It exits with 0 even if it fails, so its table's heading counts.
+    """
     try:
         done = run_program(("debugfs.ocfs2", "-R", "slotmap", "--", device), READ_SECONDS)
     except OSError as error:
-        return f"its slot map cannot be read ({error.strerror or error})"
+        return [], str(error.strerror or error)
     if "Slot#" not in done.stdout:
-        return f"its slot map cannot be read ({' '.join(done.stderr.split())})"
-    users = re.findall(r"(?m)^\s*\d+\s+(-?\d+)$", done.stdout)
-    return f"its slot map shows {listed([f'node {number}' for number in users])}" if users else ""
+        return [], " ".join(done.stderr.split()) or "debugfs.ocfs2 prints nothing"
+    # It prints large node ids as negative numbers.
+    return [int(number) % (1 << 32) for number in re.findall(r"(?m)^\s*\d+\s+(-?\d+)$", done.stdout)], ""

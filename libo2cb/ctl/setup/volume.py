@@ -8,12 +8,12 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.check import barriers, errors_panic
+from libo2cb.check import barriers, errors_panic, san_login
 from libo2cb.check.volumes import Volume
 from libo2cb.ctl.setup import boot_entry, fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
 from libo2cb.ctl.setup.disk import Disk
-from libo2cb.ctl.setup.mkfs import NewVolume, format_disk
+from libo2cb.ctl.setup.mkfs import NewVolume, format_disk, labels
 from libo2cb.ctl.setup.sbd import stable_path
 from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import Superblock
@@ -95,14 +95,16 @@ class Plan(NamedTuple):
     adopts: bool
 
 
-def plan(request: Request, node: Node) -> Plan:
+def plan(request: Request, node: Node, volume: Volume | None) -> Plan:
     """Plan the setup; it has no changes if the volume is set up. All that can be checked beforehand is checked here.
+
+    Args:
+        volume: what the disk holds.
 
     Raises:
         Failure, O2cbError: the disk, its volume, the mount point or an existing entry does not fit.
     """
     disk, point = request.disk, request.mount_point
-    volume = disk.volume()
     old = edit_file(table.FSTAB, str)
     entries = table.table_for(old.text)
     own = boot_entry.own_entry(entries, disk.path, point, volume)
@@ -118,8 +120,7 @@ def plan(request: Request, node: Node) -> Plan:
     else:
         _check_volume(disk, volume, node, _stack_in_use(node, [entry for entry in others if entry.automatic]))
         if request.new_type and own is None:  # with its own line, this is a repetition of the command
-            what = f"{disk.title} will not be formatted: it holds the volume {volume.label or volume.uuid}"
-            raise Failure(f"{what} of this cluster. To mount that, leave out --format")
+            _require_as_requested(request, volume)
     if type_of(volume) not in node.filesystems:
         raise Failure(f"this kernel has no module {type_of(volume)}: install the standard kernel, and reboot")
     mounted = _is_mounted(request, node, others)
@@ -130,6 +131,8 @@ def plan(request: Request, node: Node) -> Plan:
     changes += at_boot
     if node.disabled:
         changes.append(Command("Start the daemons at every boot", ("systemctl", "enable", *node.disabled)))
+    if san_login.is_lacking([disk.sysfs]):
+        changes.append(Command("Repeat the login if the array starts later than this node", san_login.ENABLE))
     if at_boot or not mounted:
         changes.append(Command(f"Reload systemd, so that it sees {entry.origin}", ("systemctl", "daemon-reload")))
     if wanted.group and not request.shared:  # lvcreate leaves a volume active in exclusive mode
@@ -139,6 +142,15 @@ def plan(request: Request, node: Node) -> Plan:
         changes.append(Command("Let udev see the volume", ("udevadm", "trigger", "--settle", disk.path)))
         changes.append(Command(MOUNT, ("systemctl", "start", str(point))))
     return Plan([*changes, *_remount(wanted)], wanted, entry, adopts and not mounted)
+
+
+def _require_as_requested(request: Request, volume: Volume) -> None:
+    """Accept the volume that this --format would have made, as on another node. Any other suggests a wrong disk."""
+    fitting = labels(request.new_type, request.mount_point, volume.cluster, volume.uuid)
+    if type_of(volume) != request.new_type or volume.label not in fitting:
+        holds = f"it holds the {type_of(volume).upper()} volume {volume.label or volume.uuid} of this cluster"
+        what = f"{request.disk.title} will not be formatted: {holds}, which this command has not made"
+        raise Failure(f"{what}. To mount that on {request.mount_point}, leave out --format")
 
 
 def _remount(wanted: boot_entry.Wanted) -> list[Change]:

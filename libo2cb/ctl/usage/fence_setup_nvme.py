@@ -14,7 +14,7 @@ rule keeps the kernel from deleting a controller whose path stays down.
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, nonempty
+from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl fence setup nvme /dev/nvme1n1 /dev/nvme1n2
@@ -25,3 +25,4 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
     parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
     add_confirmation(parser)
+    add_json(parser)

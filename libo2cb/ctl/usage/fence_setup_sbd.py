@@ -16,7 +16,7 @@ corosync, after which a node with mounts could not be fenced.
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, nonempty
+from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
 
 WATCHDOG_SECONDS: Final = 15
 MULTIPATH_WATCHDOG_SECONDS: Final = 60
@@ -40,3 +40,4 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         f"(default: {WATCHDOG_SECONDS}, with multipath {MULTIPATH_WATCHDOG_SECONDS})",
     )
     add_confirmation(parser)
+    add_json(parser)

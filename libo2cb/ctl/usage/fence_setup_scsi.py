@@ -12,7 +12,7 @@ If kernel.panic is 0 it is set, so that a fenced node that panics reboots.
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, nonempty
+from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl fence setup scsi /dev/disk/by-id/wwn-0x5000
@@ -23,3 +23,4 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
     parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
     add_confirmation(parser)
+    add_json(parser)

@@ -11,7 +11,7 @@ import argparse
 from pathlib import Path
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, nonempty
+from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
 
 DEFAULT_MOUNT_POINT: Final = Path("/srv/ocfs2-control")
 EXAMPLES: Final = """\
@@ -25,3 +25,4 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     default = f"default: as in fstab, or {DEFAULT_MOUNT_POINT}"
     parser.add_argument("--mount-point", metavar="DIRECTORY", type=nonempty, help=f"where to mount it ({default})")
     add_confirmation(parser)
+    add_json(parser)

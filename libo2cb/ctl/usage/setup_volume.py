@@ -2,8 +2,9 @@
 
 Adds the volume to /etc/fstab, mounts it, and checks the node. DEVICE is a disk
 that all nodes see, or a logical volume in a shared volume group. It shows its
-changes and asks first, and can be repeated. Run it on every node, one after the
-other; for a new disk, add --format on the first.
+changes and asks first, and can be repeated. Run it on every node, in any order
+or at once; for a new disk, add --format. With iSCSI or NVMe over TCP it enables
+san-login.service, unless that is masked.
 
 An existing line in fstab is made to wait for the cluster, and loses noauto. An
 existing mount unit is enabled, but never rewritten. One that would not work, or
@@ -20,8 +21,12 @@ else cman. From 512 MiB on, OCFS2 gets clusters of 64 KiB, which suit disk
 images. It never has the features append-dio and refcount, with which it loses
 direct writes.
 
-The disk is read again under a cluster lock, so two nodes cannot both format it.
+Only one node formats. The others wait for it, and mount its volume: --format
+accepts a volume of this cluster with the type and the label that it would give.
 Only SIGKILL interrupts the format; then run `dlm_tool leave ocfs2_setup`.
+
+If an OCFS2 volume is new to this node, and marked as mounted by a machine that
+is no member, the setup asks a question of its own. With --yes it refuses.
 
 Exit status: 0 on success, 1 on an error, 2 if the volume is mounted but the
 check has failed.
@@ -30,7 +35,7 @@ check has failed.
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, nonempty
+from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl setup volume --format /dev/disk/by-id/wwn-0x5000 /srv/vm
@@ -55,3 +60,4 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="GFS2: panic after an I/O error, so that fsync acknowledges no write that a fence has refused",
     )
     add_confirmation(parser)
+    add_json(parser)

@@ -34,7 +34,7 @@ def test_the_installation_guide_gives_a_mounted_volume(machines):
         everywhere(machines, *lines)
     for node, block in ((n1, "validate"), (n1, "format"), (n2, "volume")):
         assert "manual mount" not in machines.type(node, *typed(block)).check()
-    everywhere(machines, "ocfs2_ctl status --strict", "systemctl enable --now san-login", "sync")
+    everywhere(machines, "ocfs2_ctl status --strict", "systemctl is-enabled san-login", "sync")
     screens = blocks(DOCS / "status.md")[0][1], run(n1, "ocfs2_ctl status")
     assert not follows(*(re.sub(r"\b[0-9A-F]{8}\b", "UUID", it).splitlines() for it in screens)), screens[1]
 

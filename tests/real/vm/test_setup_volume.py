@@ -37,12 +37,14 @@ def test_of_two_nodes_only_one_formats_and_both_mount(cluster):
     formatting = first.with_name("formatting")
     cluster.until("n1 formats", lambda: formatting.exists() or (first.exists() and "ended with" in first.read_text()))
     assert formatting.exists(), first.read_text()
-    assert "another node is formatting" in typed(cluster, 2, f"{SETUP} --format /dev/vdb /srv/vm", fails=True)
+    second = cluster.begin(2, f"bash -c '{SETUP} --format /dev/vdb /srv/vm; echo ended with $?'", "setup")
+    cluster.until("n2 waits", lambda: second.exists() and "Waiting for n1" in second.read_text())
     typed(cluster, 1, "touch /run/go")
     cluster.until("n1 has ended", lambda: "ended with" in first.read_text())
     assert "ended with 0" in first.read_text(), first.read_text()
-    assert "leave out --format" in typed(cluster, 2, f"{SETUP} --format /dev/vdb /srv/vm", fails=True)
-    typed(cluster, 2, f"{SETUP} /dev/vdb /srv/vm; echo n2 >/srv/vm/file")
+    cluster.until("n2 has ended", lambda: "ended with" in second.read_text())
+    assert "ended with 0" in second.read_text(), second.read_text()
+    typed(cluster, 2, "echo n2 >/srv/vm/file")
     assert typed(cluster, 1, "cat /srv/vm/file; ls /sys/kernel/dlm | wc -l").split() == ["n2", "1"]
     assert "Nothing needs to change" in typed(cluster, 1, f"{SETUP} --format /dev/vdb /srv/vm")
 

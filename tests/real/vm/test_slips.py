@@ -111,7 +111,7 @@ ROWS = {
     "6 interrupted before the mount": Row(6, [FORMAT.interrupted("[[ $(<said) = *'Changed /etc/fstab'* ]]")], (6,)),
     "2 interrupted": Row(2, [typing(COPY), INSTALL, *(it.fails(STEP_2) for it in (FENCING, VALIDATE, FORMAT))], (2, 3)),
     "4 on one node": Row(4, [FENCING.on(1), FORMAT.fails("not on n2.*fence setup"), VOLUME.fails("fence setup")], (4,)),
-    "6 twice": Row(6, [FORMAT, FORMAT.on(2).fails("leave out --format")], (6,)),
+    "6 twice": Row(6, [FORMAT, FORMAT.on(2)], (6,)),
     "3 too early": Row(2, [INSTALL], (2, 3)),
     "4 left out": Row(4, [FORMAT.says("fence setup"), VOLUME.says("fence setup")], (4, 6)),
     "3 left out": Row(3, [it.fails("ocfs2_ctl: command not found") for it in (FENCING, FORMAT)], (3,)),

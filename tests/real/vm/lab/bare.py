@@ -89,7 +89,7 @@ def with_the_package(*suites: str) -> Iterator[Machines]:
 
 def _log_in(node: System) -> None:
     node.until("sleep 1; systemctl is-active multi-user.target")
-    pair.run(node, f"cp /etc/corosync/corosync.conf {SAMPLE}\n{of_storage_page('iscsi')}")
+    pair.run(node, f"cp /etc/corosync/corosync.conf {SAMPLE}\n{of_storage_page('iscsi')}\nsystemctl start open-iscsi")
     node.until(f"test -b {LUN}")
 
 

@@ -6,8 +6,10 @@ The cluster, its lock and systemd are stand-ins. tests/real/vm/scsi/test_manual.
 import errno
 import gzip
 import io
+import json
 import os
 import shutil
+import signal
 import stat
 import subprocess
 import uuid
@@ -20,6 +22,7 @@ import pytest
 
 from libo2cb.check.barriers import check_barriers
 from libo2cb.check.errors_panic import check_errors_panic
+from libo2cb.check.san_login import check_san_login
 from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load
 from libo2cb.ctl import setup_volume
@@ -403,13 +406,132 @@ def test_a_file_and_a_missing_device_are_refused(machine):
     assert "check its name" in machine.refuses("--format", "/dev/no-vg/vm", machine.point)
 
 
-@pytest.mark.parametrize(("number", "message"), [(errno.EAGAIN, "another node is formatting"), (errno.EIO, "status")])
-def test_nothing_is_formatted_without_the_cluster_lock(machine, number, message):
+def test_nothing_is_formatted_without_the_cluster_lock(machine):
     def fail():
-        raise OSError(number, os.strerror(number))
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     machine.on_lock = fail
-    assert message in machine.refuses("--format")
+    assert "status" in machine.refuses("--format")
+
+
+@pytest.mark.parametrize(
+    ("label", "flags", "accepted"),
+    [("vm", (), True), ("vm_ab12", (), True), ("vm_2024", (), False), ("vm", ("--type", "gfs2"), False)],
+)
+def test_format_accepts_only_the_volume_that_it_would_have_made(machine, label, flags, accepted):
+    machine.make(*ocfs2(), "-L", label, "-U", "ab12" * 8)
+    code, output = machine.run("--yes", *flags, "--format")
+    assert (code == 0, "leave out --format" not in output, bool(machine.calls())) == (accepted,) * 3, output
+    assert read_superblock(machine.image).uuid == "AB12" * 8
+
+
+def test_a_gfs2_volume_is_recognised_by_its_shortened_name():
+    new = mkfs.NewVolume("gfs2", Path("/srv/a very long name"), "prod", "", 2, small_files=False, identity=uuid.uuid4())
+    made = new.superblock
+    assert made.label in mkfs.labels("gfs2", new.mount_point, "prod", made.uuid)
+    assert made.label not in mkfs.labels("gfs2", Path("/srv/other"), "prod", made.uuid)
+
+
+class Formatter:
+    """Another node, which holds the lock for three of this node's pauses."""
+
+    def __init__(self, machine, monkeypatch):
+        self.machine, self.idle, self.pauses = machine, machine.facts, 0
+        monkeypatch.setattr(guard.time, "sleep", self.pause)
+
+    def begin(self):
+        group = self.idle.groups[0].model_copy(update={"fs": guard.LOCKSPACE})
+        self.machine.facts = replace(self.idle, ocfs2=self.idle.ocfs2.model_copy(update={"groups": (group,)}))
+        self.machine.on_lock = self.begin
+        raise BlockingIOError
+
+    def pause(self, seconds):
+        self.pauses += seconds == guard.POLL_SECONDS
+        if self.pauses == 3 and self.machine.facts is not self.idle:
+            assert self.machine.calls() == [], "the format is not finished"
+            self.machine.write(bytes(1 << 20))
+            self.machine.make(*ocfs2(), "-L", "vm", "-U", "ab12" * 8)
+            self.machine.facts, self.machine.on_lock = self.idle, lambda: None
+
+
+@pytest.mark.parametrize("state", ["not begun", "blank", "half written", "has a superblock"])
+def test_a_node_waits_for_another_ones_format_and_mounts_that_volume(machine, monkeypatch, state):
+    other = Formatter(machine, monkeypatch)
+    machine.on_lock = other.begin
+    if state != "not begun":
+        with pytest.raises(BlockingIOError):
+            other.begin()
+    if state == "half written":
+        machine.write(b"theirs", 4096)
+    if state == "has a superblock":
+        machine.make(*ocfs2(), "-L", "vm")
+    code, output = machine.run("--yes", "--format")
+    assert (code, other.pauses, "Waiting for" in output) == (0, 3, True), output
+    assert machine.line().source == f"UUID={uuid.UUID('ab12' * 8)}"
+
+
+def test_a_format_that_ends_just_before_the_lock_is_granted_is_accepted(machine):
+    machine.on_lock = lambda: machine.make(*ocfs2(), "-L", "vm", "-U", "ab12" * 8)
+    assert machine.run("--yes", "--format")[0] == 0
+    assert machine.line().source == f"UUID={uuid.UUID('ab12' * 8)}"
+
+
+def test_the_wait_ends_at_a_signal_and_does_not_begin_for_a_killed_formatter(machine, monkeypatch):
+    def interrupt():
+        signal.raise_signal(signal.SIGINT)
+        survived.append(True)
+        raise BlockingIOError
+
+    with pytest.raises(BlockingIOError):
+        Formatter(machine, monkeypatch).begin()
+    machine.on_lock, survived = interrupt, []
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
+    try:
+        assert "interrupted" in machine.refuses("--format")
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    assert survived, "it must leave the lockspace first"
+    machine.on_lock = lambda: None
+    assert machine.run("--yes", "--format")[0] == 0
+
+
+def test_json_says_whether_anything_changes(machine, monkeypatch):
+    def result(*words):
+        code, output = machine.run("--json", *words)
+        found, _ = json.JSONDecoder().raw_decode(output)  # stdout comes first
+        assert found["exit"] == code
+        return found
+
+    refused = result("--yes")
+    assert (refused["exit"], refused["changed"], "add --format" in refused["error"]) == (1, False, True)
+    planned = result("--format", "--dry-run")
+    assert (planned["changed"], planned["dry_run"], machine.calls()) == (True, True, [])
+    done = result("--format", "--yes")
+    assert (done["changed"], done["error"], done["changes"][0]["command"][0]) == (True, None, "mkfs.ocfs2")
+    assert {"file": str(machine.fstab), "command": None} in done["changes"]
+    machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
+    assert [result("--format", how)["changed"] for how in ("--yes", "--dry-run")] == [False, False]
+    monkeypatch.setattr("sys.stdin", Terminal(""))
+    assert "On every other node" not in machine.run()[1]
+
+
+@pytest.mark.parametrize(
+    ("attribute", "value", "state", "enables"),
+    [
+        ("..__iscsi_session__session1__targetname", "iqn", "disabled", True),
+        ("..__iscsi_session__session1__targetname", "iqn", "masked", False),
+        ("..__iscsi_session__session1__targetname", "iqn", "enabled", False),
+        ("device__transport", "tcp", "enabled-runtime", True),
+        ("device__nvme1__transport", "tcp", "disabled", True),
+        ("device__transport", "pcie", "disabled", False),
+    ],
+)
+def test_san_login_is_enabled_where_the_disk_needs_it(machine, attribute, value, state, enables):
+    machine.make(*ocfs2())
+    machine.attributes(**{attribute: value})
+    script(machine.home / "bin" / "systemctl", f"echo {state}")
+    assert ("Ran systemctl enable --now san-login.service" in machine.run("--yes")[1]) == enables
+    assert [line.grade for line in check_san_login([machine.device])] == [Grade.NOTE] * enables
 
 
 def test_data_that_another_node_wrote_before_the_lock_is_seen_despite_the_page_cache(machine):
@@ -669,12 +791,12 @@ def test_a_write_protected_disk_gets_no_line_in_fstab(machine):
     assert "write-protected" in machine.refuses()
 
 
-def occupy_a_slot(machine):
-    """Make a volume, and enter node 7 into its slot map as a mount does."""
+def occupy_a_slot(machine, node=7):
+    """Make a volume, and enter a node into its slot map as a mount does."""
     machine.make(*ocfs2())
     assert "another machine" not in machine.run("--dry-run")[1]
     first = subprocess.check_output(("debugfs.ocfs2", "-R", "bmap //slot_map 0", machine.image))
-    machine.write(bytes((1, 0, 0, 0, 7, 0, 0, 0)), int(first) * read_superblock(machine.image).block_size)
+    machine.write(bytes((1, 0, 0, 0, node, 0, 0, 0)), int(first) * read_superblock(machine.image).block_size)
 
 
 @pytest.mark.parametrize(("answers", "code"), [("n\ny\n", 1), ("y\n", 1), ("y\ny\n", 0)])
@@ -686,18 +808,20 @@ def test_a_volume_with_a_user_outside_the_cluster_needs_an_answer_of_its_own(mac
     assert "slot map shows node 7" in output
 
 
-def test_with_yes_such_a_volume_gets_a_warning_and_only_while_it_is_new_here(machine):
+def test_with_yes_such_a_volume_is_refused_while_it_is_new_here(machine):
     occupy_a_slot(machine)
-    for warned in (True, False):
-        code, output = machine.run("--yes")
-        assert (code, "another machine may have" in output) == (0, warned)
+    assert "without --yes" in machine.refuses()
+    machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 {fstab.FSTAB_OPTIONS}\n")
+    code, output = machine.run("--yes")
+    assert (code, "another machine may have" in output) == (0, False)
 
 
-def test_a_slot_is_no_reason_to_warn_if_a_member_has_the_volume(machine):
-    occupy_a_slot(machine)
+@pytest.mark.parametrize(("user", "code"), [(1, 0), (7, 1)])
+def test_only_the_slots_of_the_mount_groups_members_are_no_reason_to_refuse(machine, user, code):
+    occupy_a_slot(machine, user)
     group = machine.facts.groups[0].model_copy(update={"fs": read_superblock(machine.image).uuid})
     machine.facts = replace(machine.facts, ocfs2=machine.facts.ocfs2.model_copy(update={"groups": (group,)}))
-    assert "another machine" not in machine.run("--yes")[1]
+    assert machine.run("--yes")[0] == code
 
 
 def test_a_failed_mount_names_the_lack_of_slots(machine):
