@@ -20,6 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any, Final
 
+from libo2cb.kernel.log_prefixes import DLM
 from libo2cb.programs import find_program
 
 DAEMON: Final = "ocfs2_controld"
@@ -35,6 +36,7 @@ MAX_LINE_BYTES: Final = 1 << 20
 _RELEVANT: Final = re.compile(rb"ocfs2_controld|token timed out|dlm_recover")
 _TIME: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)"
 _SYSLOG: Final = re.compile(rf"(?P<time>{_TIME}|\d{{10}}\.\d+) (?P<host>\S*[^\s:]) [^\s:]+: (?P<message>.*)")
+_OF_KERNEL: Final = re.compile(r"\bkernel(?::| - -) ")
 _OWN: Final = re.compile(rf'\{{"|{_TIME} \w+ +\S+ {DAEMON} ')
 """Where a message of ours begins, in the JSON or the human format."""
 _COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
@@ -42,7 +44,7 @@ _HUMAN: Final = re.compile(rf"(?P<time>{_TIME}) \w+ +(?P<node>\S+) {DAEMON} (?P<
 _QUOTED: Final = r'"(?:[^"\\]|\\.)*+"'
 _FIELD: Final = re.compile(rf' (\w+)=({_QUOTED}|\[(?:{_QUOTED}|[^"\]])*+\]|\S*)')
 _TOKEN: Final = re.compile(r"A processor failed, forming new configuration: token timed out \((\d{1,9})ms\)")
-_RECOVERED: Final = re.compile(r"(?:\[ *[\d.]+\] )?dlm: (.{1,64}): dlm_recover \d+ generation \d+ done")
+_RECOVERED: Final = re.compile(rf"(?:\[ *[\d.]+\] )?{DLM}dlm_recover \d+ generation \d+ done")
 
 
 class LogError(Exception):
@@ -113,8 +115,8 @@ def parse(line: bytes) -> tuple[str, Entry] | None:
     if not _RELEVANT.search(line):
         return None
     with suppress(ValueError, TypeError, KeyError, OverflowError, RecursionError):
-        host, time, message = _unwrap(line.decode("utf-8", "replace").lstrip("\ufeff").rstrip())
-        if entry := _entry(time, message):
+        host, time, message, of_kernel = _unwrap(line.decode("utf-8", "replace").lstrip("\ufeff").rstrip())
+        if entry := (_kernel_entry if of_kernel else _entry)(time, message):
             return host, entry
     return None
 
@@ -123,8 +125,8 @@ def _short(host: str) -> str:
     return host.partition(".")[0].casefold()
 
 
-def _unwrap(line: str) -> tuple[str, float | None, str]:
-    """Host, time and message of a line.
+def _unwrap(line: str) -> tuple[str, float | None, str, bool]:
+    """Host, time and message of a line, and whether its prefix says that the kernel has written it.
 
     Other prefixes than these have no year or no zone, or spell the month in the machine's language. They give no time,
     and so are of use only before our own messages, which carry theirs.
@@ -133,14 +135,16 @@ def _unwrap(line: str) -> tuple[str, float | None, str]:
         record = json.loads(line[line.index("{") :])
         message = record["MESSAGE"]
         text = bytes(message).decode("utf-8", "replace") if isinstance(message, list) else str(message)
-        return str(record.get("_HOSTNAME", "")), int(record["__REALTIME_TIMESTAMP"]) / 1e6, text
+        of_kernel = record.get("_TRANSPORT") == "kernel"
+        return str(record.get("_HOSTNAME", "")), int(record["__REALTIME_TIMESTAMP"]) / 1e6, text, of_kernel
     line = _COLOUR.sub("", line)
     if prefixed := _SYSLOG.match(line):
-        time = prefixed["time"]
-        return prefixed["host"], _timestamp(time) if "T" in time else float(time), prefixed["message"]
+        time, of_kernel = prefixed["time"], bool(_OF_KERNEL.search(line, 0, prefixed.start("message")))
+        return prefixed["host"], _timestamp(time) if "T" in time else float(time), prefixed["message"], of_kernel
     start = own.start() if (own := _OWN.search(line)) else 0
     host, program = ["", "", *line[:start].split()][-2:]
-    return host if program.endswith(":") and ":" not in host else "", None, line[start:]
+    of_kernel = bool(_OF_KERNEL.search(line, 0, start))
+    return host if program.endswith(":") and ":" not in host else "", None, line[start:], of_kernel
 
 
 def _entry(time: float | None, message: str) -> Entry | None:
@@ -157,8 +161,13 @@ def _entry(time: float | None, message: str) -> Entry | None:
         return Entry(_timestamp(ours["time"]), "" if ours["node"] == "-" else ours["node"], ours["event"], fields)
     if time is not None and (token := _TOKEN.search(message)):
         return Entry(time, "", TOKEN_LOST, {"seconds": str(int(token[1]) / 1000)})
+    return _kernel_entry(time, message)
+
+
+def _kernel_entry(time: float | None, message: str) -> Entry | None:
+    """Nothing else counts in a line of the kernel, because it may quote any user's text."""
     if time is not None and (recovered := _RECOVERED.match(message)):
-        return Entry(time, "", LOCKS_RECOVERED, {"fs": recovered[1]})
+        return Entry(time, "", LOCKS_RECOVERED, {"fs": recovered["name"]})
     return None
 
 
@@ -212,7 +221,7 @@ def _journal(since: float | None, *options: str) -> Iterator[bytes]:
         find_program("journalctl") or "journalctl",
         "--output=json",
         "--all",
-        "--output-fields=MESSAGE,_HOSTNAME",
+        "--output-fields=MESSAGE,_HOSTNAME,_TRANSPORT",
         *options,
     ]
     if since is not None:

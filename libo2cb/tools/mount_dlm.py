@@ -11,16 +11,20 @@ import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
+from typing import Final
 
 from libo2cb.config import Config
 from libo2cb.errors import KernelRefusal, NotThere
 from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.kernel.log_prefixes import OCFS2_ERROR
 from libo2cb.kernel.superblock import Superblock, relabel_offline_command
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import counted
 from libo2cb.status.schema import O2cbReport
 from libo2cb.tools import common
 from protocol.frozen import frozen
+
+_ERROR: Final = re.compile(rf"{OCFS2_ERROR}(?!status = )(?P<text>.*)")
 
 
 @frozen
@@ -151,8 +155,7 @@ def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:
 
 def kernel_errors_of(pid: int, log: Sequence[str]) -> list[str]:
     """OCFS2's error messages for one process, without those that only pass an errno up the stack."""
-    line = re.compile(rf"\(.*,{pid},\d+\):\w+:\d+ ERROR: (?!status = )(.*)")
-    return [found[1].strip() for text in log if (found := line.match(text))]
+    return [found["text"].strip() for found in map(_ERROR.match, log) if found and int(found["pid"]) == pid]
 
 
 @contextmanager

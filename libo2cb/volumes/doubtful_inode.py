@@ -3,7 +3,9 @@
 import re
 from typing import Final
 
-LOGGED: Final = re.compile(r"\(.*,\d+,\d+\):ocfs2_\w+:\d+ ERROR: Invalid dinode #\d+: Corrupt state")
+from libo2cb.kernel.log_prefixes import OCFS2_ERROR
+
+LOGGED: Final = re.compile(rf"{OCFS2_ERROR}Invalid dinode #\d+: Corrupt state")
 WHAT: Final = (
     'in this boot OCFS2 has logged an inode with a "Corrupt state": either it is destroyed, or it belongs to a deleted'
     " file, which recent kernels report in error"

@@ -11,12 +11,13 @@ or switched off can only cause a needless hold.
 import re
 from typing import Final
 
+from libo2cb.kernel.log_prefixes import DLM
 from protocol.frozen import frozen, replace
 
 EXCHANGING: Final = 0x1
 """recover_status during the exchange of slots. It is 0 before that and after a STOP, and higher after the exchange."""
 _LINE: Final = re.compile(
-    r"dlm: (?P<name>.*): (?:"
+    rf"{DLM}(?:"
     r"(?P<begun>dlm_recover \d+)"
     r"|add member (?P<added>\d+)"
     r"|(?P<untouched>dlm_recover_members error -?\d+)"

@@ -13,6 +13,7 @@ from collections import Counter
 from typing import Final, TypeAlias
 
 from libo2cb.kernel.dlm.port import Waits
+from libo2cb.kernel.log_prefixes import DLM
 
 Event: TypeAlias = tuple[str, Waits]
 """A lockspace name and the kind of event."""
@@ -23,7 +24,7 @@ ACTIONS: Final = {"online": Waits.JOIN, WITHDRAW: Waits.LEAVE, "offline": Waits.
 """The uevent actions that need an answer."""
 
 _LINE: Final = re.compile(
-    r"dlm: (?P<name>.*): (?:"
+    rf"{DLM}(?:"
     r"(?P<event>joining|leaving) the lockspace group\.\.\."
     r"|group event done (?P<result>-?\d+)"
     r"|dlm_recover \d+(?P<done> generation .*)?"

@@ -3,19 +3,20 @@
 import re
 from typing import Final
 
+from libo2cb.kernel.log_prefixes import GFS2, OCFS2_ERROR
 from libo2cb.volumes import doubtful_inode
 from ocfs2_controld.plugins.health.gfs2_log import Gfs2Log
 from ocfs2_controld.plugins.health.ocfs2_log import corrupt_device
 from protocol.frozen import frozen
 
 _OCFS2_WITHOUT_DEVICE: Final = re.compile(
-    r"\(.*,\d+,\d+\):ocfs2_\w+:\d+ ERROR: (?:bad entry in directory|Checksum failed for |Fixed CRC32 failed)"
+    rf"{OCFS2_ERROR}(?:bad entry in directory|Checksum failed for |Fixed CRC32 failed)"
 )
-_GFS2: Final = re.compile(r"gfs2: fsid=(?P<table>[^:]+:.+?)(?:\.(?:\d+|s))?: (?P<text>.*)")
 _GFS2_DAMAGE: Final = re.compile(
-    r"fatal: (?:filesystem consistency error|invalid metadata block)|rgrp \d+ has an error"
+    rf"{GFS2}(?:fatal: (?:filesystem consistency error|invalid metadata block)|rgrp \d+ has an error)"
 )
-_GFS2_IO_ERROR: Final = re.compile(r"fatal: I/O error|Error -?\d+ writing to journal")
+_GFS2_IO_ERROR: Final = re.compile(rf"{GFS2}(?:fatal: I/O error|Error -?\d+ writing to journal)")
+_GFS2_MOUNT: Final = re.compile(rf"{GFS2}Trying to join cluster")
 
 
 @frozen
@@ -48,20 +49,23 @@ class SignFinder:
         self.doubtful |= doubtful_inode.LOGGED.match(line) is not None
         skipped = len(self._journals.skipped)
         self._journals.read(line)
-        if found := _GFS2.match(line):
-            damaged = self._is_inconsistent(found["table"], found["text"]) or len(self._journals.skipped) > skipped
-            return Sign(table=found["table"]) if damaged else None
+        if len(self._journals.skipped) > skipped and (found := re.match(GFS2, line)):
+            return Sign(table=found["table"])
+        if table := self._inconsistent_table(line):
+            return Sign(table=table)
         if device := corrupt_device(line):
             return Sign(device=device)
         return Sign() if _OCFS2_WITHOUT_DEVICE.match(line) else None
 
-    def _is_inconsistent(self, table: str, text: str) -> bool:
-        """Whether a message of GFS2 reports damage on the disk.
+    def _inconsistent_table(self, line: str) -> str:
+        """The lock table of the GFS2 volume on whose disk a message reports damage; empty if it does not.
 
         After a failed write GFS2's memory no longer matches the disk, so until the next mount nothing counts.
         """
-        if text.startswith("Trying to join cluster"):
-            self._failing.discard(table)
-        elif _GFS2_IO_ERROR.match(text):
-            self._failing.add(table)
-        return table not in self._failing and _GFS2_DAMAGE.match(text) is not None
+        if found := _GFS2_MOUNT.match(line):
+            self._failing.discard(found["table"])
+        elif found := _GFS2_IO_ERROR.match(line):
+            self._failing.add(found["table"])
+        elif (found := _GFS2_DAMAGE.match(line)) and found["table"] not in self._failing:
+            return found["table"]
+        return ""

@@ -5,9 +5,10 @@ from typing import Final
 
 from libo2cb.kernel.dlm import slots
 from libo2cb.kernel.dlm.slots import Slots
+from libo2cb.kernel.log_prefixes import DLM, GFS2_JOINED
 
-_MEMBERS: Final = re.compile(r"dlm: (?P<name>.*): (?:remove member (?P<node>\d+)|(?:joining|leaving) the lockspace )")
-_NO_SLOT: Final = re.compile(r"gfs2: fsid=[^:]*:(?P<name>.*)\.(?:\d+|s): recover_slot jid -2 ")
+_MEMBERS: Final = re.compile(rf"{DLM}(?:remove member (?P<node>\d+)|(?:joining|leaving) the lockspace )")
+_NO_SLOT: Final = re.compile(rf"{GFS2_JOINED}recover_slot jid -2 ")
 """Until it has mounted, GFS2 logs its name without a journal's number, and has no say in the replays."""
 
 

@@ -9,23 +9,28 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from libo2cb.kernel.log_prefixes import DLM
 from ocfs2_controld.plugins.health.sample import Disk, Filesystem, ReplayFailure
 
 _JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
 _ERROR: Final = re.compile(r"OCFS2: ERROR \(device (\S+)\): ")
-_FAILED_WRITE: Final = re.compile(r"JBD2 has aborted our journal|A previous attempt to write this buffer head failed")
+_FAILED_WRITE: Final = re.compile(
+    rf"{_ERROR.pattern}\w+: (?:JBD2 has aborted our journal|A previous attempt to write this buffer head failed)"
+)
 _MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
 _REPLAY: Final = re.compile(r"ocfs2: (Begin|End) replay journal \(node (\d+), slot (\d+)\) on device \((\d+),(\d+)\)")
-_REPLAY_ERROR: Final = re.compile(r"\(ocfs2rec.* ERROR: Error -(\d+) recovering node (\d+) on device \((\d+),(\d+)\)!")
+_REPLAY_ERROR: Final = re.compile(
+    r"\(ocfs2rec[-0-9A-F]*,\d+,\d+\):\w+:\d+ ERROR: Error -(\d+) recovering node (\d+) on device \((\d+),(\d+)\)!"
+)
 _GIVEN_UP: Final = re.compile(r"\(ocfs2rec-([0-9A-F]+),\d+,\d+\):ocfs2_super_lock:\d+ ERROR")
 """The recovery thread exits after this error, without a replay. Its name has the start of the volume's UUID."""
-_JOIN: Final = re.compile(r"dlm: (\w+): joining the lockspace ")
+_JOIN: Final = re.compile(rf"{DLM}joining the lockspace ")
 
 
 def corrupt_device(line: str) -> str:
     """The device on which a line reports corruption, or "". OCFS2 reports some failed writes in the same form."""
     found = _ERROR.match(line)
-    return found[1] if found and not _FAILED_WRITE.search(line) else ""
+    return found[1] if found and not _FAILED_WRITE.match(line) else ""
 
 
 class Ocfs2Log:
@@ -56,7 +61,7 @@ class Ocfs2Log:
         elif found := _GIVEN_UP.match(line):
             self._given_up.add(found[1])
         elif self._given_up and (found := _JOIN.match(line)):
-            self._given_up = {start for start in self._given_up if not found[1].startswith(start)}
+            self._given_up = {start for start in self._given_up if not found["name"].startswith(start)}
         elif found := _REPLAY_ERROR.match(line):
             device = f"{found[3]}:{found[4]}"
             self._replaying.pop(device, None)

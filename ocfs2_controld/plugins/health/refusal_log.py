@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from libo2cb.kernel.log_prefixes import DLM
+
 _REFUSALS: Final = (
     # Not the errors of a path, which are retried, nor a reservation conflict, which is a fence or its test.
     re.compile(r"critical (?:space allocation|target|medium) error, dev (\S+), sector \d+ op 0x1:"),
@@ -22,7 +24,7 @@ _POOL_MODE: Final = re.compile(r"device-mapper: thin: (\S+): switching pool to (
 _STILL: Final = 1 << 64
 """In place of a message's number, while a thin pool on this node is full. It logs that only once."""
 _NVME_PATH: Final = re.compile(r"(?<=^nvme)(\d+)c\d+")
-_JOIN: Final = re.compile(r"dlm: (.*): joining the lockspace ")
+_JOIN: Final = re.compile(rf"{DLM}joining the lockspace ")
 
 
 class Refusal(NamedTuple):
@@ -60,8 +62,8 @@ class RefusalLog:
             if device not in self.refusals or number > self.refusals[device].number:
                 self.refusals[device] = Refusal(number, now, line)
         elif (self.refusals or self.no_space) and (found := _JOIN.match(line)):
-            _settle(self.settled, found[1], number)
-            _settle(self.space_settled, found[1], number)
+            _settle(self.settled, found["name"], number)
+            _settle(self.space_settled, found["name"], number)
 
     def waive(self, lockspace: str, *, aborted: bool) -> None:
         """Forget the refusals so far, for this volume only. `aborted` says whether its journal is."""
