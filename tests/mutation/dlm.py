@@ -66,6 +66,13 @@ OF_DLM = (
         "self._assume_replays(times[0] if times else now)",
         "pass",
     ),
+    Mutation(
+        "a-gap-hides-a-replay",
+        "invariant 19, rule replays",
+        JOURNALS,
+        "replace(replays, at_rest=False) if failed else replays",
+        "replays",
+    ),
     Mutation("keep-a-cancelled-connect", "invariant 20", LIVES, "            _mark_stale(s, used)\n", ""),
     Mutation("count-a-cancelled-grant", "invariant 20", LOCKS, "s.do(SendOrdering(Unlocked(identity.number)))", "pass"),
     Mutation("join-with-a-copy", "rule copies", COPIES, "if found := difference(", "if found := None and difference("),

@@ -19,6 +19,7 @@ NOTICED: dict[str, str] = {
     "journals-are-read-once": "unit ocfs2_controld/drivers/dlm/test_replay_hold",
     "join-during-a-first-mount": "unit ocfs2_controld/drivers/dlm/test_replay_hold",
     "a-successor-assumes-no-replay": "unit ocfs2_controld/drivers/dlm/test_replay_hold",
+    "a-gap-hides-a-replay": "unit ocfs2_controld/drivers/dlm/test_replay_hold",
     "mount-before-its-note": "unit ocfs2_controld/plugins/test_mount_guard",
     "start-without-a-slot": "unit ocfs2_controld/drivers/dlm/test_slots",
     "a-silent-log-is-good-news": "unit ocfs2_controld/drivers/dlm/test_slots",

@@ -203,6 +203,10 @@ class ReplaySearchModel(DlmSearchModel, ReplayCluster):
     def crashed(self) -> bool:
         return self.begun
 
+    @property
+    def overflows(self) -> bool:
+        return self.begun and self.scenario.overflows
+
     def _started(self, node: SimNode, fs: str) -> None:
         super()._started(node, fs)
         if not self.begun:
@@ -224,7 +228,9 @@ class ReplaySearchModel(DlmSearchModel, ReplayCluster):
             case "gfs2":
                 self.advance_gfs2(node)
             case "30 s pass":
-                watched = {name: replace(it, ended_at=None) for name, it in node.kernel.gfs2.watched.items()}
+                watched = {
+                    name: replace(it, ended_at=None, gap_at=None) for name, it in node.kernel.gfs2.watched.items()
+                }
                 change(node, writes_until=0.0, watched=FrozenMap(watched))
             case "journals are read":
                 self._expire_hold(node, poll_at=0.0)

@@ -404,6 +404,14 @@ _REPLAYS = tuple(
             {"fast_network": True, "victims": (2,), "killed": (1,)},
         ),
         (
+            "overflow",
+            "n2 fails, returns and mounts GFS2, while the kernels' logs overflow",
+            3,
+            Budget(off=1, back=1, mount=1),
+            (1, 2),
+            {"fast_network": True, "victims": (2,), "overflows": True},
+        ),
+        (
             "withdraw",
             "one withdraws from GFS2, one mounts and may give up",
             3,

@@ -168,6 +168,7 @@ FOUND, FRESH, RESTART, ALONE = (
         (["start-on-the-old-entry"], "dlm-ordering-death", "invariant 19"),
         (["start-without-a-slot"], "dlm-gfs2-join", "invariant 19"),
         (["a-successor-assumes-no-replay"], "dlm-replay-killed", "invariant 19"),
+        (["a-gap-hides-a-replay"], "dlm-replay-overflow", "invariant 19"),
         (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "invariant 3"),
         (["the-unseen-are-reset"], "dlm-all-killed", "invariant 5"),
         ([RESTART, ALONE], "group4-halves", "invariant 3"),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from tests.cluster.checked import OCFS2
 from tests.cluster.dlm.checked import DlmCheckedCluster
-from tests.cluster.dlm.replays import ReplayCluster
+from tests.cluster.dlm.replays import ReplayCluster, ReplayPort
 from tests.simulation.dlm import DlmFaults, DlmRun
 from tests.simulation.episodes import WALKS
 
@@ -30,15 +30,22 @@ class ReplayFaults(DlmFaults):
         node.kernel = replace(node.kernel, log=())
         return node.power
 
+    def on_overflow_log(self, n):
+        node = self._node(n)
+        if happens := node.power and node.kernel.gfs2 is not None:
+            ReplayPort(node, self.cluster).overflow()
+        return happens
+
 
 class ReplayRun(DlmRun):
-    """In every other run, each first mount follows a crash."""
+    """In every other run, each first mount follows a crash. In every third, no daemon reads the lines of a replay."""
 
     kind, faults_kind = ReplayCheckedCluster, ReplayFaults
 
     def __init__(self, seed, **options):
         super().__init__(seed, **options)
         self.cluster.crashed = bool(seed % 2)
+        self.cluster.overflows = seed % 3 == 2
         self.episodes += [ReplayRun.mounts_after_a_failure] * (len(self.episodes) // 2)
 
     def mounts_after_a_failure(self):
@@ -46,6 +53,8 @@ class ReplayRun(DlmRun):
         for _ in range(self.random.randint(1, 4)):
             self.walk(2000)
             self.pass_time(self.random.choice((0.1, 5.0, 24.0)))
+            if self.chance(0.3):
+                self.fault("overflow log", self.somebody())
             self.fault("join", self.somebody(), "F")
             self.walk(self.random.choice(WALKS))
             if self.chance(0.5):

@@ -1,7 +1,9 @@
 """Finds out whether this node's GFS2 volumes are recovering, and when they have last replayed a journal.
 
 sysfs shows a recovery. Only the kernel's log shows whether a journal was dirty. Where a part of the log is lost, a
-replay is assumed at the end of that part.
+replay is assumed at the end of that part, if there can have been one. GFS2 replays during its mount, and after another
+member has failed. Older kernels also do so when another member withdraws, which shows neither in sysfs nor in
+the DLM. But that node has to leave before it can mount again, so such a gap counts only once a member has left.
 """
 
 import re
@@ -11,25 +13,35 @@ from typing import Final
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.calls import GFS2, Calls, StampedLine
 from libo2cb.kernel.dlm.port import Journals
-from protocol.frozen import frozen
+from libo2cb.kernel.log_prefixes import DLM, GFS2_JOINED
+from protocol.frozen import frozen, replace
 
-_JOURNAL: Final = re.compile(
-    r"gfs2: fsid=[^:]*:(?P<name>.*)\.\d+: jid=(?P<journal>\d+): (?P<what>Replaying journal|Journal replayed|Failed)"
-)
-_JOIN: Final = re.compile(r"dlm: (?P<name>.*): joining the lockspace group")
+_JOURNAL: Final = re.compile(rf"{GFS2_JOINED}jid=(?P<journal>\d+): (?P<what>Replaying journal|Journal replayed|Failed)")
+_JOIN: Final = re.compile(rf"{DLM}joining the lockspace group")
 _REPLAYS_NOTHING: Final = re.compile(r"^(?:Spectator|Withdrawn): +1$", re.MULTILINE)
+_HAS_MOUNTED: Final = re.compile(r"^Journal Checked: +1$", re.MULTILINE)
+_OLD_WITHDRAW: Final = "Remote Withdraw:"
 
 
 @frozen
 class Replays:
-    """The journals of one volume that are being replayed, and when the last replay ended; None if there was none."""
+    """What is known of the replays on one volume.
+
+    Attributes:
+        running: the journals that are being replayed.
+        ended_at: when the last replay ended; None if there was none.
+        at_rest: the mount, and the recovery from the last failure, are known to have ended.
+        gap_at: when a part of the log was last lost at rest.
+    """
 
     running: frozenset[str] = frozenset()
     ended_at: float | None = None
+    at_rest: bool = False
+    gap_at: float | None = None
 
 
 class JournalWatch:
-    """Follows the lockspaces of GFS2. Only `is_recovering` does I/O; the other methods need the caller's lock.
+    """Follows the lockspaces of GFS2. The methods under "sysfs" do I/O; the others need the caller's lock.
 
     Args:
         inherited: those that were there before this daemon.
@@ -51,6 +63,23 @@ class JournalWatch:
         """Forget a lockspace."""
         self.known.pop(_gfs2_name(lockspace), None)
 
+    def unlinked(self, lockspace: str, *, failed: bool, may_have_withdrawn: bool) -> None:
+        """Note the removal of a member. The last argument is the result of `hides_withdraws`."""
+        if (replays := self.known.get(name := _gfs2_name(lockspace))) is None:
+            return
+        if may_have_withdrawn and replays.gap_at is not None:
+            replays = replace(replays, ended_at=max(replays.gap_at, replays.ended_at or 0.0), gap_at=None)
+        self.known[name] = replace(replays, at_rest=False) if failed else replays
+
+    def busy(self) -> list[str]:
+        """The lockspaces that are not known to be at rest."""
+        return [name for name, replays in self.known.items() if not replays.at_rest]
+
+    def came_to_rest(self, lockspace: str) -> None:
+        """Note that `is_at_rest` was true. The log must have been read since, and no member may have been removed."""
+        if (name := _gfs2_name(lockspace)) in self.known:
+            self.known[name] = replace(self.known[name], at_rest=True)
+
     def logged(self, lines: Sequence[str], now: float, *, whole: bool = True) -> None:
         """Take in the kernel's new messages. `whole` says that none before or among them was lost.
 
@@ -68,7 +97,11 @@ class JournalWatch:
             self._assume_replays(now)
 
     def _assume_replays(self, at: float) -> None:
-        self.known = dict.fromkeys(self.known, Replays(ended_at=at))
+        for name, replays in self.known.items():
+            if replays.at_rest and not replays.running:
+                self.known[name] = replace(replays, gap_at=at)
+            else:
+                self.known[name] = replace(replays, running=frozenset(), ended_at=at)
 
     def _read(self, line: str, at: float) -> None:
         found = _JOURNAL.match(line) or _JOIN.match(line)
@@ -78,9 +111,9 @@ class JournalWatch:
         if found.re is _JOIN:
             self.known[name] = Replays()
         elif found["what"] == "Replaying journal":
-            self.known[name] = Replays(before.running | {found["journal"]}, before.ended_at)
+            self.known[name] = replace(before, running=before.running | {found["journal"]})
         else:
-            self.known[name] = Replays(before.running - {found["journal"]}, at)
+            self.known[name] = replace(before, running=before.running - {found["journal"]}, ended_at=at)
 
     def journals(self, lockspace: str, now: float, *, recovering: bool) -> Journals:
         """Combine the result of `is_recovering` with the log, which has to be read after that call."""
@@ -88,14 +121,36 @@ class JournalWatch:
         ago = None if replays.ended_at is None else now - replays.ended_at
         return Journals(recovering, bool(replays.running), ago)
 
+    # sysfs.
+
     def is_recovering(self, lockspace: str) -> bool:
         """Whether GFS2 may be about to replay a journal here. That is assumed if sysfs cannot be read."""
-        name = _gfs2_name(lockspace)
         try:
-            tables = (it for it in self._calls.directories(*GFS2) if _gfs2_name(it.partition(":")[2]) == name)
-            return any(map(self._is_recovering, tables))
+            return any(map(self._is_recovering, self._tables(lockspace)))
         except KernelRefusal:
             return True
+
+    def is_at_rest(self, lockspace: str) -> bool:
+        """Whether GFS2 has mounted and is not recovering. Any mount may replay its own journal, not only the first."""
+        status = self._status(lockspace)
+        has_mounted = _HAS_MOUNTED.search(status) or _REPLAYS_NOTHING.search(status)
+        return bool(has_mounted) and not self.is_recovering(lockspace)
+
+    def hides_withdraws(self, lockspace: str) -> bool:
+        """Whether this kernel replays the journal of a member that withdraws, and lets it leave as if unmounted."""
+        status = self._status(lockspace)
+        return not status or _OLD_WITHDRAW in status
+
+    def _tables(self, lockspace: str) -> list[str]:
+        name = _gfs2_name(lockspace)
+        return [it for it in self._calls.directories(*GFS2) if _gfs2_name(it.partition(":")[2]) == name]
+
+    def _status(self, lockspace: str) -> str:
+        """GFS2's file of that name; empty if it cannot be read."""
+        try:
+            return "\n".join(self._calls.read(*GFS2, table, "status") for table in self._tables(lockspace))
+        except KernelRefusal:
+            return ""
 
     def _is_recovering(self, table: str) -> bool:
         def read(name: str) -> str:

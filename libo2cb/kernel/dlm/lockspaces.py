@@ -51,6 +51,8 @@ class DlmLockspaces:
         self._slots = SlotGuard(self._calls, self._listen)
         self._slots.take_over()
         self._journals = JournalWatch(self._calls, self._slots.known)
+        self._changes = 0
+        """Counts the calls after which GFS2 may replay a journal, so that an older reading of sysfs is recognised."""
         self._lock = threading.RLock()
         """Protects `_tracker` and `_journals`. Never block while holding it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
@@ -181,6 +183,17 @@ class DlmLockspaces:
         if self._loop is loop:  # otherwise it was closed meanwhile
             loop.add_reader(self._log.fileno(), later)
             self._listen()
+            self._find_volumes_at_rest()
+
+    def _find_volumes_at_rest(self) -> None:
+        """Notice the end of a mount or a recovery of GFS2. Each logs a line, so this follows within LOG_INTERVAL."""
+        with self._lock:
+            busy, changes = self._journals.busy(), self._changes
+        for name in filter(self._journals.is_at_rest, busy):
+            with self._lock:
+                self._listen()  # what has been lost so far may have been a replay
+                if changes == self._changes:
+                    self._journals.came_to_rest(name)
 
     def _listen(self) -> None:
         """Read new uevents and log lines, and notify the watcher. Any thread may call this."""
@@ -237,6 +250,11 @@ class DlmLockspaces:
             self._slots.failed(lockspace, number)
             with contextlib.suppress(NotThere):  # a kernel before 6.18; the rmdir reports a missing entry
                 self._calls.write(1, *place, "release_recover")
+        if lockspace in self._slots.known:
+            hidden = self._journals.hides_withdraws(lockspace)
+            with self._lock:
+                self._changes += 1
+                self._journals.unlinked(lockspace, failed=recover, may_have_withdrawn=hidden)
         made = self._made.get(lockspace, {})
         made.pop(number, None)
         self._calls.rmdir(Kind.LINK, *place)
@@ -261,6 +279,7 @@ class DlmLockspaces:
         self._slots.created(lockspace)
         if lockspace in self._slots.known:
             with self._lock:
+                self._changes += 1
                 self._journals.created(lockspace)
         return number
 

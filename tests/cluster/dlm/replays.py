@@ -43,7 +43,8 @@ class ReplayPort(ModelPort):
     def read(self, path: str) -> bytes:
         mount = self._node.kernel.gfs2
         files = {"first": int(mount.first), "first_done": 0, "block": int(mount.blocked and not mount.first)}
-        return f"{(files | {'status': '', 'proto_name': 'lock_dlm'})[path.rpartition('/')[2]]}\n".encode()
+        files["status"] = f"Journal Checked: {int(bool(mount.members) and not mount.first)}"
+        return f"{(files | {'proto_name': 'lock_dlm'})[path.rpartition('/')[2]]}\n".encode()
 
     @contextmanager
     def _watch(self) -> Iterator[JournalWatch]:
@@ -56,15 +57,31 @@ class ReplayPort(ModelPort):
         return lockspace == GFS2 and self._node.kernel.gfs2 is not None and self._node.number not in self._cluster.older
 
     def log(self, line: str) -> None:
+        if self._cluster.overflows:
+            self.overflow()
+            return
         if self._cluster.keeps_log:
             self._node.kernel = replace(self._node.kernel, log=(*self._node.kernel.log, line))
         with self._watch() as watch:
             watch.logged([line], self._cluster.now)
+        self.look()
+
+    def overflow(self) -> None:
+        self._node.kernel = replace(self._node.kernel, log=())
+        with self._watch() as watch:
+            watch.logged([], self._cluster.now, whole=False)
+        self.look()
+
+    def look(self) -> None:
+        with self._watch() as watch:
+            for name in filter(watch.is_at_rest, watch.busy()):
+                watch.came_to_rest(name)
 
     def take_over(self) -> None:
         watch = JournalWatch(Calls(self), [GFS2])
         watch.logged(self._node.kernel.log, self._cluster.now)
         change(self._node, watched=FrozenMap(watch.known))
+        self.look()
 
     def journals(self, lockspace: str) -> Journals | None:
         if not self._is_watched(lockspace):
@@ -88,6 +105,8 @@ class ReplayPort(ModelPort):
         super().unlink(lockspace, number)
         if lockspace == GFS2 and (mount := self._node.kernel.gfs2):
             change(self._node, lost=mount.lost or recover, members=mount.members - {number})
+            with self._watch() as watch:
+                watch.unlinked(lockspace, failed=recover, may_have_withdrawn=watch.hides_withdraws(lockspace))
 
 
 class ReplayCluster(DlmInvariantCluster):
@@ -95,11 +114,13 @@ class ReplayCluster(DlmInvariantCluster):
 
     Attributes:
         keeps_log: whether a daemon that starts finds earlier lines in the kernel's log.
+        overflows: whether each line is overwritten before the daemon has read it.
         crashed: whether a first mounter finds dirty journals.
         older: the nodes whose daemons hold no join back.
     """
 
     keeps_log = crashed = True
+    overflows = False
     older: frozenset[int] = frozenset()
 
     def _executor(self, node: SimNode) -> LockspaceCalls:
@@ -149,3 +170,4 @@ class ReplayCluster(DlmInvariantCluster):
                 port.log(f"{prefix} Journal replayed in 9ms")
             case _:
                 change(node, blocked=False, first=False)
+                port.look()

@@ -4,6 +4,7 @@ If the disk is slow to write, whoever reads that journal next still finds it dir
 newer data; the daemons keep such a node from mounting. The node that has replayed its own journal withdraws.
 """
 
+import json
 import shlex
 from concurrent.futures import ThreadPoolExecutor
 
@@ -34,6 +35,8 @@ WITHDRAWN = "dmesg | grep -q 'consistency error - function = gfs2_make_fs_rw'"
 MKFS = f"mkfs.gfs2 -O -q -K -t {NAME}:web -j 3"
 MOUNT_LUN = "mount -t gfs2 /dev/sda /mnt/0"
 FILES = "/mnt/0/files"
+FLOOD = "for _ in {1..400}; do printf '<7>%0900d\\n' 0; done | dd of=/dev/kmsg bs=904 iflag=fullblock status=none"
+"""More than the kernel's log holds."""
 
 
 def on_an_array(nodes, **more):
@@ -80,6 +83,39 @@ def test_a_mount_is_held_back_after_a_replay_even_if_the_daemon_restarts():
         replayed, joined = (float(line[1:].partition("]")[0]) for line in lines)
         assert joined - replayed > 29
         assert cluster.run(2, "cat /mnt/0/file").check() == "kept"
+
+
+def overflow_the_log(cluster, meanwhile="true"):
+    """n1's daemon reads nothing until the log has been overwritten."""
+    daemon = json.loads(cluster.run(1, "ours ocfs2_ctl status --json").out)["ocfs2"]["pid"]
+    typed(cluster, 1, f"echo on >/proc/sys/kernel/printk_devkmsg; kill -STOP {daemon}; {meanwhile}; {FLOOD}")
+    typed(cluster, 1, f"dmesg | grep -v 0000000000 || true; kill -CONT {daemon}")
+    assert cluster.run(1, "dmesg | grep gfs2:").code
+
+
+@pytest.mark.parametrize(
+    "suite", [pytest.param(FASTEST, marks=pytest.mark.long), pytest.param(STABLE, marks=pytest.mark.apart)]
+)
+def test_a_gap_in_the_log_holds_a_mount_back_only_if_it_can_hide_a_replay(suite):
+    packages = ("gfs2-utils", "dmsetup", "libdevmapper1.02.1")
+    with stock(Rig(2, 0, 1, suite=suite, packages=packages)) as cluster:
+        table = "0 $(blockdev --getsz /dev/vda) linear /dev/vda 0"
+        typed(cluster, 1, f'modprobe dm_mod; dmsetup create --noudevsync lun --table "{table}"; dmsetup mknodes')
+        typed(cluster, 1, f"{MKFS} -J 8 /dev/mapper/lun; mount -t gfs2 /dev/mapper/lun /mnt/0")
+        cluster.wait(1, "ours ocfs2_ctl status")
+        overflow_the_log(cluster)
+        typed(cluster, 2, f"{MOUNT}; printf kept | dd of=/mnt/0/file conv=fsync")
+        if suite == FASTEST:
+            typed(cluster, 2, f"umount /mnt/0; {MOUNT}; printf kept | dd of=/mnt/0/file conv=fsync")
+
+        typed(cluster, 1, "dmsetup suspend --nolockfs --noudevsync lun")  # so that the daemon never sees the replay
+        cluster.power_off(2)
+        cluster.power_on(2)
+        cluster.wait(1, "dmesg | grep 'jid=1: Trying to acquire'")
+        cluster.run(2, "modprobe gfs2").check()
+        overflow_the_log(cluster, "dmsetup resume --noudevsync lun; cat /mnt/0/file; dmesg | grep 'Journal replayed'")
+        typed(cluster, 2, MOUNT, fails=True)
+        assert "n1 may still be writing" in typed(cluster, 2, "ours ocfs2_ctl status")
 
 
 @pytest.mark.apart

@@ -37,6 +37,32 @@ def test_a_successor_never_takes_a_replay_for_older_than_it_is(log, whole, expec
 
 
 @pytest.mark.parametrize(
+    ("events", "replayed_at"),
+    [
+        ("gap", 0),
+        ("rest gap", None),
+        ("gap rest gap", 0),
+        ("rest failure gap rest gap", 2),
+        ("rest gap failure", None),
+        ("rest gap leave gap", None),
+        ("rest gap leave-on-an-old-kernel gap", 1),
+        ("rest begun gap gap", 2),
+    ],
+)
+def test_a_gap_counts_as_a_replay_only_if_there_can_have_been_one(events, replayed_at):
+    watch = JournalWatch(None)
+    watch.created(name := "a!b.1")
+    for now, event in enumerate(events.split()):
+        if event == "rest":
+            watch.came_to_rest(name)
+        elif event in {"gap", "begun"}:
+            watch.logged([BEGUN] if event == "begun" else [], now, whole=event == "begun")
+        else:
+            watch.unlinked(name, failed=event == "failure", may_have_withdrawn="old" in event)
+    assert watch.known["a_b.1"].ended_at == replayed_at
+
+
+@pytest.mark.parametrize(
     ("status", "files", "expected"),
     [
         ("", {"first": 0, "block": 0}, False),
@@ -53,3 +79,6 @@ def test_who_may_be_about_to_replay(tmp_path, status, files, expected):
     for name, value in {"../status": status, **files}.items():
         (directory / name).write_text(f"{value}\n")
     assert JournalWatch(Calls(RealDlm(str(tmp_path)))).is_recovering("web") == expected
+    assert JournalWatch(Calls(RealDlm(str(tmp_path)))).is_at_rest("web") == bool(status)  # it has not mounted yet
+    (directory / "../status").write_text(f"Journal Checked:          1\n{status}\n")
+    assert JournalWatch(Calls(RealDlm(str(tmp_path)))).is_at_rest("web") != expected

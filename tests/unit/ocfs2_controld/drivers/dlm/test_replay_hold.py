@@ -7,6 +7,7 @@ import pytest
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.status.reasons import group_wait
 from tests.cluster.dlm.gfs2 import GFS2
+from tests.cluster.dlm.replays import ReplayPort
 from tests.simulation.replays import ReplayCheckedCluster
 
 
@@ -74,6 +75,20 @@ def test_a_successor_holds_unless_the_log_shows_that_nothing_was_replayed(crashe
     assert mount(sim, 2) != holds
     sim.wait(30)
     assert mount(sim, 3)
+
+
+def test_a_gap_in_the_log_holds_a_join_only_if_it_can_hide_a_replay():
+    sim = cluster(1, 2)
+    ReplayPort(sim.nodes[1], sim).overflow()
+    assert mount(sim, 3)
+    sim.overflows = True
+    sim.withdrawing = frozenset({2})
+    sim.umount(2, "F", silent=True)
+    sim.wait(1)
+    assert not mount(sim, 2)
+    sim.wait(30)
+    ReplayPort(sim.nodes[1], sim).overflow()
+    assert mount(sim, 2)
 
 
 def test_a_node_that_returns_is_held_although_its_last_join_was_not():
