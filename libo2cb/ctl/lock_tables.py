@@ -95,5 +95,5 @@ def with_process(wait: LockWait, root: Path = Path("/")) -> LockWait:
             name, _, fields = os.fsdecode((task / "stat").read_bytes()).partition("(")[2].rpartition(")")
             if not int(fields.split()[6]) & _KERNEL_THREAD:
                 process = (task / "status").read_bytes().partition(b"\nTgid:")[2].split()[0]  # the DLM has the thread
-                return wait._replace(pid=int(process), program=name)
+                return wait.by(int(process), name)
     return wait._replace(pid=None)

@@ -31,7 +31,7 @@ def with_posix_waits(facts: Facts) -> Facts:
         try:
             found += map(with_process, islice(waits_in(name, _ask(name, deadline), local), MAX_WAITS))
         except OSError:
-            found.append(LockWait(name, POSIX, "a file", None, None, local, (), None))
+            found.append(LockWait(name, POSIX, "a file", None, None, local, (), None, intended=True))
     return replace(facts, lock_waits=tuple(found))
 
 
@@ -47,6 +47,7 @@ def waits_in(lockspace: str, listing: str, local: int) -> Iterator[LockWait]:
             if "WR" in {mode, other} and first <= int(end) and int(start) <= last and who != (node, owner)
         }
         wait = LockWait(lockspace, POSIX, f"inode {inode}", int(inode), None, int(node), tuple(sorted(holders)), None)
+        wait = wait._replace(intended=True)
         yield wait._replace(pid=int(pid)) if wait.waiter == local else wait
 
 

@@ -8,7 +8,7 @@ from typing import Final
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict, finding_for
 from libo2cb.status.human import clean, columns, counted, listed, since, some
-from libo2cb.status.lock_waits import FILESYSTEM, LVM, LockWait
+from libo2cb.status.lock_waits import LVM, LockWait
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.reason import action
 
@@ -24,7 +24,7 @@ def lock_findings(facts: Facts, others: Sequence[Finding]) -> Iterator[Finding]:
     causes = [it for it in others if it.verdict in {Verdict.FROZEN, Verdict.STOPPED} or it.code in _EXPLAINING]
     alike: defaultdict[object, list[LockWait]] = defaultdict(list)
     for wait in _longest_first(facts):
-        is_long = wait.kind == FILESYSTEM and (wait.seconds or 0.0) > LONG_SECONDS
+        is_long = not wait.intended and (wait.seconds or 0.0) > LONG_SECONDS
         if is_long and not any(cause.concerns(wait.lockspace) for cause in causes):
             alike[wait.lockspace, wait.holders or wait.master, wait.waiter == _local(facts)].append(wait)
     for first, *more in alike.values():
@@ -49,7 +49,8 @@ def _finding(facts: Facts, wait: LockWait) -> Finding:
         why, do = "no node holds it at this moment", "run ocfs2_ctl status on the other nodes, and here again"
     else:
         master = _name(facts, wait.master)
-        why, do = f"only {master}, the lock's master, knows which node holds it", f"on {master}: ocfs2_ctl status"
+        why = f"only {master}, the lock's master, knows which node holds it"
+        do = f"on {master}: ocfs2_ctl status{' --details' if wait.inode is None else ''}"
     return finding_for(action("lock_wait", why, do), head, wait.seconds)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 FILESYSTEM, FLOCK, POSIX, LVM = "filesystem", "flock", "posix", "lvm"
-"""The kinds of locks. Programs ask for all but the first, so a long wait for those may be intended."""
+"""The kinds of locks. Programs ask for all but the first."""
 NEXT_RESOURCE: Final = b"\nrsb "
 
 # The patterns are compiled at their first use, which most commands never get to.
@@ -32,11 +32,19 @@ _OCFS2_OTHERS: Final = {
     b"Y": "the NFS export",
     b"P": "the search for deleted files",
     b"T": "the shared extents of cloned files",
-    b"I": "fstrim",
 }
+_OCFS2_TRIM: Final = b"I"
+"""One node trims the volume. The others wait for its result, however long that takes."""
+_RESOURCE_GROUP: Final = "a resource group"
+"""GFS2's fstrim keeps one locked until it has discarded all of it, and another node's fstrim follows from one to the
+next. Only the node that waits can tell that from a writer which hangs, so only that node raises an alarm."""
 _GFS2_INODES: Final = {2: FILESYSTEM, 6: FLOCK}
-_GFS2_OTHERS: Final = {3: "a resource group", 4: "the superblock", 8: "a quota"}
+_GFS2_OTHERS: Final = {3: _RESOURCE_GROUP, 4: "the superblock", 8: "a quota"}
 _GFS2_RENAME: Final = (1, 3)
+_GFS2_TURNS: Final = {(1, 0): "the mounting", (1, 2): "the freezing"}
+"""A mount waits for the end of another node's, and all nodes wait for the thaw of a frozen volume."""
+_GFS2_JOURNAL: Final = 9
+"""A mount waits while another node replays its journal."""
 _LVM: Final = {b"VGLK": "the volume group", b"GLLK": "all volume groups"}
 
 
@@ -53,6 +61,7 @@ class LockWait(NamedTuple):
         master: the node that knows them; None for a POSIX lock.
         pid: of the waiting process, if that runs on this node and is known for certain.
         program: its name.
+        intended: it can last for any time on a healthy cluster, and so raises no alarm.
     """
 
     lockspace: str
@@ -65,14 +74,21 @@ class LockWait(NamedTuple):
     master: int | None
     pid: int | None = None
     program: str | None = None
+    intended: bool = False
+
+    def by(self, pid: int, program: str) -> "LockWait":
+        """This wait with its process."""
+        follows_a_trim = self.subject == _RESOURCE_GROUP and program == "fstrim"
+        return self._replace(pid=pid, program=program, intended=self.intended or follows_a_trim)
 
 
 class _Subject(NamedTuple):
-    """What a resource's name says."""
+    """What a resource's name says. With `takes_turns`, a node waits for another's whole job on purpose."""
 
     kind: str
     text: str
     inode: int | None = None
+    takes_turns: bool = False
 
 
 class _Lock(NamedTuple):
@@ -111,6 +127,8 @@ class Table(NamedTuple):
             return
         master, locks = int(head[1]) or self.local, [self._lock(each, now) for each in re.findall(_LOCK, text)]
         base = LockWait(self.lockspace, subject.kind, subject.text, subject.inode, None, None, (), master)
+        base = base._replace(intended=subject.takes_turns or subject.kind != FILESYSTEM)
+        elsewhere = base._replace(intended=base.intended or subject.text == _RESOURCE_GROUP)
         if subject.kind == LVM:
             held = [lock for lock in locks if lock.mode in _CONFLICTS]
             if held or master != self.local:
@@ -123,10 +141,10 @@ class Table(NamedTuple):
                 if not holders and master != self.local and only_peer:
                     holders = (only_peer,)
                 # The master keeps the pid of a node's first request, whoever converts the lock later.
-                pid = lock.pid if lock.node == self.local else None
-                yield base._replace(seconds=lock.seconds, waiter=lock.node, holders=holders, pid=pid)
-            elif master != self.local and subject.kind == FILESYSTEM and _has_not_yielded(lock):
-                yield base._replace(seconds=lock.asked_ago, waiter=only_peer, holders=(self.local,))
+                wait = base._replace(pid=lock.pid) if lock.node == self.local else elsewhere
+                yield wait._replace(seconds=lock.seconds, waiter=lock.node, holders=holders)
+            elif master != self.local and not base.intended and _has_not_yielded(lock):
+                yield elsewhere._replace(seconds=lock.asked_ago, waiter=only_peer, holders=(self.local,))
 
     def _lock(self, fields: Sequence[bytes], now: float) -> _Lock:
         node, pid, flags, status, mode, wanted, asked_for, since, asked = fields
@@ -155,10 +173,12 @@ def _nodes(locks: Sequence[_Lock]) -> tuple[int, ...]:
 
 
 def _subject(name: bytes) -> _Subject | None:
-    """None for an unknown lock, or one for which a filesystem waits on purpose, as GFS2 does while it is frozen."""
+    """None for an unknown lock, or one whose request keeps nobody waiting."""
     if found := re.fullmatch(rb"([A-Z])0{6}([0-9a-f]{16})[0-9a-f]{8}", name):
         if kind := _OCFS2_INODES.get(found[1]):
             return _of_inode(kind, int(found[2], 16))
+        if found[1] == _OCFS2_TRIM:
+            return _Subject(FILESYSTEM, "fstrim", takes_turns=True)
         return _Subject(FILESYSTEM, _OCFS2_OTHERS[found[1]]) if found[1] in _OCFS2_OTHERS else None
     if found := re.match(rb"(?s)N[0-9a-f]{16}\0(.{8})", name):  # a directory entry: the parent, then the file
         return _of_inode(FILESYSTEM, int.from_bytes(found[1]))
@@ -172,9 +192,15 @@ def _of_inode(kind: str, inode: int) -> _Subject:
 
 
 def _of_glock(type_: int, number: int) -> _Subject | None:
-    """Type 5 is left out. Who deletes a file that is open elsewhere leaves such a request queued, and goes on."""
+    """The subject of a lock of GFS2.
+
+    Type 5 is left out: who deletes a file that is open elsewhere leaves such a request queued, and goes on. So are the
+    locks of type 1 by which the nodes signal a withdraw and coordinate a recovery, for which status has other findings.
+    """
     if type_ in _GFS2_INODES:
         return _of_inode(_GFS2_INODES[type_], number)
+    if text := "a journal" if type_ == _GFS2_JOURNAL else _GFS2_TURNS.get((type_, number)):
+        return _Subject(FILESYSTEM, text, takes_turns=True)
     if (type_, number) == _GFS2_RENAME:
         return _Subject(FILESYSTEM, "the renaming of files")
     return _Subject(FILESYSTEM, _GFS2_OTHERS[type_]) if type_ in _GFS2_OTHERS else None

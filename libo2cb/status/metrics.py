@@ -13,7 +13,6 @@ from prometheus_client.registry import Collector
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean
-from libo2cb.status.lock_waits import FILESYSTEM
 from libo2cb.status.redundancy import NodeState, degraded, member_detours, node_states
 from libo2cb.status.schema import Group, Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings
@@ -137,7 +136,7 @@ def _lockspaces(facts: Facts) -> Iterator[Metric]:
 def _lock_waits(facts: Facts, local: int | None) -> Iterator[Metric]:
     longest = {fs: 0.0 for fs, why in facts.lock_tables if not why}
     for wait in facts.lock_waits:
-        if wait.kind == FILESYSTEM and wait.waiter == local:
+        if not wait.intended and wait.waiter == local:
             longest[wait.lockspace] = max(longest.get(wait.lockspace, 0.0), wait.seconds or 0.0)
     seconds = {_labels(facts, fs): value for fs, value in longest.items()}
     yield _metric("lock_wait_seconds", "This node's longest current wait for a filesystem's lock.", seconds, _LOCKSPACE)

@@ -21,6 +21,12 @@ THROTTLE = """
 """
 JOB = "echo $$ >/sys/fs/cgroup/job/cgroup.procs; exec dd if=/dev/zero of={} bs=8M count=1 oflag=direct conv=notrunc"
 POSIX = "import fcntl, sys, time; fcntl.lockf(file := open(sys.argv[1], 'a'), fcntl.LOCK_EX); time.sleep(9999)"
+HOLES = """
+import ctypes, os, sys
+file, punch = os.open(f"{sys.argv[1]}/image", os.O_RDWR), ctypes.CDLL(None).fallocate
+for number in range(200):
+    assert not punch(file, 3, ctypes.c_long(number << 17), ctypes.c_long(1 << 16))
+"""
 READER = """
 import os, pathlib, time
 from libo2cb.ctl.lock_tables import Table, _Reader
@@ -125,6 +131,35 @@ def test_the_tables_can_be_read_during_mounts_unmounts_and_a_recovery(boot, suit
     typed(cluster, 1, f"{touch}; rm /run/read")
     cluster.wait(1, "test -e /run/read")
     cluster.check_kernel_log()
+
+
+def test_an_fstrim_that_waits_for_another_raises_no_alarm(boot):
+    """Each discard takes n1 a second. OCFS2 has a lock for the trim, and on GFS2 n2 waits for a resource group."""
+    cluster = boot(emulated("debugfs", token=30_000, suite="trixie", blank=1, packages=PACKAGES))
+    typed(cluster, 1, f"{mkfs_gfs2('web', journals=2)} -r 256 /dev/vdb")
+    table = '--table "0 $(blockdev --getsz /dev/$disk) delay /dev/$disk 0 0 /dev/$disk 0 {}"'
+    create = f"for disk in vda vdb; do dmsetup --noudevsync create $disk {table.format(0)}; done; dmsetup mknodes"
+    mount = "mount -t ocfs2 /dev/mapper/vda /mnt/0; mkdir /mnt/web; mount -t gfs2 /dev/mapper/vdb /mnt/web"
+    for node in cluster.on:
+        typed(cluster, node, f"modprobe dm_delay; {create}; {mount}")
+    for point in POINTS:
+        typed(cluster, 1, f"fallocate -l 32M {point}/image; {shlex.join((sys.executable, '-Sc', HOLES, point))}")
+    slow = f"dmsetup load $disk {table.format(1000)}; dmsetup resume --nolockfs --noudevsync $disk"
+    typed(cluster, 1, f"sync; sleep 5; sync; for disk in vda vdb; do {slow}; done")
+    for node in cluster.on:
+        for point in POINTS:
+            begin(cluster, node, f"fstrim {point}")
+        cluster.wait(node, "[ $(grep -ls -e ocfs2_trim_fs -e gfs2_fitrim /proc/[0-9]*/stack | wc -l) = 2 ]")
+
+    def long_waits():
+        waits = json.loads(cluster.run(2, f"{STATUS} --json").out)["lock_waits"]
+        return {it["subject"] for it in waits if it["seconds"] > 62}
+
+    cluster.until("both waits are long", lambda: long_waits() == {"fstrim", "a resource group"}, 150)
+    assert "LOCK OF" in everywhere(cluster, f"{STATUS} --strict --details")[1]
+    longest = typed(cluster, 2, "ours ocfs2_ctl metrics | grep ^ocfs2_lock_wait_seconds")
+    assert [float(line.split()[-1]) < 60 for line in longest.splitlines()] == [True, True]
+    cluster.each(cluster.power_off, cluster.on)
 
 
 def test_status_says_that_it_has_not_read_all_of_200_000_locks(boot):

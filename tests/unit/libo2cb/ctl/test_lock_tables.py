@@ -17,7 +17,8 @@ from tests.unit import samples
 
 NL, CW, PR, EX = 0, 2, 3, 5
 NOW = 1000
-WRITE, FLOCK = (f"{letter}000000{4660:016x}61f0a3b7" for letter in "WF")
+WRITE, FLOCK, TRIM = (f"{letter}000000{4660:016x}61f0a3b7" for letter in "WFI")
+RESOURCE_GROUP = f"{3:8x}{4660:16x}"
 FACTS = Facts(ocfs2=samples.ocfs2(driver="dlm", groups=(samples.vm(mount_points=("/srv/vm",)),)))
 
 
@@ -79,6 +80,8 @@ HARMLESS = {
     "given up and taken again": resource(WRITE, 2, lock(1, EX, asked_ago=91)),
     "flock": resource(FLOCK, 2, lock(1, NL, EX), lock(1, EX, asked_ago=70)),
     "GFS2's flock": resource(f"{6:8x}{4660:16x}", 2, lock(1, NL, EX)),
+    "fstrim waits": resource(TRIM, 2, lock(1, NL, EX)),
+    "fstrim is waited for": resource(TRIM, 2, lock(1, EX, asked_ago=70)),
     "GFS2 is frozen": resource(f"{1:8x}{2:16x}", 2, lock(1, NL, PR)),
     "a deleted file is open": resource(f"{5:8x}{4660:16x}", 2, lock(1, PR, asked_ago=70)),
     "it is open elsewhere": resource(f"{5:8x}{4660:16x}", 2, lock(1, NL, EX)),
@@ -91,12 +94,30 @@ def test_these_raise_no_alarm(case):
     assert not findings(facts_of(HARMLESS[case]))
 
 
-@pytest.mark.parametrize(("name", "lockspace"), [(FLOCK, samples.VM), ("VGLK", "lvm_vg")])
+@pytest.mark.parametrize(
+    ("name", "lockspace"),
+    [
+        *((name, samples.VM) for name in (FLOCK, TRIM)),
+        *((f"{type_:8x}{number:16x}", "web") for type_, number in ((1, 0), (1, 2), (9, 1))),
+        ("VGLK", "lvm_vg"),
+    ],
+)
 def test_intended_waits_are_shown_with_their_holder_in_the_details(name, lockspace):
     facts = facts_of(resource(name, 0, lock(3, EX), lock(1, NL, EX)), lockspace=lockspace)
     assert "HOLDER" not in screen(facts)
     assert screen(facts, details=True).partition("HOLDER\n")[2].splitlines()[0].endswith(" n3")
     assert not findings(facts)
+    assert not metric(facts, "ocfs2_lock_wait_seconds")
+
+
+def test_a_resource_group_raises_an_alarm_only_where_a_program_other_than_fstrim_waits():
+    facts = facts_of(resource(RESOURCE_GROUP, 2, lock(1, NL, EX)))
+    assert "on n2: ocfs2_ctl status --details" in screen(facts)
+    assert not findings(replace(facts, lock_waits=(facts.lock_waits[0].by(7, "fstrim"),)))
+    of_master = facts_of(resource(RESOURCE_GROUP, 0, lock(3, EX), lock(2, NL, EX)))
+    assert [wait.holders for wait in of_master.lock_waits] == [(3,)]
+    assert not findings(of_master)
+    assert not findings(facts_of(resource(RESOURCE_GROUP, 2, lock(1, EX, asked_ago=70))))
 
 
 def test_only_a_conflicting_range_makes_the_holder_of_a_posix_lock():
