@@ -6,6 +6,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.kernel import block
+
+EXT4: Final = Path("/sys/fs/ext4")
 MIN_FREE_BYTES: Final = 256 << 10
 """A full filesystem may still show a few free blocks."""
 
@@ -18,10 +21,22 @@ def unwritable(directories: Iterable[Path], daemon: int) -> Iterator[tuple[str, 
             usage = os.statvfs(existing)
             if usage.f_flag & os.ST_RDONLY and _is_read_only_for(daemon, existing):
                 yield str(directory), "read-only"
-            elif usage.f_blocks and usage.f_bavail * usage.f_frsize < MIN_FREE_BYTES:
+            elif usage.f_blocks and _free_blocks(existing, usage) * usage.f_frsize < MIN_FREE_BYTES:
                 yield str(directory), "full"
             elif usage.f_files and not usage.f_ffree:
                 yield str(directory), "out of inodes"
+
+
+def _free_blocks(directory: Path, usage: os.statvfs_result) -> int:
+    """The blocks that root can use.
+
+    On ext4 those are more than users get, but not all that are free: it keeps some for itself. Elsewhere the blocks
+    that are free but not available are of no use to root either, as on a btrfs that has no room for its metadata.
+    """
+    with suppress(OSError, ValueError):
+        device = block.by_number(directory.stat().st_dev)
+        return max(usage.f_bavail, usage.f_bfree - int((EXT4 / device.name / "reserved_clusters").read_bytes()))
+    return usage.f_bavail
 
 
 def _is_read_only_for(pid: int, directory: Path) -> bool:

@@ -4,7 +4,9 @@ import os
 
 import pytest
 
+from libo2cb.ctl import directories
 from libo2cb.ctl.directories import unwritable
+from libo2cb.kernel import block
 
 
 @pytest.mark.parametrize(
@@ -23,3 +25,13 @@ def test_a_directory_that_is_not_there_yet_is_judged_by_its_parent(
     usage = os.statvfs_result((4096, 4096, blocks, free, free, 99, inodes, inodes, flag, 255))
     monkeypatch.setattr(os, "statvfs", {tmp_path.resolve(): usage}.get)
     assert [state for _, state in unwritable([tmp_path / "new"], os.getpid())] == states
+
+
+@pytest.mark.parametrize(("is_ext4", "free", "full"), [(True, 9000, False), (True, 4096, True), (False, 9000, True)])
+def test_the_space_that_ext4_keeps_for_root_counts(monkeypatch, tmp_path, is_ext4, free, full):
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((4096, 4096, 10**6, free, 0, 99, 9, 9, 0, 255)))
+    monkeypatch.setattr(directories, "EXT4", tmp_path)
+    if is_ext4:
+        (of_device := tmp_path / block.by_number(tmp_path.stat().st_dev).name).mkdir()
+        (of_device / "reserved_clusters").write_text("4096\n")
+    assert any(unwritable([tmp_path], os.getpid())) == full
