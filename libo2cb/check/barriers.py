@@ -11,12 +11,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.human import some
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine
 from libo2cb.volumes.profile import BARRIER
+from libo2cb.volumes.write_cache import NO_BARRIERS, volatile_cache
 
 TURN_OFF: Final = "barrier"
 """gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps barriers, and `check` says so."""
@@ -24,7 +24,6 @@ WHY: Final = (
     f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order."
     " This disk reports no volatile write cache; remove the option before you enable one."
 )
-_SHOWN_IF_OFF: Final = "nobarrier"
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/gfs2.md"
 
 
@@ -32,7 +31,7 @@ def are_off(mount: FstabLine) -> bool:
     """Whether a mount, as the kernel lists it, has no write barriers. OCFS2 has none by default."""
     if mount.fstype == "ocfs2":
         return mount.values("barrier")[-1:] in ([], ["0"])
-    return _SHOWN_IF_OFF in mount.options
+    return NO_BARRIERS in mount.options
 
 
 def ocfs2_remarks(entry: FstabLine, mount: FstabLine | None) -> list[str]:
@@ -47,30 +46,21 @@ def ocfs2_remarks(entry: FstabLine, mount: FstabLine | None) -> list[str]:
 
 def should_turn_off(device: Path, entry: FstabLine | None) -> bool:
     """Whether a setup adds the option. It leaves the operator's own choice alone, and never rewrites a mount unit."""
-    is_open = entry is None or (not entry.unit and {TURN_OFF, _SHOWN_IF_OFF}.isdisjoint(entry.options))
-    return is_open and not _may_lose_its_cache(device)
-
-
-def _may_lose_its_cache(device: Path) -> bool:
-    if device.name.startswith("drbd"):  # it also writes to the peer's disk, which this node cannot see
-        return True
-    if lower := block.below(device):
-        return any(map(_may_lose_its_cache, lower))
-    return block.attribute(device, "queue/write_cache") != "write through"
+    is_open = entry is None or (not entry.unit and {TURN_OFF, NO_BARRIERS}.isdisjoint(entry.options))
+    return is_open and not volatile_cache(device)
 
 
 def _risk(mount: FstabLine, device: Path) -> tuple[str, str] | None:
     """What can go wrong with this mount, and what to do."""
-    volatile = _may_lose_its_cache(device)
+    cache = volatile_cache(device)
     if mount.fstype == "ocfs2":
-        what = "OCFS2 has no barriers, so it never flushes the volatile write cache that the disk reports"
+        what = "OCFS2 has no barriers, so it never flushes a write cache"
         do = f"put {BARRIER} into its options in fstab or its mount unit; then unmount it, and mount it again"
-        return (what, do) if volatile and are_off(mount) else None
+        return (f"{what}, and {cache.what}", do) if cache and are_off(mount) else None
     if are_off(mount):
-        what = "GFS2 has no barriers, and the disk reports a volatile write cache"
-        return (what, "unless that cache survives a power loss, turn it off on the array") if volatile else None
+        return (f"GFS2 has no barriers, and {cache.what}", cache.turn_off) if cache else None
     what = "GFS2 has barriers, so a node's failure can damage its journal"
-    first = "make sure that the array's write cache is off or survives a power loss; then " if volatile else ""
+    first = f"make sure that {cache.name} is off or survives a power loss; then " if cache else ""
     return what, f"{first}turn barriers off as {_MANUAL} describes"
 
 

@@ -31,7 +31,7 @@ from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import pending, table
+from libo2cb.volumes import pending, table, write_cache
 from libo2cb.volumes.lockless import lockless_mounts
 
 
@@ -111,8 +111,10 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         daemon = next((report.pid for report in facts.reports), 1)
         facts = replace(facts, unwritable=tuple(unwritable((config.sockets.run, STATE_DIR), daemon)))
         facts = _with_services(replace(facts, lockless_mounts=tuple(lockless_mounts())))
+        mounts = table.mounted()
+        facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
-            expected = table.expected_mounts(table.read_table(), table.mounted())
+            expected = table.expected_mounts(table.read_table(), mounts)
             facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
             tried = {mount.mount_point: mount.why for mount in pending.load()}
             return replace(facts, pending_mounts=tuple((it, tried[it]) for it in facts.unmounted if it in tried))
@@ -196,6 +198,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "node_states": node_states(facts),
             "lock_waits": [wait._asdict() for wait in facts.lock_waits],
             "unread_lock_tables": {fs: why for fs, why in facts.lock_tables if why},
+            "mount_notes": facts.mount_notes,
             "changed_keys": facts.changed_keys,
             "findings": [asdict(finding) for finding in found],
             "silent": [asdict(silent) for silent in facts.silent],

@@ -76,6 +76,7 @@ class Facts:
         pending_services: the services that the boot is going to start once their volumes are mounted.
         services_left_alone: those that it does not start, each with the reason.
         unwritable: each directory that the daemons cannot write to, and the state of its filesystem.
+        mount_notes: what an operator should know of this node's mounts, a sentence each.
         lock_tables: each lockspace that was searched for waits, and why not to the end; empty if it was.
         lock_waits: those that were found.
     """
@@ -94,6 +95,7 @@ class Facts:
     pending_services: tuple[str, ...] = ()
     services_left_alone: tuple[tuple[str, str], ...] = ()
     unwritable: tuple[tuple[str, str], ...] = ()
+    mount_notes: tuple[str, ...] = ()
     lock_tables: tuple[tuple[str, str], ...] = ()
     lock_waits: tuple[LockWait, ...] = ()
 

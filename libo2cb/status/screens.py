@@ -415,7 +415,7 @@ def _past(facts: Facts, *, details: bool) -> list[str]:
 
 
 def _notes(facts: Facts) -> list[str]:
-    lines = []
+    lines = [f"note: {clean(note)}" for note in facts.mount_notes]
     for report in (facts.o2cb, facts.ocfs2):
         lines += [f"note: {clean(note)}" for note in (report.notes if report else ())]
     if facts.changed_keys:

@@ -64,6 +64,9 @@ def test_gfs2_loses_its_barriers_once_the_disk_has_no_volatile_cache(node):
         assert "GFS2 has" not in node(f"{SETUP} {flag} {path} /srv/web")
         assert "nobarrier" in node(options)
     assert "nobarrier" in node(f"systemctl restart /srv/web; {options}")
+    assert "no barriers" not in node("ocfs2_ctl status")
+    node(f"echo 'write back' >/sys/block/{path.removeprefix('/dev/')}/queue/write_cache")
+    assert "note: /srv/web: GFS2 has no barriers" in node("ocfs2_ctl status")
 
 
 @pytest.mark.apart

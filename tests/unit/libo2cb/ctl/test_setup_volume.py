@@ -38,6 +38,7 @@ from libo2cb.tools import common
 from libo2cb.volumes import fstab, table
 from libo2cb.volumes.mistakes import ordering_mistakes
 from libo2cb.volumes.mount_units import unit_name
+from libo2cb.volumes.write_cache import status_notes
 from tests.real.fence.agents import script
 from tests.support.manual import ROOT, snippets
 from tests.unit import samples
@@ -204,6 +205,8 @@ def test_barriers_are_turned_off_only_without_a_volatile_cache(
     code, output = machine.run("--yes")
     assert (code, "barrier" in machine.line().options, "in spite of its name" in output) == (0, added, added), output
     assert (advice("rw"), advice("rw", "nobarrier"), advice("ro")) == (with_barriers, without, [])
+    mounts = [replace(machine.line(), source=machine.device, options=it) for it in (("rw", "nobarrier"), ("rw",))]
+    assert [any(status_notes([mount])) for mount in mounts] == [bool(without), False]
 
 
 @pytest.mark.parametrize(("layers", "added"), [("", True), ("slaves__drbd0__slaves__sda__", False)])
@@ -212,6 +215,9 @@ def test_barriers_are_turned_off_on_a_plain_disk_but_not_on_drbd(machine, layers
     machine.attributes(**{f"{layers}queue__write_cache": "write through"})
     code, output = machine.run("--yes")
     assert (code, "barrier" in machine.line().options) == (0, added), output
+    mounts = [replace(machine.line(), source=machine.device, options=(it,)) for it in ("rw", "nobarrier")]
+    advice = " ".join(f"{line.what} {line.do}" for line in check_barriers(mounts))
+    assert ("array" in advice, "DRBD" in advice, any(status_notes(mounts))) == (False, not added, False)
 
 
 @pytest.mark.parametrize(
