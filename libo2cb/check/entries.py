@@ -63,6 +63,28 @@ def check_overlaps(table: Iterable[FstabLine], clustered: Mapping[str, FstabLine
             yield failed("fstab", f"{line.origin}: {what}", "add the options _netdev,nofail")
 
 
+def check_nofail(table: Sequence[FstabLine]) -> Iterator[CheckLine]:
+    """Fail for each mount that would make an ordering cycle in the boot of Proxmox VE.
+
+    There corosync follows pve-cluster, that follows rrdcached, and that follows remote-fs.target. A mount without
+    nofail comes before that target, and must therefore not wait for the cluster, or for another mount that does.
+    """
+    clustered: set[str] = set()
+    readable = [line for line in table if not line.garbled]
+    # In rounds, because a bind mount may stand before its source in the file.
+    while found := [it for it in readable if _waits_for_cluster(it) or not clustered.isdisjoint(it.needed_paths)]:
+        readable = [line for line in readable if line not in found]
+        clustered.update(fstab.normal_path(line.mount_point) for line in found)
+        for line in (it for it in found if it.automatic and "nofail" not in it.options):
+            what = "without nofail it makes an ordering cycle, so a boot may skip it, corosync or pve-cluster"
+            do = f"add nofail to {'Options=' if line.unit else 'its options'}, then: systemctl daemon-reload"
+            yield failed("fstab", f"{line.origin}: {what}", do)
+
+
+def _waits_for_cluster(line: FstabLine) -> bool:
+    return any(fstab.CLUSTER_UNIT_PREFIX.match(unit) or unit == "corosync.service" for unit in line.named_units)
+
+
 def check_mounted(
     expected: Iterable[tuple[FstabLine, bool]], written: Mapping[str, str] = EMPTY
 ) -> Iterator[CheckLine]:

@@ -26,9 +26,7 @@ def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
 
 def check_second_fencer(fencing: Fencing) -> Iterator[CheckLine]:
     """Report a Pacemaker that fences this cluster while the daemons do not ask it."""
-    method = method_for(fencing).description
-    asks_it = method.pacemaker or any("stonith" in word for word in fencing.command)
-    if asks_it or method.heartbeat or not pacemaker.fences(fencing.timeout):
+    if fencing.asks_pacemaker or method_for(fencing).description.heartbeat or not pacemaker.fences(fencing.timeout):
         return
     if fencing.mode == "command":
         what = f"Pacemaker fences this cluster, and so do these daemons: {pacemaker.TWO_FENCERS}"

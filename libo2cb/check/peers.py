@@ -9,6 +9,7 @@ import psutil
 
 from libo2cb import choose
 from libo2cb.check.copies import check_backings
+from libo2cb.check.reconnect import other_reconnect
 from libo2cb.client import messages
 from libo2cb.client.messages import CheckMessage
 from libo2cb.config import Config
@@ -216,8 +217,10 @@ def _views(
                 + (_if_diskless(value, view.settings[key]) if key == "fencing.kind" else ""),
             )
             for key, value in ours.items()
-            if view.settings.get(key, value) != value
+            if view.settings.get(key, value) != value and key != messages.RECONNECT
         ]
+        if messages.RECONNECT in ours and "fencing.kind" in view.settings:  # a node without the disk fences nobody
+            found += other_reconnect(name, view.settings.get(messages.RECONNECT), ours[messages.RECONNECT])
         yield from found
         if view.trouble:
             yield skipped("ports", f"{name} cannot probe this node: {view.trouble}")

@@ -145,6 +145,11 @@ class Fencing(ConfigTable):
         return "none" if self.kind == "none" else "manual" if self.kind == "manual" else "command"
 
     @property
+    def asks_pacemaker(self) -> bool:
+        """Whether a fence goes through Pacemaker, also by way of a command such as stonith_admin."""
+        return self.kind == "pacemaker" or any("stonith" in word for word in self.command)
+
+    @property
     def survivor_delay(self) -> float:
         """The effective delay. A command has none by default: it may have its own delay, favoring the other node."""
         if self.mode != "command":

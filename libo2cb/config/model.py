@@ -184,6 +184,7 @@ class Timeouts(ConfigTable):
         join_delay: how long a cluster that starts without knowing waits for nodes that it has not seen.
         join: with the driver dlm, how long a mount may wait inside the kernel, where it holds up all others.
         restart: how long the fence of a node waits after its corosync, or ours, was stopped; 0 for not at all.
+        reconnect: how long the fence of a node waits after it has fallen silent; 0 for not at all.
         stuck: how long one node may be without its disks or the DLM's network before it is fenced; None for ever.
     """
 
@@ -192,6 +193,7 @@ class Timeouts(ConfigTable):
     join_delay: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
     join: Seconds = 10.0
     restart: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
+    reconnect: Annotated[float, Field(ge=0, le=120, allow_inf_nan=False)] = 0.0
     stuck: Annotated[float, Field(ge=30, le=86400, allow_inf_nan=False)] | None = None
 
 

@@ -31,7 +31,23 @@ def why_unused(config: Config, key: str) -> str:
         return f"with the engine {engine}, which has no second link"
     if key in _OF_TWO_NODE and engine == "o2cb":
         return "with the engine o2cb, where O2CB chooses the survivor of a partition"
+    return _why_no_reconnect(config) if key == "timeouts.reconnect" else ""
+
+
+def _why_no_reconnect(config: Config) -> str:
+    fencing = config.fencing
+    if config.engine.kind == "o2cb":
+        return "with the engine o2cb, where O2CB decides when a node has failed"
+    if fencing.asks_pacemaker:
+        return "with Pacemaker, which does not wait before it fences"
+    if any(table.is_sbd for table in fencing.device):
+        return "with sbd among the fence devices"
     return ""
+
+
+def reconnect_seconds(config: Config) -> float:
+    """Return timeouts.reconnect, or 0 where this file gives it no effect. corosync's two_node does the same."""
+    return 0.0 if why_unused(config, "timeouts.reconnect") else config.timeouts.reconnect
 
 
 def unused_keys(config: Config) -> Iterator[tuple[str, str]]:

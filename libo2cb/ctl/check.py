@@ -12,6 +12,7 @@ from libo2cb.check.corosync import check_corosync
 from libo2cb.check.detour import check_detour
 from libo2cb.check.dirty_limit import check_dirty_limit
 from libo2cb.check.disk_names import check_disk_names
+from libo2cb.check.entries import check_nofail
 from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.images import check_images
 from libo2cb.check.kernel import check_kernel
@@ -20,6 +21,7 @@ from libo2cb.check.mounts import check_mounts
 from libo2cb.check.panic import check_panic
 from libo2cb.check.paths import check_paths
 from libo2cb.check.peers import check_peers
+from libo2cb.check.reconnect import check_reconnect
 from libo2cb.check.san_login import check_san_login
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.stuck import check_stuck, volume_devices
@@ -31,6 +33,7 @@ from libo2cb.config.scope import unused_keys
 from libo2cb.ctl import fence_test
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.ctl.setup import proxmox
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import IS_DISKLESS
@@ -127,6 +130,8 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
+    on_proxmox = not in_sandbox(config) and proxmox.is_installed()
+    yield from check_reconnect(config, two_node=bool(engine and engine.two_node), on_proxmox=on_proxmox)
     yield from () if in_sandbox(config) else check_paths(config.fencing, local)
     yield from _check_volumes(config, engine, facts)
 
@@ -163,6 +168,7 @@ def _check_volumes(config: Config, engine: EngineUp | None, facts: Facts) -> Ite
         mounts = table.mounted().values()
         yield from errors_panic.check_errors_panic(config.fencing, (*entries, *mounts))
         yield from barriers.check_barriers(mounts)
+        yield from check_nofail(entries) if proxmox.is_installed() else ()
         yield from check_disk_names(config.fencing, entries)
         yield from check_san_login(volume_devices())
         yield from direct_writes.check_writers(mounts)

@@ -13,7 +13,7 @@ from libo2cb.ctl.setup import changes, conditions, scsi
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.ctl.setup.restart import with_restart
-from libo2cb.ctl.setup.stuck import with_stuck
+from libo2cb.ctl.setup.stuck import with_reconnect, with_stuck
 from libo2cb.ctl.setup.summary import summarized
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.secret_file import DeviceError
@@ -41,7 +41,9 @@ def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: l
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
     path = find_config(options.config)
-    steps, then = with_restart(with_stuck(plan.changes, config, path, plan.disks), config, path)
+    steps = with_stuck(plan.changes, config, path, plan.disks)
+    steps = with_reconnect(steps, config, path, two_node=bool(engine and engine.two_node))
+    steps, then = with_restart(steps, config, path)
     if changes.apply(steps, yes=options.yes, dry_run=options.dry_run, made=made) and made:
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join(plan.disks)}\n"

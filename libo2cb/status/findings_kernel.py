@@ -18,7 +18,8 @@ from protocol.health import Kind
 
 _NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
 _REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK, Kind.SLOT_LOST})
-_FREEZING: Final = _NETWORK | _REPLAY | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN}
+_WAITS: Final = frozenset({Kind.RECOVERY_STUCK, Kind.RECONNECTING, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN})
+_FREEZING: Final = _NETWORK | _REPLAY | _WAITS | {Kind.DISK_STALLED}
 """With these, I/O waits. With the others it fails."""
 _SEPARATE_REPLAYS: Final = 2
 

@@ -106,4 +106,4 @@ def ordering_mistakes(line: FstabLine, *, driver: str, shared_groups: Collection
 def _as_unit_settings(options: str) -> str:
     key, _, unit = options.rpartition("x-systemd.")[2].replace("+", r"\x2b").partition("=")
     settings = f"Requires={unit} and After={unit}" if key == "requires" else f"After={unit}"
-    return f"write {settings} under [Unit], in place of other cluster services, and _netdev in Options="
+    return f"write {settings} under [Unit], in place of other cluster services, and _netdev,nofail in Options="

@@ -2,7 +2,7 @@
 
 Waiting is always safe for the data: the node's mount groups are stopped meanwhile, as in a partition that may heal.
 Each wait here spares a healthy node, and each is bounded. `fence ack` and `fence now` skip all of them.
-fence/timing.py records the holds that are read here.
+fence/timing.py and fence/reconnect.py record the holds that are read here.
 """
 
 from libo2cb.fence.two_nodes import survivor
@@ -19,7 +19,7 @@ def due_at(state: State, life: Life, now: float) -> float:
     if this one has seen it leave.
     """
     engine, settings = state.engine, state.settings
-    due = max(now, state.grace_ends(life.node, now))
+    due = max(now, state.grace_ends(life.node, now), state.reconnect_ends(life.node))
     if life.unknown and engine.quorate_since is not None and not (engine.two_node and left_a_quorum(state, life.node)):
         due = max(due, engine.quorate_since + settings.join_delay_seconds)
     if (hold := state.hold_on(life.node)) is not None:

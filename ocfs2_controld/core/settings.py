@@ -39,6 +39,7 @@ class Settings:
         survivor: which of two nodes survives a partition, by name; empty for the lower nodeid.
         fence_delay_seconds: how long the other one waits before it fences it.
         restart_seconds: how long a fence waits for a corosync that may only be restarting.
+        reconnect_seconds: how long a fence waits for a node that has fallen silent.
         stagger_seconds: how much later than the others a lockspace's lowest node starts it (drivers/dlm/stagger.py).
         fence_attempt: the words that log and status use for one run of the fence method.
         machine: a hash of the machine id; empty if there is none.
@@ -69,6 +70,7 @@ class Settings:
     survivor: str = ""
     fence_delay_seconds: float = 0.0
     restart_seconds: float = 0.0
+    reconnect_seconds: float = 0.0
     stagger_seconds: float = 0.01
     fence_attempt: str = "fence command"
     machine: str = ""

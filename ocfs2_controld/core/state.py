@@ -5,6 +5,7 @@ field by field. All other values are frozen, and are replaced whole.
 """
 
 from dataclasses import dataclass, field
+from math import inf
 
 from ocfs2_controld.core.cluster import Channel, Comeback, Engine, Eviction, Fence, Locks, Present
 from ocfs2_controld.core.driver import Driver
@@ -210,6 +211,11 @@ class State:
         A node in the ring has none: its fence is delayed by the grace time of its daemon instead.
         """
         return None if node in self.engine.members else self.fencing.holds.get(node)
+
+    def reconnect_ends(self, node: int) -> float:
+        """When an absent node's time to reconnect ends; minus infinity if it has none."""
+        silence = self.fencing.reconnects.silent.get(node)
+        return -inf if silence is None or node in self.engine.members else silence.until
 
     def grace_ends(self, node: int, now: float) -> float:
         """When the grace time ends for a node in the ring whose daemon has not answered; `now` for any other node."""

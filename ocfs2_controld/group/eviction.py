@@ -7,6 +7,7 @@ from ocfs2_controld.core.cluster import Eviction
 from ocfs2_controld.core.events import BadMessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.fence import reconnect
 from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
 from ocfs2_controld.group.views import begin_exchange
 from protocol.frozen import replace
@@ -35,6 +36,7 @@ def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:
     s.state.evictions = s.state.evictions.put(
         message.member.node, Eviction(votes.eviction_time(s.state, s.now), message.cause, daemon=True)
     )
+    reconnect.deny(s, message.member.node)
     channel = s.state.channel
     ignoring = channel.ignoring if _established(s.state, sender) else channel.ignoring | {message.member}
     s.state.channel = replace(channel, expelled=channel.expelled | {message.member}, ignoring=ignoring)

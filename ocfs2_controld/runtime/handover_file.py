@@ -8,14 +8,14 @@ import json
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from libo2cb.daemon.logs import Logger
 from libo2cb.events import Event, log
 from libo2cb.fence import call_lock
 from libo2cb.files import replace_file
 from libo2cb.threads import Worker
-from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
+from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause, Reconnects, Silence
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import lost_lives
 from ocfs2_controld.fence import handover
@@ -54,6 +54,8 @@ def encode(notes: Handover, boot: str, epoch: float) -> str:
         "unfenced": lives_to_json(sorted(notes.unfenced)),
         "start_rings": [[fs, ring.sequence, ring.representative] for fs, ring in notes.start_rings.items()],
         "rebooted": notes.rebooted,
+        "silent": [[node, epoch + it.since, epoch + it.until, it.boot] for node, it in notes.reconnects.silent.items()],
+        "reconnected": [[node, *(epoch + at for at in uses)] for node, uses in notes.reconnects.uses.items()],
     }
     return json.dumps(content | {name: value for name, value in optional.items() if value})
 
@@ -80,9 +82,17 @@ def decode(content: bytes, boot: str, epoch: float) -> Handover:
             unfenced=frozenset(lives_from_json(data.get("unfenced", []))),
             start_rings=FrozenMap({str(fs): Ring(*map(int, it)) for fs, *it in data.get("start_rings", [])}),
             rebooted=data.get("rebooted") is True,
+            reconnects=_reconnects(data.get("silent", []), data.get("reconnected", []), epoch),
         )
     except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return NO_HANDOVER
+
+
+def _reconnects(silent: list[list[Any]], uses: list[list[Any]], epoch: float) -> Reconnects:
+    return Reconnects(
+        FrozenMap({int(node): Silence(since - epoch, until - epoch, str(boot)) for node, since, until, boot in silent}),
+        FrozenMap({int(node): tuple(at - epoch for at in times) for node, *times in uses}),
+    )
 
 
 class HandoverFile:

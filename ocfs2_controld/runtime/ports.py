@@ -8,6 +8,7 @@ from typing import Final
 
 from libo2cb.choose import choose_setup, in_sandbox, lock_protocol
 from libo2cb.config import Config
+from libo2cb.config.scope import reconnect_seconds
 from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
 from libo2cb.engine.port import ChannelPort, MembershipPort
@@ -60,6 +61,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         fence_retry_seconds=config.fencing.retry,
         max_fence_retry=config.fencing.retry_max,
         restart_seconds=config.timeouts.restart,
+        reconnect_seconds=reconnect_seconds(config),
         join_delay_seconds=config.timeouts.join_delay,
         setup=choose_setup(config),
         join_seconds=config.timeouts.join,

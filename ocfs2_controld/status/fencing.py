@@ -100,8 +100,12 @@ def _not_due(state: State, life: Life, now: float) -> Reason | None:
     hold, manual = state.hold_on(life.node), state.needs_acknowledgement
     # The join delay has its own messages, and never delays the request for an acknowledgement.
     join_delay = hold is not None and hold.cause in _JOIN_DELAYS and (manual or life.unknown)
-    if hold is not None and hold.until > now and not join_delay:
-        return waiting(FENCE_HELD, _hold_reason(state, life, hold, now))
+    until = state.reconnect_ends(life.node)
+    if hold is not None and hold.until > now and (until > now or not join_delay):
+        return waiting(FENCE_HELD, _hold_reason(state, life, Hold(max(hold.until, until), hold.cause), now))
+    if until > now:
+        name, deadline = name_of(state, life), _deadline(state, life, until, now)
+        return waiting(FENCE_HELD, f"{name} has time to reconnect; {deadline} unless it comes back first")
     if life.node in state.last_ring and (until := state.grace_ends(life.node, now)) > now:
         name, deadline = name_of(state, life), _deadline(state, life, until, now)
         return waiting(FENCE_HELD, f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")

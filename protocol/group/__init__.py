@@ -55,7 +55,8 @@ to the table, are used only in a change in which all members support it. In 1.5:
 
 In any version a member's HaveLock may carry `backings`, with which a joiner that knows the field tells a copy of the
 volume from its original (ocfs2_controld/drivers/dlm/copies.py). The table does not depend on it. Nor does it depend on
-a Statement's `equipment`, by which the daemons that know the field choose a fencer that has a fence method.
+a Statement's `equipment`, by which the daemons that know the field choose a fencer that has a fence method, or on
+its `reconnecting`, which passes a silent node's time to reconnect on (ocfs2_controld/fence/reconnect.py).
 """
 
 from protocol.group.codec import (
@@ -94,6 +95,7 @@ from protocol.group.messages import (
     Message,
     NotFenced,
     OrphanedCall,
+    Reconnecting,
     Refuse,
     Slow,
     Started,
@@ -143,6 +145,7 @@ __all__ = [
     "NotFenced",
     "OrphanedCall",
     "Phase",
+    "Reconnecting",
     "Refuse",
     "Slow",
     "StartName",

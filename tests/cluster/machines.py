@@ -181,6 +181,7 @@ class Machines:
         self.grace = 30.0
         self.join_delay = 0.0
         self.restart = 0.0
+        self.reconnect: dict[int, float] = {}
         self.fence_delay = 0.0
         self.call_seconds = 0.0
         self.mount_seconds = 300.0
@@ -275,6 +276,7 @@ class Machines:
             grace_seconds=self.grace,
             join_delay_seconds=self.join_delay,
             restart_seconds=self.restart,
+            reconnect_seconds=self.reconnect.get(number, 0.0),
             fence_delay_seconds=self.fence_delay,
             fence_call_seconds=self.call_seconds,
             mount_seconds=self.mount_seconds,

@@ -5,6 +5,7 @@ from tests.mutation.administration import OF_ADMINISTRATION
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import OF_FENCING
+from tests.mutation.reconnect import OF_RECONNECT
 from tests.mutation.stuck import OF_STUCK_NODES
 from tests.mutation.validation import OF_VALIDATION
 
@@ -578,8 +579,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "fence-a-node-that-is-coming-up",
         "invariant 11",
         "ocfs2_controld/core/fence_time.py",
-        "    due = max(now, state.grace_ends(life.node, now))",
-        "    due = now",
+        "    due = max(now, state.grace_ends(life.node, now), ",
+        "    due = max(now, ",
     ),
     _m(
         "every-node-fences",
@@ -779,5 +780,6 @@ MUTATIONS: tuple[Mutation, ...] = (
     *OF_FENCING,
     *OF_STUCK_NODES,
     *OF_ADMINISTRATION,
+    *OF_RECONNECT,
     *OF_VALIDATION,
 )

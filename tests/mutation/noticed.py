@@ -4,6 +4,20 @@ A wrong entry costs time and nothing else.
 """
 
 NOTICED: dict[str, str] = {
+    "a-silent-node-is-fenced-at-once": "unit ocfs2_controld/fence/test_reconnect",
+    "two-nodes-wait-to-reconnect": "unit ocfs2_controld/fence/test_reconnect",
+    "a-flapping-link-keeps-its-time": "unit ocfs2_controld/fence/test_reconnect",
+    "uses-never-expire": "unit ocfs2_controld/fence/test_reconnect",
+    "a-reboot-uses-the-time-up": "unit ocfs2_controld/fence/test_reconnect",
+    "a-loss-of-quorum-uses-the-time-up": "unit ocfs2_controld/fence/test_reconnect",
+    "a-restart-uses-the-time-up": "unit ocfs2_controld/fence/test_reconnect",
+    "an-idle-node-uses-the-time-up": "unit ocfs2_controld/fence/test_reconnect",
+    "an-expelled-node-gets-time": "unit ocfs2_controld/fence/test_reconnect",
+    "a-condemned-node-gets-time": "unit ocfs2_controld/fence/test_reconnect",
+    "the-time-outlasts-a-fence": "unit ocfs2_controld/fence/test_reconnect",
+    "the-time-is-not-passed-on": "unit ocfs2_controld/fence/test_reconnect",
+    "the-time-is-not-handed-over": "unit ocfs2_controld/fence/test_reconnect",
+    "an-unobserved-node-gets-no-time": "unit ocfs2_controld/fence/test_reconnect",
     "keep-a-cancelled-connect": "transcript dlm/rule_relock",
     "count-a-cancelled-grant": "dlm-seed 64",
     "evict-the-next-boot": "unit ocfs2_controld/group/test_eviction",

@@ -35,6 +35,7 @@ UNITS = (
     "ocfs2_controld/drivers/dlm/test_copies",
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
+    "ocfs2_controld/fence/test_reconnect",
     "ocfs2_controld/fence/test_unseen_return",
     "ocfs2_controld/group/test_eviction",
     "test_ancestor_bugs",

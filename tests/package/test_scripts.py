@@ -285,6 +285,24 @@ def test_guests_wait_for_the_mounts_with_a_time_limit(node):
     assert (done.returncode, done.stderr, len(node.calls("sleep"))) == (0, "", 1)
 
 
+@pytest.mark.parametrize(
+    ("proxmox", "answer", "looks"),
+    [
+        (True, "[ -e 3 ] && echo 'Quorate:   Yes' || { echo 'Quorate:   No'; exit 2; }", 3),
+        (True, "echo 'Cannot initialize CMAP service' >&2; exit 1", 0),
+        (False, "echo 'Quorate:   No'; exit 2", 0),
+    ],
+    ids=["late quorum", "standalone host", "libvirt"],
+)
+def test_on_proxmox_the_time_without_quorum_does_not_count(node, proxmox, answer, looks):
+    node.program("corosync-quorumtool", answer)
+    node.program("sleep", "touch $(grep -c ^sleep calls)")
+    if proxmox:
+        node.program("/usr/sbin/pvesm")
+    assert "Guests are started now" in node.run("wait-for-mounts").stderr
+    assert len(node.calls("sleep")) == looks
+
+
 @pytest.mark.skipif(not shutil.which("perl"), reason="there is no perl")
 def test_needrestart_leaves_corosync_and_the_mounts_alone():
     spared = ["corosync.service", "corosync-qdevice.service", "lvmlockd.service", "ocfs2-lvm@vg.service"]

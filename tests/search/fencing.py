@@ -48,7 +48,10 @@ class OperatorModel(DlmSearchModel):
                 yield from (Option(("ack", str(n), str(target))) for target in sorted(off))
 
     def _due(self, node: SimNode) -> bool:
-        """The restart of corosync takes less time than the hold."""
+        """The restart of corosync takes less time than the hold, and so may a cut and the restart of a daemon."""
+        away = (self.engine.engines[n].side or (x.power and x.ocfs2 is None) for n, x in self.nodes.items())
+        if self.scenario.reconnect == "in time" and any(away):
+            return False
         restarting = any(x.power and self.engine.engines[n].state is not Power.UP for n, x in self.nodes.items())
         return not (self.scenario.budget.stop and (restarting or not self.scenario.budget.off)) and super()._due(node)
 
@@ -71,14 +74,21 @@ class OperatorModel(DlmSearchModel):
     def _end_holds(self, node: SimNode) -> None:
         fencing = node.ocfs2.fencing
         ended = FrozenMap({n: replace(hold, until=0.0) for n, hold in fencing.holds.items()})
-        node.ocfs2 = replace(node.ocfs2, fencing=replace(fencing, holds=ended))
+        silent = FrozenMap({n: replace(silence, until=0.0) for n, silence in fencing.reconnects.silent.items()})
+        fencing = replace(fencing, holds=ended, reconnects=replace(fencing.reconnects, silent=silent))
+        node.ocfs2 = replace(node.ocfs2, fencing=fencing)
 
     def _ocfs2_act(self, node: SimNode) -> None:
         routine = self.scenario.budget.stop and self.scenario.budget._replace(stop=0) == Budget()
-        if routine and isinstance(action := node.ocfs2_todo[0], ocdo.RunFence | ocdo.Reset):
+        action = node.ocfs2_todo[0]
+        if routine and isinstance(action, ocdo.RunFence | ocdo.Reset):
             raise InvariantViolation(
                 f"invariant 24: a restart of corosync makes n{node.number} do {type(action).__name__}"
             )
+        if self.scenario.reconnect == "in time" and isinstance(action, ocdo.RunFence | ocdo.Reset):
+            victim = action.life.node if isinstance(action, ocdo.RunFence) else node.number
+            if self.nodes[victim].power:
+                raise InvariantViolation(f"invariant 24: a cut that ends in time costs n{victim}")
         super()._ocfs2_act(node)
 
 

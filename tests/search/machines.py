@@ -31,6 +31,7 @@ from protocol.group import Envelope, Expel, Goodbye, Statement, View, ViewMember
 from protocol.identity import NodeIdentity
 from tests.cluster.one_log import OneLog
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2, PORT, SimNode
+from tests.cluster.votequorum import QuorumDevice
 from tests.search.checks import CheckedModel, InvariantViolation
 from tests.search.scenario import Scenario
 from tests.search.stale_messages import SentMessage, living
@@ -73,6 +74,9 @@ class Machines(CheckedModel):
         super().__init__(scenario.size, two_node=scenario.two_node)
         if scenario.one_log:
             self.engine = OneLog(self.configuration, name=CLUSTER)
+        if scenario.device:
+            self.engine = QuorumDevice(self.configuration, name=CLUSTER)
+        self.reconnect = dict.fromkeys(self.nodes, 45.0) if scenario.reconnect else {}
         self.scenario = scenario
         self.manual_fences = True
         self.restart = self.grace if scenario.budget.stop else 0.0

@@ -99,6 +99,8 @@ class Scenario:
         one_log: the membership is that of the O2CB engine.
         manual: the nodes without a fence method.
         outdated: the nodes that run the real controller of the previous release.
+        device: a quorum device votes.
+        reconnect: timeouts.reconnect is set. With "in time" every cut ends within it; with "late" it may run out.
     """
 
     name: str
@@ -133,6 +135,8 @@ class Scenario:
     one_log: bool = False
     manual: tuple[int, ...] = ()
     outdated: tuple[int, ...] = ()
+    device: bool = False
+    reconnect: str = ""
 
 
 class Option(NamedTuple):

@@ -447,6 +447,12 @@ def _manual(name: str, about: str, size: int, budget: Budget, **more: Any) -> Sc
     return _fencing(f"manual{name}", about, size, budget, tuple(range(2, size + 1)), **more)
 
 
+def _reconnect(name: str, about: str, budget: Budget, size: int = 3, **more: Any) -> Scenario:
+    """All nodes have a mount, and timeouts.reconnect."""
+    more = {"reconnect": "in time", "fast_network": True, **more}
+    return _fencing(f"reconnect{name}", about, size, budget, tuple(range(1, size + 1)), **more)
+
+
 _APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
 _N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
 # These scenarios cover the order of commands to the disks. `duel` covers all message orders, without a further fault.
@@ -508,6 +514,32 @@ FENCING = (
             ("two-old", "n2 runs 0.6.0 and waits for n1, which does too; so n3 fences", 4, (1, 2)),
             ("one-old", "n2 runs 0.6.0, and n3 leaves the fence to it", 4, (2,)),
         )
+    ),
+    _reconnect("", "one of three is cut off, and is back in time", Budget(cut=1), luns=1),
+    _reconnect("-orders", "the same, with all orders of the messages", Budget(cut=1), fast_network=False, **_N3),
+    _reconnect("-killed", "the same, and a daemon is killed", Budget(cut=1, kill_c=1)),
+    _reconnect("-second", "the same, and a node dies", Budget(cut=1, off=1)),
+    _reconnect(
+        "-device",
+        "the same with two nodes, a quorum device and a killed daemon",
+        Budget(cut=1, kill_c=1),
+        2,
+        device=True,
+    ),
+    _reconnect(
+        "-late",
+        "a link flaps three times, and the time may run out",
+        Budget(cut=3),
+        reconnect="late",
+        victims=(3,),
+        luns=1,
+    ),
+    _reconnect(
+        "-late-killed",
+        "the time may run out, and a daemon is killed",
+        Budget(cut=1, kill_c=1),
+        reconnect="late",
+        victims=(3,),
     ),
     _ports("ports", "one of three is cut off, and its ports are closed", Budget(cut=1), (1, 2)),
     _ports(
@@ -618,6 +650,7 @@ SHORT = (
     "group4-halves",
     *("dlm-gfs2-join", "dlm-replay-killed"),
     *("fencing-now", "fencing-now-storage", "fencing-unfence", "fencing-manual", "o2cb-death", "o2cb-removed"),
+    "fencing-reconnect",
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )

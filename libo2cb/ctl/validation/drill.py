@@ -3,6 +3,7 @@
 Usually the fence ends this program, and drill_report.py takes over after the next boot.
 """
 
+import asyncio
 import os
 import shutil
 import signal
@@ -12,6 +13,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
+from libo2cb.check.peers import peer_settings
+from libo2cb.client.messages import RECONNECT
 from libo2cb.config import Config
 from libo2cb.ctl.validation import drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.daemons import Daemons
@@ -88,6 +91,7 @@ def _plan(config: Config, daemons: Daemons, point: str) -> Drill:
     lockspace = lockspace_for_drill(config, daemons, facts, point)
     context = FenceContext.of(config, engine.local, engine.nodes, daemons.members.members)
     method, delay = method_for(config.fencing, context), config.fencing.survivor_delay * engine.two_node
+    delay += _longest_reconnect(config, daemons)
     try:
         seconds = engine.detection + delay + method.longest_attempt(context.local) + MARGIN_SECONDS
         may_survive = method.effect().askable
@@ -95,6 +99,12 @@ def _plan(config: Config, daemons: Daemons, point: str) -> Drill:
         raise Failure(f"{trouble}; {trouble.do}") from trouble
     boot = facts.ocfs2.boot if facts.ocfs2 else ""
     return Drill(point, lockspace, uuid.uuid4().hex[:8], boot, seconds, may_survive)
+
+
+def _longest_reconnect(config: Config, daemons: Daemons) -> float:
+    """The time that another node may give this one to reconnect. It is the fencer's setting that counts."""
+    peers = asyncio.run(peer_settings(config, daemons.engine, daemons.members.members))
+    return max((float(settings.get(RECONNECT, 0)) for settings in peers.values()), default=config.timeouts.reconnect)
 
 
 def _warn(name: str, drill: Drill) -> None:

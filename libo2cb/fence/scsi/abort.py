@@ -15,13 +15,12 @@ from typing import Final, TypeAlias
 
 from libo2cb.fence.scsi import rules
 from libo2cb.fence.scsi.rules import Cluster, Preempt, Reading, Registration
-from libo2cb.fence.scsi.tables import PLAIN_PREEMPT
 from protocol.frozen import frozen, replace
 
 UNSEEN_ABORT_SECONDS: Final = 30.0
 """Linux's time-out for a SCSI or NVMe command. An array is built to end a write sooner."""
 TURN_OFF: Final = (
-    f"on every node, add {PLAIN_PREEMPT} = true to the options of [[fencing.device]] in controld.toml,"
+    "on every node, add plain_preempt = true to the options of [[fencing.device]] in controld.toml,"
     " and run: ocfs2_ctl replace"
 )
 """The remedy for a disk that has PREEMPT, but no PREEMPT AND ABORT."""

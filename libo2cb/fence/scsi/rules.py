@@ -107,7 +107,7 @@ class Node:
         disks: the world-wide identifiers of its shared disks, where they are known.
         uncovered: a volume that it uses on another disk; empty if there is none.
         undeclared: it is in our partition or about to return, but has not said whether it has a lockspace.
-        restarting: its fence is held, because its corosync may only be restarting.
+        restarting: its fence is held, because its corosync may only be restarting, or it may reconnect.
         split: it has announced that the paths of one of its disks disagree.
         devices: its disks as they are configured there, where they are known.
         in_use: those of its disks that hold a volume in use; None if it has not said.
@@ -522,7 +522,7 @@ def _keys_of_absent(victim: int, keys: frozenset[int], cluster: Cluster, *, uncl
         certain = [node for node in absent if node.announced and (target.announced or node.mounted)]
         for node in absent:
             if node.restarting and node not in certain:
-                return Blocked(f"corosync may be restarting on {node.name}, and key {node.key:#x} may be its own")
+                return Blocked(f"{node.name} may be about to come back, and key {node.key:#x} may be its own")
         absent = certain
     return frozenset(node.key for node in absent)
 

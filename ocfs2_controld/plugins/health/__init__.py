@@ -9,6 +9,7 @@ before a join.
     gfs2_log.py  which GFS2 volumes have skipped a journal, by that log (pure)
     holds.py     how a lockspace is shown that some node keeps stopped
     problems.py  which observations are problems (pure)
+    cuts.py      which peers have just come back from a cut of the network (pure)
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)
     kernel.py    reads the files
@@ -27,6 +28,7 @@ It shares these problems on a CPG group of its own. problems.py says how long ea
     connection_dead   the DLM's connection retransmits, while the port answers
     node_silent       the port does not answer, and corosync delivers nothing either
     recovery_stuck    the kernel's lock recovery does not finish
+    reconnecting      in place of a dead connection or a stuck recovery, while a cut that has ended explains it
     mount_stuck       a filesystem has its lockspace, and its mount or unmount does not finish
     left_frozen       this node has frozen a GFS2 volume, and does not thaw it
     replay_failed     OCFS2 keeps logging that its replay of a journal has failed

@@ -30,7 +30,8 @@ def describe(
         do = f"on {engine.name(node)}: if corosync-quorumtool -s hangs, kill corosync with SIGKILL and start it"
         do += " again; mounts stay, unless the others have fenced that node by then"
         return what, Reason(problem.kind.value, why, do, needs_operator=True)
-    return what, Reason(problem.kind.value, why, do, needs_operator=not silent)
+    passes = silent or problem.kind is Kind.RECONNECTING
+    return what, Reason(problem.kind.value, why, do, needs_operator=not passes)
 
 
 def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
@@ -102,6 +103,9 @@ def _sentences(  # noqa: C901, PLR0912 (one case per kind)
             why = f"a backup or a snapshot on {here} has frozen {place}, and writers on all nodes wait"
             do = f"once no snapshot is being taken, on {here}: fsfreeze --unfreeze with its mount point"
             return f"{here} has kept it frozen for over a minute", why, f"{do}, or dmsetup resume if it is suspended"
+        case Kind.RECONNECTING:
+            why = "TCP has backed off during the cut, and can take as long again to retransmit; then I/O goes on"
+            return f"the DLM on {here} waits for its connection to {engine.name(problem.peer)}, which is back", why, ""
         case Kind.RECOVERY_STUCK:
             how = _how_to_fence(problem.peer or node, engine, has_device=has_device)
             return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "", how)

@@ -13,6 +13,7 @@ from libo2cb.status.lockspaces import is_volume
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.health.cuts import Cuts
 from ocfs2_controld.plugins.health.disks import DiskProber
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.ports import PortTester
@@ -61,7 +62,7 @@ class Monitor:
         self.replays = ReplayTracker()
         self.listener: Callable[[Observation], None] | None = None
         self._context, self._reader, self._ports, self._judged = context, reader, ports, judged
-        self._finder = ProblemFinder()
+        self._finder, self._cuts = ProblemFinder(), Cuts()
         self._local = 0
         self._lockspaces: Mapping[str, Lockspace] = {}
         self._mounts: dict[str, tuple[str, ...]] = {}
@@ -74,8 +75,9 @@ class Monitor:
         self._unanswered_since: dict[int, float] = {}
 
     def update(self, state: State) -> None:
-        """Follow the controller's lockspaces."""
+        """Follow the controller's lockspaces, and the absences of their members."""
         self._local = state.engine.local
+        self._cuts.update(state, self._context.now())
         lockspaces = {
             name: Lockspace(
                 peers=frozenset(local.links) - {self._local},
@@ -135,7 +137,8 @@ class Monitor:
         disks, paths = self._disks.collect(), {number: device_node(x.name) for number, x in self._sample.disks.items()}
         self._disks.probe(paths, now, PROBE_INTERVAL)
         self._probe_ports()
-        problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_states(now))
+        ports, returned = self._port_states(now), self._cuts.excused(self._context.now())
+        problems = self._finder.judge(now, self._lockspaces, self._sample, disks, ports, returned=returned)
         # Refused writes lie in the past, so the listener, which decides on fences, does not hear of them.
         self._judged(problems + self._sample.refused, self.replays.update(now, self._lockspaces, self._sample))
         if self.listener:

@@ -67,8 +67,9 @@ class KernelHealth(Plugin):
         self._state = state
         if not self._seen:
             self.context.spawn(self._run())
-        if not self._seen or state.locals is not self._seen[0] or state.table is not self._seen[1]:
-            self._seen = state.locals, state.table
+        seen = self._seen
+        if not seen or state.locals is not seen[0] or state.table is not seen[1] or state.engine is not seen[2]:
+            self._seen = state.locals, state.table, state.engine
             self._monitor.update(state)
             self._joins.update(state)
         if (join := state.driver.untested_join(state)) != self._join:
@@ -183,7 +184,8 @@ class KernelHealth(Plugin):
             self._log_problem(Event.KERNEL_PROBLEM_ENDED, "info", self._logged.pop(subject))
         for subject in sorted(present.keys() - self._logged.keys()):
             self._logged[subject] = present[subject]
-            self._log_problem(Event.KERNEL_PROBLEM, "error", present[subject])
+            level = "warning" if present[subject].kind is Kind.RECONNECTING else "error"
+            self._log_problem(Event.KERNEL_PROBLEM, level, present[subject])
         self._log_replays(replayed)
 
     def _held(self, own: tuple[Problem, ...]) -> set[str]:
@@ -202,7 +204,8 @@ class KernelHealth(Plugin):
     def _log_problem(self, event: Event, level: str, problem: Problem) -> None:
         if problem.kind is not Kind.NODE_SILENT:  # that comes before most failures, which are logged anyway
             shown = self._described(self._state.engine.local, problem, 0.0)
-            cause = f"{shown.what}: {shown.why}; do: {shown.do}" if event is Event.KERNEL_PROBLEM else shown.what
+            do = f"; do: {shown.do}" if shown.do else ""
+            cause = f"{shown.what}: {shown.why}{do}" if event is Event.KERNEL_PROBLEM else shown.what
             fs = problem.lockspaces[0]
             label = self._state.local(fs).label or None
             entry = log(event, level, kind=shown.kind, fs=fs, label=label, peer=shown.peer, cause=cause)

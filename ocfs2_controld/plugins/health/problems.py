@@ -136,8 +136,14 @@ class ProblemFinder:
         sample: Sample,
         disks: Mapping[str, DiskProbe] = EMPTY,
         ports: Mapping[int, PortProbe] = EMPTY,
+        *,
+        returned: frozenset[int] = frozenset(),
     ) -> tuple[Problem, ...]:
-        """The problems of this node. To be called at least every MAX_STEP seconds."""
+        """The problems of this node. To be called at least every MAX_STEP seconds.
+
+        Args:
+            returned: the peers that have just come back from a cut (cuts.py).
+        """
         step, self._judged = min(now - self._judged, MAX_STEP), now
         before, self._lasted = self._lasted, {}
         found: dict[Hashable, Problem] = {}
@@ -148,8 +154,9 @@ class ProblemFinder:
             subject = each.problem.lockspaces if each.problem.kind is Kind.RECOVERY_STUCK else each.problem.subject
             key = (each.problem.kind, subject, each.progress)
             lasted = self._lasted[key] = before[key] + step if key in before else 0.0
-            if lasted >= each.after and not _is_explained(each.problem, found.values()):
-                found.setdefault(each.problem.subject, replace(each.problem, seconds=lasted))
+            shown = _after_a_cut(each, lockspaces, sample, returned) or each
+            if lasted >= shown.after and not _is_explained(each.problem, found.values()):
+                found.setdefault(shown.problem.subject, replace(shown.problem, seconds=lasted))
         return tuple(found.values())
 
     def _of_replays(self, now: float, lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
@@ -240,6 +247,30 @@ def _of_mounts(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[
             filesystem = sample.filesystems.get(name)
             disk = sample.disks.get(filesystem.device) if filesystem else None
             yield _Suspicion(Problem(Kind.MOUNT_STUCK, (name,)), MOUNT_SECONDS, disk and disk.writes_done)
+
+
+def _after_a_cut(
+    suspicion: _Suspicion, lockspaces: Mapping[str, Lockspace], sample: Sample, returned: frozenset[int]
+) -> _Suspicion | None:
+    """Return what to report in place of a suspicion that the last cut of the network explains; None if it does not.
+
+    Recovery waits for every member, so it does not matter which one the kernel has asked last. I/O has been waiting
+    since the cut began, so status must not say OK in between: a connection that has backed off is reported at once.
+    """
+    problem = suspicion.problem
+    if problem.kind is Kind.CONNECTION_DEAD:
+        peers = returned & {problem.peer}
+    elif problem.kind in {Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK}:
+        peers = returned & lockspaces[problem.lockspaces[0]].peers
+    else:
+        return None
+    if not peers:
+        return None
+    peer, endpoints = problem.peer if problem.peer in peers else min(peers), sample.endpoints
+    names = running_peers(lockspaces)[peer]
+    address = endpoints.addresses.get(peer, "")
+    after = 0.0 if sample.retransmits.get(address, 0) >= MIN_RETRANSMITS else suspicion.after
+    return _Suspicion(Problem(Kind.RECONNECTING, names, peer, address, endpoints.port), after)
 
 
 def _is_explained(problem: Problem, others: Iterable[Problem]) -> bool:

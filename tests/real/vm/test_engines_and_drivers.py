@@ -94,6 +94,7 @@ KEYS = {
     "log.format": ("json", ""),
     "log.level": ("debug", ""),
     **{f"timeouts.{key}": (700, "classic") for key in ("mount", "grace", "join_delay", "restart")},
+    "timeouts.reconnect": (70, "classic o2cb"),
     "timeouts.join": (7, WITHOUT_DLM),
     "timeouts.stuck": (70, f"links classic {SANDBOXES}"),
     "status.waiting": (1, ""),

@@ -84,10 +84,12 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
 
 @pytest.mark.apart
 def test_two_nodes_on_tgt_are_validated_and_then_pass_the_drill():
+    """Tgt has no COMPARE AND WRITE, so the drill is the only test of its fence."""
     with empty_cluster(Plan(0, FASTEST, 2, "scsi", ("ocfs2",), paths=1, tgt=True)) as cluster:
         unmount(cluster)
         result = validate(cluster, 2)
-        assert (result.passed, len(result.having("fine", "storage"))) == (True, 2)
+        assert (result.exit, result.having("wrong")) == (0, [])
+        assert ["lacks the command" in line for line in result.having("skipped", "storage")] == [True, True]
         mount(cluster)
         passes(cluster, 1, "cut off from the storage")
 

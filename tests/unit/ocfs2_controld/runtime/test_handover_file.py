@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from libo2cb.fence import call_lock
-from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
+from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause, Reconnects, Silence
 from ocfs2_controld.fence import handover
 from ocfs2_controld.runtime import fenced_boots_file
 from ocfs2_controld.runtime.handover_file import FILE, HandoverFile, decode, encode
@@ -37,6 +37,14 @@ NOTES = Handover(
 def test_version_1_round_trips_unchanged():
     assert decode(VERSION_1, "b", 100.0) == NOTES
     assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1)
+
+
+def test_the_times_to_reconnect_are_handed_over_on_the_successor_s_clock():
+    def notes(epoch):
+        silent = FrozenMap({3: Silence(110 - epoch, 155 - epoch, "c")})
+        return replace(NOTES, reconnects=Reconnects(silent, FrozenMap({3: (50 - epoch, 70 - epoch)})))
+
+    assert decode(encode(notes(100), "b", 100.0).encode(), "b", 120.0).reconnects == notes(120).reconnects
 
 
 def test_orphaned_calls_and_the_self_check_are_handed_over():

@@ -73,7 +73,7 @@ def test_a_key_derived_from_a_position_is_not_spared_unless_the_victim_has_annou
 
 def test_a_fence_waits_for_a_restarting_node_whose_key_may_be_the_victims():
     view = cluster(n2={**LOST, "announced": False}, n3={"member": False, "restarting": True})
-    assert "corosync may be restarting on n3" in fence(disks({1, 3, 7}), view).why
+    assert "n3 may be about to come back" in fence(disks({1, 3, 7}), view).why
     assert fence(disks({1, 7}), view) == Preempt("a", 7)
 
 

@@ -108,6 +108,17 @@ def test_stuck_recovery_and_a_dead_connection_are_problems_once_they_persist(cap
     assert after(60, stopped, sample, ports={2: PortProbe(Reach.BLOCKED)}) == set()
 
 
+def test_after_a_cut_they_are_one_wait_that_needs_no_operator_and_counts_against_nobody(captured):
+    lockspaces, sample = captured("stuck", peers=(2, 3))
+    for seconds in (0, 10):
+        assert after(seconds, lockspaces, sample, returned=frozenset({2})) == {(Kind.RECONNECTING, 2)}
+    assert after(10, lockspaces, sample, returned=frozenset({3})) == {(Kind.RECONNECTING, 3), (Kind.CONNECTION_DEAD, 2)}
+    blocked = after(10, lockspaces, sample, returned=frozenset({2}), ports={2: PortProbe(Reach.BLOCKED)})
+    assert (Kind.PORT_BLOCKED, 2) in blocked
+    _, reason = describe(Problem(Kind.RECONNECTING, ("vm",), 2), 1, Engine())
+    assert (reason.needs_operator, reason.do, Kind.RECONNECTING in health.PATH_FAULTS) == (False, "", False)
+
+
 @pytest.mark.parametrize("name", ["frozen here", "frozen here on 6.1", "frozen by a peer"])
 def test_the_node_that_has_frozen_gfs2_reports_that_after_a_minute(captured, name):
     state = captured(name)
@@ -223,7 +234,7 @@ def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by
     assert what
     assert reason.why
     assert reason.code == kind.value
-    assert bool(reason.do) == reason.needs_operator == (kind is not Kind.NODE_SILENT)
+    assert bool(reason.do) == reason.needs_operator == (kind not in {Kind.NODE_SILENT, Kind.RECONNECTING})
 
 
 def test_a_silent_node_that_corosync_never_removes_needs_an_operator():

@@ -1,0 +1,48 @@
+"""Whether timeouts.reconnect takes effect, is the same on all nodes, and is set where it is needed."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from libo2cb.config import Config
+from libo2cb.config.scope import why_unused
+from libo2cb.fence.stuck import fences_members
+from libo2cb.status.check_line import CheckLine, note, passed
+
+ON_PROXMOX: Final = 45
+"""The seconds that suit Proxmox VE. Its HA manager resets a node that has been without quorum for about 50 s."""
+
+
+def is_undecided(config: Config) -> bool:
+    """Whether the key is missing from a file in which it would have an effect."""
+    return "reconnect" not in config.timeouts.model_fields_set and not why_unused(config, "timeouts.reconnect")
+
+
+def check_reconnect(config: Config, *, two_node: bool, on_proxmox: bool) -> Iterator[CheckLine]:
+    """Yield a line on the time to reconnect. If the file itself makes it void, the lines about the file say so."""
+    seconds = config.timeouts.reconnect
+    if why_unused(config, "timeouts.reconnect"):
+        return
+    if seconds and two_node:
+        what = "timeouts.reconnect has no effect with two_node, where both sides of a cut keep quorum"
+        yield note("fencing", what, "remove it, or replace two_node with a quorum device")
+    elif seconds:
+        what = f"a node that falls silent has {seconds:g} s to reconnect; a stuck or expelled one has no such time"
+        yield passed("fencing", what)
+    elif on_proxmox and not two_node and is_undecided(config) and fences_members(config.fencing):
+        what = "a network cut of 10 s resets a node with all its guests, which Proxmox VE alone would ride out"
+        do = (
+            f"on all nodes, set timeouts.reconnect in controld.toml, and run ocfs2_ctl replace: {ON_PROXMOX} rides out"
+            " such a cut, and freezes the volumes that much longer after a failure; 0 keeps things as they are"
+        )
+        yield note("fencing", what, do)
+
+
+def other_reconnect(name: str, theirs: str | None, ours: str) -> Iterator[CheckLine]:
+    """Yield a note if a daemon runs with another time to reconnect. `theirs` is None for a release without one."""
+    counts = "the value of the node that fences counts"
+    if theirs is None and ours != "0":
+        what = f"{name} runs a release without timeouts.reconnect, so it would fence a silent node at once"
+        yield note("peers", what, f"update ocfs2-controld on {name}, and then add the key there")
+    elif theirs not in {None, ours}:
+        what = f"{name} runs with timeouts.reconnect {theirs}, but the file here gives {ours}; {counts}"
+        yield note("peers", what, "make it the same on all nodes; where it was changed: ocfs2_ctl replace")
