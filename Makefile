@@ -5,7 +5,8 @@
 # make test    five minutes: lint, types, unit tests, real corosync and a real kernel; as root it offers to install what it needs
 # make long    the rest of CI, with emulated guests, mutations and larger samples: 30 to 45 minutes
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
-# make release-check  the tests outside CI that a change has outdated; takes hours, and can be resumed: needs root
+# make release-check  the gate of a release: new seeds, 21 files with real parts, and failure rounds; 90 minutes, needs root
+# make apart   the tests outside CI for MINUTES (60), beginning with those that have not run for longest: needs root
 # make failures  breaks real clusters for MINUTES (60), and checks their data; ARGS=--help has more: needs root
 # make series  two more series of failures, which take 40 minutes: on NVMe, and on corosync alone; needs root
 # make bench   timings beside their floor, as JSON: more than an hour
@@ -112,10 +113,10 @@ proofs: $(STAMP)
 	$(BIN)/pytest -m apart tests/simulation tests/search tests/mutation tests/process/test_soak.py
 
 apart: system kernel
-	@$(BIN)/python -m tests.apart --again --jobs 1 --minutes $(or $(MINUTES),60) $(ARGS)
+	@$(BIN)/python -m tests.apart --minutes $(or $(MINUTES),60) $(ARGS)
 
 release-check: system kernel
-	@$(BIN)/python -m tests.apart $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
+	@$(BIN)/python -m tests.apart.gate
 
 failures: system $(STAMP)
 	@$(BIN)/python -m tests.failures $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)

@@ -1,14 +1,13 @@
-"""Run the tests that CI leaves out, as far as they have not passed since the last change that can affect them.
+"""Run files of the tests that CI leaves out, beginning with those that have not run for longest.
 
-Start it in the root of a clone. Each file's result goes into the record as soon as it is known, so an interrupted run
-can be resumed. The exit code is 1 while any file is left.
+Start it in the root of a clone. Each file's result and times go into the record as soon as they are known, so that the
+next run goes on with other files. The exit code is 1 if a test has failed.
 """
 
 import argparse
 import ast
 import math
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -22,19 +21,12 @@ from typing import Final
 
 import psutil
 
-from tests.apart import record, schedule, source
+from tests.apart import record, schedule
 from tests.apart.record import LastRun
 
 _PYTEST: Final = (sys.executable, "-m", "pytest", "-m", "apart and not series")
-LOGS: Final = Path("build/release-check")
+LOGS: Final = Path("build/apart")
 _SAMPLE_SECONDS: Final = 2.0
-
-
-def _part(text: str) -> tuple[int, int]:
-    found = re.fullmatch(r"(\d\d?)/(\d\d?)", text)
-    if not found or not 1 <= int(found[1]) <= int(found[2]):
-        raise argparse.ArgumentTypeError("write it as 1/3, for the first of three machines")
-    return int(found[1]), int(found[2])
 
 
 def _options(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -43,8 +35,7 @@ def _options(argv: Sequence[str] | None) -> argparse.Namespace:
     add("paths", nargs="*", metavar="PATH", help="only these files and folders")
     add("--minutes", type=float, default=math.inf, help="after which no further file begins")
     add("--jobs", type=int, choices=range(1, 65), metavar="N", default=64, help="at most so many files at a time")
-    add("--part", type=_part, metavar="K/N", help="only the share of machine K, of N that have the same commit")
-    add("--again", action="store_true", help="also run what has passed, and exit with 1 only if a test fails")
+    add("--all", action="store_true", help="the longest first, and exit with 1 also if a test is skipped")
     add("--list", action="store_true", help="run nothing, but print the files in their order, and what each tests")
     add("--record", type=Path, default=record.RECORD)
     return parser.parse_args(argv)
@@ -63,11 +54,14 @@ def _log(file: str) -> Path:
     return LOGS / f"{file.replace('/', '-')}.log"
 
 
-def _share(files: set[str], number: int, count: int, table: Path) -> set[str]:
-    """By the committed record, which is the same on all machines, and does not change while they run."""
-    path = f"./{os.path.relpath(table)}"
-    shown = subprocess.run(("git", "show", f"HEAD:{path}"), check=False, capture_output=True, text=True)
-    return schedule.parts(record.rows_of(files, record.parse(shown.stdout)), count)[number - 1]
+def commit() -> str:
+    """The commit, with a plus sign if anything but the records of test runs has been edited since."""
+
+    def git(*words: str) -> str:
+        return subprocess.run(("git", *words), check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+    edited = git("status", "--porcelain", "--untracked-files=no", "--", ":!*record.tsv", ":!*results.jsonl")
+    return git("rev-parse", "--short", "HEAD") + ("+" if edited else "")
 
 
 def _wait(process: subprocess.Popen[bytes]) -> float:
@@ -88,17 +82,16 @@ def _wait(process: subprocess.Popen[bytes]) -> float:
 
 
 def _run(last: LastRun) -> LastRun:
-    commit, key = source.commit(), source.keys([last.file])[last.file]
-    began, start = datetime.now(UTC), time.monotonic()
+    tested, began, start = commit(), datetime.now(UTC), time.monotonic()
     with tempfile.NamedTemporaryFile(suffix=".xml") as report, _log(last.file).open("w") as log:
         command = (*_PYTEST, "--durations=10", f"--junit-xml={report.name}", last.file)
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process:
             processor = _wait(process)
         outcome = "failed" if process.returncode else "skipped" if b'type="pytest.skip"' in report.read() else "passed"
-    run = last._replace(began=f"{began:%FT%TZ}", outcome=outcome, source=key)
+    run = last._replace(began=f"{began:%FT%TZ}", outcome=outcome)
     if outcome != "passed":
         return run  # its times would say little about the next run
-    return run._replace(last_passed=commit, seconds=f"{time.monotonic() - start:.0f}", processor=f"{processor:.0f}")
+    return run._replace(last_passed=tested, seconds=f"{time.monotonic() - start:.0f}", processor=f"{processor:.0f}")
 
 
 def _run_all(due: Sequence[LastRun], processors: int, jobs: int, end: float) -> Iterator[LastRun]:
@@ -128,20 +121,10 @@ def _list(runs: Sequence[LastRun]) -> None:
 def main(argv: Sequence[str] | None = None) -> int:
     """Do what the command line says."""
     options = _options(argv)
-    end, files = time.monotonic() + 60 * options.minutes, _files(options.paths)
-    processors = len(os.sched_getaffinity(0))
-    if options.part:
-        files = _share(files, *options.part, options.record)
-
-    def rows() -> list[LastRun]:
-        return schedule.longest_first(record.rows_of(files, record.read(options.record)))
-
-    def left() -> list[LastRun]:
-        keys = source.keys(files)
-        return [run for run in rows() if (run.outcome, run.source) != ("passed", keys[run.file])]
-
-    # With --again the longest unrun goes first, so that short runs reach every file in turn.
-    due, outcomes = sorted(rows(), key=lambda run: run.began) if options.again else left(), {}
+    end, processors = time.monotonic() + 60 * options.minutes, len(os.sched_getaffinity(0))
+    due, outcomes = schedule.longest_first(record.rows_of(_files(options.paths), record.read(options.record))), {}
+    if not options.all:
+        due.sort(key=lambda run: run.began)
     if options.list:
         _list(due)
         return 0
@@ -152,17 +135,13 @@ def main(argv: Sequence[str] | None = None) -> int:
         result = f" in {run.seconds} s" if run.outcome == "passed" else f"; see {_log(run.file)}"
         progress = f"{len(outcomes)} of {len(due)}, about {minutes:.0f} minutes to go"
         print(f"{run.outcome:8} {run.file}{result} ({progress})", flush=True)
-    unproved = left()
-    print(
-        f"The recorded times sum to {sum(map(schedule.seconds, rows())) / 60:.0f} minutes, or "
-        f"{schedule.minutes(rows(), 2):.0f} on two processors. The budget for all files is {schedule.BUDGET_MINUTES}."
-    )
-    print(f"{len(unproved)} of {len(files)} files have not passed on this source. Commit {options.record}.")
-    return int("failed" in outcomes.values() if options.again else bool(unproved))
+    passed = [*outcomes.values()].count("passed")
+    print(f"{passed} of {len(due)} files have passed on {commit()}. Commit {options.record}.")
+    return int(passed < len(due) if options.all else "failed" in outcomes.values())
 
 
 if __name__ == "__main__":
     try:
         sys.exit(main())
     except KeyboardInterrupt:
-        sys.exit("Interrupted. The next run goes on from here.")
+        sys.exit("Interrupted. The files that have ended are in the record.")

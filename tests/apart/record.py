@@ -15,7 +15,6 @@ class LastRun(NamedTuple):
         began: in UTC, as ISO 8601; empty if the file has never run.
         outcome: "passed", "failed", or "skipped" if some of its tests could not run.
         last_passed: the commit at which all of them last passed; with a plus sign if it had been edited.
-        source: the file's key in this run (source.py).
         processor: seconds that all its processes have computed; empty if that is not known.
     """
 
@@ -24,7 +23,6 @@ class LastRun(NamedTuple):
     seconds: str = ""
     outcome: str = "unrun"
     last_passed: str = "never"
-    source: str = "unknown"
     processor: str = ""
 
 

@@ -6,8 +6,6 @@ from typing import Final
 
 from tests.apart.record import LastRun
 
-BUDGET_MINUTES: Final = 180
-"""For all files, on two idle processors."""
 ALONE: Final = ("tests/simulation/", "tests/search/", "tests/mutation/")
 """They start a process for each processor, and would starve a guest."""
 _LEAST_LOAD: Final = 0.5
@@ -48,13 +46,3 @@ def minutes(runs: Iterable[LastRun], processors: int, jobs: float = math.inf) ->
         else:
             now = ends.pop(min(ends, key=ends.get))
     return now / 60
-
-
-def parts(runs: Iterable[LastRun], count: int) -> list[set[str]]:
-    """Divide the files among machines, so that each gets about the same work."""
-    shares, work = [set() for _ in range(count)], [0.0] * count
-    for run in longest_first(runs):
-        least = work.index(min(work))
-        shares[least].add(run.file)
-        work[least] += seconds(run) * load(run, 2)
-    return shares

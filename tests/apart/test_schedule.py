@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.apart import schedule
+from tests.apart import gate, record, schedule
 from tests.apart.record import LastRun
 
 
@@ -27,5 +27,7 @@ def test_the_time_on_two_processors(runs, minutes):
     assert schedule.minutes(runs, 2) == minutes
 
 
-def test_machines_get_the_same_work():
-    assert schedule.parts(files(1, 2, 3, busy=1, folder="t"), 2) == [{"t/2"}, {"t/0", "t/1"}]
+def test_the_files_of_the_gate_exist_and_fit_its_time():
+    rows = record.read(record.RECORD)
+    assert [file for file in gate.FILES if not (record.RECORD.parents[2] / file).exists()] == []
+    assert schedule.minutes([rows[file] for file in gate.FILES], 2) <= gate.FILE_MINUTES

@@ -51,7 +51,8 @@ def _options() -> argparse.Namespace:
     add("--play", nargs="+", choices=rounds.ROUNDS, default=(), metavar="ROUND", help="exactly these, in this order")
     add("--quotas", action="store_true", help=f"end once the release's quotas are met; first play that of {uml.STABLE}")
     add("--no-panic", action="store_true", help="mount GFS2 without errors=panic, also with reservations")
-    add("--barriers", action="store_true", help="mount GFS2 with barriers, also on multipath")
+    add("--barriers", action="store_true", help="mount GFS2 with barriers, also where the setup turns them off")
+    add("--allow-gfs2-leak", action="store_true", help="record GFS2's known leak of blocks, but exit with 0")
     add("--unsafe-images", action="store_true", help="use append-dio and cache=none, which must fail; not recorded")
     add("--rounds", type=int, default=ROUNDS, help=f"of each series ({ROUNDS})")
     add("--ledger", type=Path, default=ledger.LEDGER)
@@ -62,7 +63,7 @@ def _options() -> argparse.Namespace:
 def _repeat_command(plan: Plan, names: list[str]) -> str:
     words = ["--repeat", plan.seed, "--suite", plan.suite, "--nodes", plan.nodes, "--methods", plan.method]
     words += ["--unsafe-images"] if plan.unsafe_images else []
-    words += ["--barriers"] if plan.method == "mpath" and plan.barriers else []
+    words += ["--barriers"] if plan.barriers else []
     words += [*(["--no-panic"] if plan.reservations and not plan.panics and not plan.is_site else []), "--play", *names]
     return f"python -m tests.failures {shlex.join(map(str, words))}"
 
@@ -89,7 +90,8 @@ def _play(plan: Plan, names: list[str], options: argparse.Namespace, ending: Eve
     if options.repeat is None and plan.method != LIAR and not plan.unsafe_images:
         ledger.append(options.ledger, record)
         log(f"has ended. {tables.summary(ledger.present(options.ledger))}")
-    sys.exit(bool(record.count("failed")))
+    failed = [it for it in record.rounds if it.outcome == "failed"]
+    sys.exit(any(not (options.allow_gfs2_leak and it.has_only_leaked) for it in failed))
 
 
 def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tuple[Plan, list[str]]:
@@ -99,7 +101,7 @@ def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tu
     suite = uml.STABLE if options.quotas and not quotas[coverage.STABLE_KERNEL].met else options.suite
     methods = [coverage.least_played_method(records, options.methods)] if options.quotas else options.methods
     plan = draw(seed, suite, options.nodes, methods)
-    plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=plan.barriers or options.barriers)
+    plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=options.barriers or None)
     plan = replace(plan, unsafe_images=options.unsafe_images)
     if options.play:
         return plan, [name for name in options.play if rounds.ROUNDS[name].fits(plan)]

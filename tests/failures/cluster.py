@@ -205,6 +205,7 @@ class Cluster(StockCluster):
         self.run(number, self.volumes.make_devices()).check()
         for volume in self.volumes.all:
             set_up_volume(self, number, volume.device, volume.point, "--format", "--type", volume.filesystem)
+        self.volumes.follow_the_setup(self.run(number, "cat /etc/fstab").check())
         self.run(number, f"set -e; {self.volumes.unmount()}; : >/etc/fstab\n{self.volumes.adjust()}").check()
 
     def boot_up(self, numbers: Iterable[int], *, harmed: bool = False) -> list[Boot]:

@@ -41,7 +41,7 @@ class Plan:
         label: the cluster stack of the OCFS2 volumes.
         agents: the release of Debian whose fence_scsi and fence_mpath run.
         panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
-        barriers: GFS2 uses them. On multipath they are off, as the manual advises: the lab's target loses no cache.
+        barriers: whether GFS2 uses them; None for what `setup volume` chooses.
         unsafe_images: OCFS2 has the layout and options of release 0.3.0, and images have cache=none.
         without_hold: the daemons let a node mount GFS2 right after a replay. That tests the checks.
         token: of corosync, in milliseconds.
@@ -61,7 +61,7 @@ class Plan:
     agents: int = 13
     tgt: bool = False
     panics: bool = False
-    barriers: bool = True
+    barriers: bool | None = None
     unsafe_images: bool = False
     without_hold: bool = False
     token: int = TOKEN
@@ -124,5 +124,4 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         agents=chance.choice((12, 13)),
         timeouts="stuck = 30",  # the shortest, which is the most likely to cost a healthy node
         panics=method in ("scsi", "mpath"),
-        barriers=method != "mpath",
     )

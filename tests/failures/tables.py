@@ -113,6 +113,10 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     if commits := sum(it.commits for it in records):
         files = f"{sum(it.lost_commits for it in records):,} of {commits:,} database commits, {files}"
     text = f"{played}. The cluster handled {sum(it.is_round for it in failed):,} of them wrongly."
+    if held := sum(each.held for it in records for each in it.played):
+        text += f" In {held:,} it kept a GFS2 volume stopped to protect it, and an operator had to reset its nodes."
+    else:
+        text += " None needed an operator."
     text += f" It lost {files} and {updates} of a shared counter."
     for name, what in (("start", "The setup failed"), ("fsck", "Afterwards fsck found errors")):
         if count := sum(it.name == name for it in failed):

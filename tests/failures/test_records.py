@@ -4,14 +4,15 @@ from dataclasses import replace
 
 import pytest
 
+from libo2cb.check.barriers import TURN_OFF
 from libo2cb.daemon.cli import VERSION
 from tests.failures import coverage, ledger, rounds, series, tables  # noqa: F401 (series loads all rounds)
 from tests.failures.busy_workload import lost_commits
 from tests.failures.checker import Finding, known_causes
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.pauses import Pauses
-from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, draw
-from tests.failures.volumes import Volume
+from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, Plan, draw
+from tests.failures.volumes import Volume, Volumes
 from tests.failures.workload import lost_increments
 
 ROUNDS = [
@@ -124,6 +125,21 @@ def test_a_skipped_gfs2_journal_is_named_only_beside_damaged_data():
 def test_a_leaked_gfs2_block_is_told_from_other_damage(complaints, damage):
     output = f"Starting pass1\n{complaints}\nStarting check_statfs\nThe statfs file is wrong:\n"
     assert Volume("gfs2", "/dev/vda", "/mnt/0").damage(4, output) == damage
+
+
+def test_the_gate_forgives_that_leak_and_nothing_beside_it():
+    leak, damage = "fsck: /mnt/0 (gfs2) has leaked the blocks of interrupted creates", "fsck: /mnt/1 (gfs2) is damaged"
+    forgiven = [RoundRecord("fsck", 0, "failed", found).has_only_leaked for found in ([leak], [leak, damage], [])]
+    assert forgiven == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("chosen", "written", "barriers"), [(None, "", True), (None, TURN_OFF, False), (True, TURN_OFF, True)]
+)
+def test_gfs2_is_mounted_with_the_barriers_that_the_setup_has_written(chosen, written, barriers):
+    volumes = Volumes(Plan(0, "", 2, "scsi", ("gfs2",), barriers=chosen), ["/dev/sda"])
+    volumes.follow_the_setup(f"/dev/sda /mnt/0 gfs2 _netdev,{written} 0 0\n")
+    assert (TURN_OFF not in volumes.mount()) == barriers
 
 
 def test_leaked_ocfs2_clusters_are_told_from_other_damage():

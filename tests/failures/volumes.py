@@ -3,12 +3,13 @@
 import re
 import shlex
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from libo2cb.check import barriers
 from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.volumes import profile
+from libo2cb.volumes.fstab import parse
 from tests.failures.plan import Plan
 from tests.real.vm.lab.corosync import NAME
 
@@ -17,6 +18,7 @@ MEGABYTES: Final = 1000
 GROUP: Final = "shared"
 DAMAGED: Final = "is damaged"
 """What fsck has found, if it is none of the known leaks."""
+GFS2_LEAK: Final = "has leaked the blocks of interrupted"
 PACKAGES: Final = (
     *("gfs2-utils", "lvm2", "lvm2-lockd", "libdlm3", "libdlmcontrol3", "libsanlock-client1"),
     *("libaio1", "libedit2", "libdevmapper1.02.1", "libdevmapper-event1.02.1"),
@@ -95,7 +97,7 @@ class Volume:
             return ""
         calls = " and ".join(call for call, sign in _GFS2_INTERRUPTED.items() if sign in passes)
         leaked = last and calls and all(map(_GFS2_LEAK.fullmatch, complaints))
-        return f"has leaked the blocks of interrupted {calls}" if leaked else DAMAGED
+        return f"{GFS2_LEAK} {calls}" if leaked else DAMAGED
 
 
 class Volumes:
@@ -116,10 +118,17 @@ class Volumes:
                 f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index],
                 f"/mnt/{index}",
                 plan.panics,
-                plan.barriers if filesystem == "gfs2" else not plan.unsafe_images,
+                plan.barriers is not False if filesystem == "gfs2" else not plan.unsafe_images,
             )
             for index, filesystem in enumerate(plan.filesystems)
         ]
+
+    def follow_the_setup(self, fstab: str) -> None:
+        """Give GFS2 the barriers that `setup volume` has chosen for its disk, unless the plan has made a choice."""
+        options = {line.mount_point: line.options for line in parse(fstab)}
+        for index, volume in enumerate(self.all):
+            if volume.filesystem == "gfs2" and self._plan.barriers is None:
+                self.all[index] = replace(volume, barriers=barriers.TURN_OFF not in options[volume.point])
 
     def make_devices(self) -> str:
         """Create the logical volumes, if the plan has any."""

@@ -1,0 +1,97 @@
+"""The gate of a release: new seeds of the simulation, a fixed list of files with real parts, and failure rounds.
+
+It runs on one commit, after CI, and takes at most 90 minutes on two idle processors. After a fix, run it again.
+"""
+
+import os
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from math import ceil
+from typing import Final
+
+from tests.apart.__main__ import commit
+from tests.real.vm.lab.uml import FASTEST
+from tests.simulation.__main__ import RUNS
+
+SEED_MINUTES: Final = 15
+FILE_MINUTES: Final = 60
+"""A test holds FILES to this by their recorded times, so a new file can join only in place of another."""
+ROUND_MINUTES: Final = 10
+"""After these no round begins. The last rounds and their fsck take about five more."""
+
+_OF_THE_PACKAGE: Final = (
+    *("package/test_deb", "package/test_wheel", "real/vm/test_package", "real/vm/test_package_emulated"),
+    *("real/vm/test_first_hour", "real/vm/test_routine", "real/vm/test_mount_retry", "real/vm/test_power_cut"),
+)
+_OF_THE_KERNELS: Final = (
+    *("real/vm/test_stock", "real/vm/test_node_lock_scenarios"),
+    *("real/vm/images/test_each_kernel", "real/vm/test_users"),
+)
+_OF_THE_FENCE_METHODS: Final = (
+    *("real/vm/scsi/test_load", "real/vm/nvme/test_commands", "real/vm/test_sbd"),
+    *("real/corosync/test_fence_agents", "real/corosync/test_pacemaker"),
+)
+_OF_OTHER_ENGINES_AND_DRIVERS: Final = (
+    "real/vm/o2cb/test_power_loss",
+    "real/vm/test_classic",
+    "real/vm/test_over_links",
+)
+FILES: Final = tuple(
+    f"tests/{name}.py"
+    for name in (
+        *_OF_THE_PACKAGE,
+        *_OF_THE_KERNELS,
+        *_OF_THE_FENCE_METHODS,
+        *_OF_OTHER_ENGINES_AND_DRIVERS,
+        "mutation/test_mutation",
+    )
+)
+
+
+def _passes(module: str, *words: object) -> bool:
+    return subprocess.run((sys.executable, "-m", module, *map(str, words)), check=False).returncode == 0
+
+
+def _seeds() -> bool:
+    """The commit chooses the first seed, so that each release is tried with others."""
+    processors, first = len(os.sched_getaffinity(0)), int(commit()[:7], 16)
+    hours = SEED_MINUTES / 60 / ceil(len(RUNS) / processors)
+
+    def run(driver: str) -> bool:
+        words = ("-m", "tests.simulation", "--driver", driver, "--from", str(first), "--hours", str(hours))
+        done = subprocess.run((sys.executable, *words), check=False, capture_output=True, text=True)
+        print(f"--driver {driver} --from {first}\n{done.stdout}{done.stderr}", flush=True)
+        return done.returncode == 0
+
+    with ThreadPoolExecutor(processors) as pool:
+        return all([*pool.map(run, RUNS)])
+
+
+def _files() -> bool:
+    return _passes("tests.apart", "--all", *FILES)
+
+
+def _rounds() -> bool:
+    words = ("--minutes", ROUND_MINUTES, "--suite", FASTEST, "--nodes", 2, 3, "--allow-gfs2-leak")
+    return _passes("tests.failures", *words)
+
+
+def main() -> int:
+    """Run all three parts, whatever comes of each."""
+    if (tested := commit()).endswith("+"):
+        sys.exit("The gate is for one commit, and files have been edited since: commit or stash them.")
+    results, start = [], time.monotonic()
+    for title, part in (("seeds", _seeds), ("files", _files), ("failure rounds", _rounds)):
+        began = time.monotonic()
+        results.append((title, part(), (time.monotonic() - began) / 60))
+    for title, passed, minutes in results:
+        print(f"{'passed' if passed else 'FAILED'}  {title}, in {minutes:.0f} minutes")
+    passed = all(passed for _, passed, _ in results) and commit() == tested
+    print(f"{tested} has {'' if passed else 'not '}passed the gate, in {(time.monotonic() - start) / 60:.0f} minutes.")
+    return int(not passed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
