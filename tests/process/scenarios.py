@@ -242,9 +242,10 @@ def scenario_7(lab: Lab, strike: Strike) -> None:
     dies(lab, vm)
     with n1.stop_at("unlink", link(vm)):
         fenced(lab, stops=True)
+        # On a busy host a traced daemon also looks stopped before the unlink.
+        until("the link to n2 is gone", lambda: n1.links(vm) == ["n1"])
         n1.frozen(OCFS2)
         # Unlinked, and not closed: the lock alone keeps the node now.
-        assert n1.links(vm) == ["n1"]
         standing = next(node for node in n1.look_again(2).nodes if node.name == "n2")
         assert standing.queue is not None
         assert "ocfs2_controld holds its node-entry lock" in standing.queue

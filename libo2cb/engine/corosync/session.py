@@ -16,9 +16,7 @@ FIRST_PAUSE: Final = 0.02
 MAX_PAUSE: Final = 1.0
 CONNECT_SECONDS: Final = 5.0
 """Seconds after which a corosync that does not accept the connection is reported as not responding."""
-NOT_RESPONDING: Final = (
-    "corosync is not accepting connections: it is hung or still starting; this daemon continues when it responds"
-)
+NOT_RESPONDING: Final = "corosync is not accepting connections: it is hung or still starting"
 CLOSE_TIME: Final = 2.0
 """Seconds that close() waits for a corosync that accepts no messages, and again for the connections to close."""
 DRAIN_TIME: Final = 30.0

@@ -3,6 +3,8 @@
 import errno
 import os
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -35,6 +37,23 @@ def test_a_failed_flush_names_the_file_and_leaves_only_its_old_content(tmp_path,
     with pytest.raises(OSError, match=r"No space left on device: .*/file'"):
         store(tmp_path / "file", "new")
     assert [each.read_text() for each in tmp_path.iterdir()] == ["old"]
+
+
+def test_the_draft_of_a_killed_writer_is_removed_by_the_next_and_that_of_a_living_one_is_not(tmp_path, monkeypatch):
+    path, fsync = tmp_path / "file", os.fsync
+    script = f"import os, pathlib, libo2cb.files as it; os.fsync = os._exit; it.store(pathlib.Path('{path}'), 'half')"
+    subprocess.run((sys.executable, "-c", script), check=False)
+    (tmp_path / ".file.bak").write_text("the user's")
+    assert len(list(tmp_path.iterdir())) == 2
+
+    def beside_another_writer(descriptor):
+        monkeypatch.setattr(os, "fsync", fsync)
+        store(path, "other")
+        fsync(descriptor)
+
+    monkeypatch.setattr(os, "fsync", beside_another_writer)
+    store(path, "new")
+    assert {each.name: each.read_text() for each in tmp_path.iterdir()} == {"file": "new", ".file.bak": "the user's"}
 
 
 def test_no_setup_and_no_user_of_the_state_directory_writes_a_file_by_other_means():
