@@ -15,7 +15,7 @@ _SLOW = "The array takes seconds for each write."
 
 
 def _can_start_slowly(plan: Plan) -> bool:
-    """Older kernels fail GFS2's first mount on such an array (real/vm/test_gfs2_replay.py)."""
+    """Older kernels fail GFS2's first mount on such an array (real/vm/kernel_faults/test_gfs2_replay.py)."""
     return bool(plan.paths) and not plan.is_site and (plan.suite == FASTEST or "gfs2" not in plan.filesystems)
 
 

@@ -36,13 +36,13 @@ _GFS2_LEAK: Final = re.compile(
     r"|Block .* bitmap says (3 \(inode\)|2 \(other\)) but FSCK saw 0 \(free\)"
     r"|.* left inconsistent|RG #.* count inconsistent: .*"
 )
-"""See real/vm/test_gfs2_create.py."""
+"""See real/vm/kernel_faults/test_gfs2_create.py."""
 _GFS2_INTERRUPTED: Final = {"creates": "Found invalid inode", "deletes": "bitmap says 2 (other)"}
 """State 2 is GFS2_BLKST_UNLINKED."""
 _OCFS2_LEAK: Final = re.compile(
     r"\[CLUSTER_ALLOC_BIT\] Cluster \d+ is marked in the global cluster bitmap but it isn't"
 )
-"""See real/vm/test_ocfs2_local_alloc.py."""
+"""See real/vm/kernel_faults/test_ocfs2_local_alloc.py."""
 _LVMLOCKD: Final = """
 modprobe dm_mod; mkdir -p /run/lvm /run/lock/lvm
 # All but use_lvmlockd is for a machine without udevd and dmeventd.

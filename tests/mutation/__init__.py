@@ -1,1 +1,1 @@
-"""Plausible mistakes in the controllers, each of which a test must catch. See tests/README.md."""
+"""Plausible mistakes in the controllers, each of which a test must catch. See tests/simulation/README.md."""

@@ -38,6 +38,7 @@ from tests.support.manual import (
 
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "tests" / "README.md", *sorted(DOCS.rglob("*.md"))]
 PAGES += [ROOT / "CHANGELOG.md", ROOT / "libo2cb/engine/corosync/README.md"]
+PAGES += [ROOT / "tests" / folder / "README.md" for folder in ("simulation", "failures", "real/vm/lab")]
 PACKAGES = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 
 

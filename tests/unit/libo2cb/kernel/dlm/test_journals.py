@@ -1,4 +1,4 @@
-"""What sysfs and the kernel's log say about GFS2's journals. tests/real/vm/test_gfs2_replay.py has real kernels."""
+"""What sysfs and the kernel's log say about GFS2's journals. test_gfs2_replay.py has real kernels."""
 
 import pytest
 

@@ -1,0 +1,1 @@
+"""Reproducers of faults of the kernel, each with what the product does about it."""
