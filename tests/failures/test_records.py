@@ -159,7 +159,9 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
     readme.write_text(tables.README.read_text())
     tables.publish(ledger.present(file), page, readme)
     assert "4 such rounds, which brought down a node 6 times" in readme.read_text()
-    assert "handled 2 of them wrongly. It lost 6 of 2,000 fsynced files" in readme.read_text()
+    assert "handled 2 of them wrongly. None needed an operator. It lost 6 of 2,000 fsynced files" in readme.read_text()
+    stopped = replace(SERIES, rounds=[ROUNDS[1]._replace(held=True)])
+    assert "In 1 it kept a GFS2 volume stopped to protect it, and an operator had" in tables.summary([stopped])
     assert set(page.read_text().splitlines()) >= {
         "| Partitions | 2 | 0 | 0 | 4 | 0 | 0 |",
         "| **All** | 2 | 2 | 2 | 6 | 0 | 2 |",

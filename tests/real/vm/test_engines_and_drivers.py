@@ -75,6 +75,7 @@ KEYS = {
     "cluster.port": (7000, ""),
     "cluster.detour": (True, f"links classic o2cb {SANDBOXES}"),
     "cluster.same_disks": ([["naa.6001", "naa.6002"]], f"links classic {SANDBOXES}"),
+    "node.diskless": (True, f"o2cb {WITHOUT_DLM}"),
     "engine.hub": ("/other", "dlm links classic o2cb"),
     "engine.node": ("n2", "dlm links classic o2cb"),
     "engine.volume": ("/other", f"dlm links classic {SANDBOXES}"),
@@ -117,7 +118,7 @@ def _does_not_apply(setup, key):
     try:
         unused = dict(unused_keys(Config.model_validate(file)))
     except ValueError as error:
-        assert table in {"engine", "o2cb"}, "a file that has loaded before must still load"
+        assert table in {"engine", "o2cb", "node"}, "a file that has loaded before must still load"
         return "remove" in str(error)
     assert unused.keys() <= {key, "fencing.kind"}
     return key in unused
