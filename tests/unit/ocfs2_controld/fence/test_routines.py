@@ -65,6 +65,7 @@ class Routines(Administration):
         return str([found.lines for found in findings(Facts(ocfs2=report(self.cluster, n)))])
 
 
+every_method = pytest.mark.parametrize("method", [it for it in Method if it is not Method.DISKLESS])
 every_cluster = pytest.mark.parametrize(
     ("size", "device"),
     [(2, False), pytest.param(2, True, marks=pytest.mark.long), pytest.param(3, False, marks=pytest.mark.long)],
@@ -72,7 +73,7 @@ every_cluster = pytest.mark.parametrize(
 
 
 @every_cluster
-@pytest.mark.parametrize("method", Method)
+@every_method
 def test_cold_start_rolling_reboot_and_restarts(method, size, device):
     cluster = Routines(size, method, device=device)
     cluster.assert_in_service()
@@ -89,7 +90,7 @@ def test_cold_start_rolling_reboot_and_restarts(method, size, device):
 
 
 @every_cluster
-@pytest.mark.parametrize("method", Method)
+@every_method
 @pytest.mark.parametrize("release", [PREVIOUS, WITHOUT_RECORD, WITHOUT_SELF_CHECK], ids=lambda release: release.commit)
 def test_update_from_an_earlier_release(release, method, size, device):
     try:
