@@ -122,6 +122,16 @@ class FindUsers:
 
 
 @frozen
+class CheckRestart:
+    """Find out whether this daemon may restart itself to move to a new identity. The result is RestartChecked."""
+
+
+@frozen
+class RemoveEntries:
+    """Get the service lock from ocfs2_controld, and remove all entries. The result is EntriesRemoved."""
+
+
+@frozen
 class AnswerShutdown:
     """Reply to corosync's shutdown request."""
 
@@ -171,6 +181,8 @@ Action: TypeAlias = (
     | ClaimService
     | ReleaseService
     | FindUsers
+    | CheckRestart
+    | RemoveEntries
     | AnswerShutdown
     | Ready
     | NotReady

@@ -1,8 +1,8 @@
 """State machine of o2cb_controld: `step(state, now, event)` returns the next state and the actions to run.
 
-It does no I/O and reads no clock. The rules are in four modules: changes (one node entry), lock_requests (one lock
-request), shutdown, and cluster (the cluster directory). This module runs them in order: handle the event, reconcile
-wanted and existing entries, answer requests, then report to the operator.
+It does no I/O and reads no clock. The rules are in five modules: changes (one node entry), lock_requests (one lock
+request), shutdown, cluster (the cluster directory), and move (a new identity of this node). This module runs them in
+order: handle the event, reconcile wanted and existing entries, answer requests, then report to the operator.
 """
 
 from errno import EBUSY
@@ -12,7 +12,7 @@ from libo2cb.engine.port import Configured, EngineDown, EngineUp, Members, Shutd
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import name_warnings
 from libo2cb.wording import shown
-from o2cb_controld import changes, cluster, lock_requests, shutdown
+from o2cb_controld import changes, cluster, lock_requests, move, shutdown
 from o2cb_controld.actions import Action, Exit, NotReady, ReadKernel, Ready, WakeAt
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import (
@@ -22,6 +22,7 @@ from o2cb_controld.events import (
     ClusterRemoved,
     ConnectionClosed,
     ControllerEvent,
+    EntriesRemoved,
     ForgetRequested,
     GrantSent,
     GrantUndeliverable,
@@ -37,6 +38,7 @@ from o2cb_controld.events import (
     NodeMade,
     NodeRemoved,
     Replace,
+    RestartChecked,
     ServiceLockResult,
     Signal,
     Tick,
@@ -94,7 +96,12 @@ def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, 
             s.do(log(Event.SHUTDOWN_ASKED, question=question))
             shutdown.request_exit(s, ExitRequest(question=question))
         case KernelRead():
-            cluster.handle_read(s, event)
+            if not move.delays_adoption(s, event):
+                cluster.handle_read(s, event)
+        case EntriesRemoved(outcome):
+            move.handle_removal(s, outcome)
+        case RestartChecked(outcome):
+            move.handle_check(s, outcome)
         case KernelReadFailed():
             cluster.handle_read_failure(s, event)
         case ClusterMade():
@@ -141,6 +148,7 @@ def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, 
             changes.run_timers(s)
             shutdown.run_timers(s)
             cluster.run_timers(s)
+            move.run_timers(s)
 
 
 def _engine_up(s: Step, event: EngineUp) -> None:
@@ -157,6 +165,8 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         mine = shown(state.engine.cluster)
         reason = f"it came back as cluster {shown(event.cluster)}; this daemon serves {mine} until it is restarted"
         state.engine = replace(state.engine, up=False, members=None, reason=reason, do=state.setup.restart_all)
+        if not cluster.why_cannot_serve(state, event.cluster):
+            move.engine_restarted(s)
         return
     _configure(s, event)
     state.engine = replace(
@@ -175,6 +185,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         state.tree = Tree.READING
     if state.tree in (Tree.READING, Tree.EXISTS):
         s.do(ReadKernel(event.cluster))
+    move.engine_restarted(s)
 
 
 def _engine_down(s: Step, reason: str) -> None:
@@ -319,7 +330,7 @@ def _schedule_wakeup(s: Step) -> None:
     moments = [x.retry_at for x in state.slots.values() if x.blocked]
     moments += [r.retry_at for r in state.requests.values() if r.phase is LockState.QUEUED and r.errno]
     moments += [_log_due_at(w, state.report_after) for w in state.waits.values() if w.logged != w.reason]
-    moments += shutdown.deadlines(state) + cluster.deadlines(state)
+    moments += shutdown.deadlines(state) + cluster.deadlines(state) + move.deadlines(state)
     alarm = min(moments, default=None)
     if alarm != state.wake_at:
         state.wake_at = alarm

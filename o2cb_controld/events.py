@@ -4,6 +4,7 @@ Membership events (libo2cb.engine.port) are passed in unchanged. Results arrive 
 the event loop runs kernel and lock-file operations one at a time.
 """
 
+from enum import Enum, auto
 from typing import TypeAlias
 
 from libo2cb.engine.port import MembershipEvent
@@ -205,6 +206,28 @@ class LockspacesGone:
     """The kernel has no lockspace, and has closed its connections. This event is optional."""
 
 
+class MoveOutcome(Enum):
+    """Whether a step of the move to a new identity is possible (move.py)."""
+
+    POSSIBLE = auto()
+    BUSY = auto()  # a lockspace exists, or systemd is starting or stopping corosync
+    IMPOSSIBLE = auto()
+
+
+@frozen
+class RestartChecked:
+    """Result of CheckRestart."""
+
+    outcome: MoveOutcome
+
+
+@frozen
+class EntriesRemoved:
+    """Result of RemoveEntries. They are gone only if that was POSSIBLE."""
+
+    outcome: MoveOutcome
+
+
 @frozen
 class Replace:
     """REPLACE: a successor is about to start; exit at once and leave the kernel as it is."""
@@ -237,6 +260,8 @@ ControllerEvent: TypeAlias = (
     | ServiceLockResult
     | UsersFound
     | LockspacesGone
+    | RestartChecked
+    | EntriesRemoved
     | Replace
     | Tick
 )

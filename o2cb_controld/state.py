@@ -190,6 +190,16 @@ class Tree(Enum):
     GONE = "removed for shutdown"
 
 
+class Move(Enum):
+    """The phase of this node's move to a new cluster name, node id or address (move.py)."""
+
+    UNREAD = "the entries have not been read yet"
+    REMOVING = "the outdated entries that were found at the start are being removed"
+    NONE = "not needed, or given up"
+    DUE = "tried again at move_at"
+    CHECKING = "finding out whether this daemon may restart itself"
+
+
 class ShutdownPhase(Enum):
     """The phase of this daemon's shutdown."""
 
@@ -257,6 +267,8 @@ class State:
         shutdown: the shutdown phase.
         exit_requests: unanswered requests to exit.
         entry_boots: what the driver remembers of the entries; None if an entry serves every boot of its node.
+        move: the phase of the move to a new identity.
+        move_at: when it is tried again.
         errno: why the cluster directory cannot be created, read or removed, while that is being retried.
         error_text: an explanation of that error, if more is known than the errno.
         retrying: whether a retry is in progress.
@@ -287,6 +299,8 @@ class State:
     shutdown: ShutdownPhase = ShutdownPhase.RUNNING
     exit_requests: tuple[ExitRequest, ...] = ()
     entry_boots: EntryBoots | None = None
+    move: Move = Move.UNREAD
+    move_at: float = field(default=0.0, compare=False)
     errno: int = 0
     error_text: str = field(default="", compare=False)
     retrying: bool = False

@@ -33,14 +33,12 @@ from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.program import check_runnable
 from libo2cb.drivers import traits
 from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, LinksPort, MembershipEvent, MembershipPort
-from libo2cb.events import Event, Log, log
+from libo2cb.events import Event, Log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
 from libo2cb.threads import Worker
-from libo2cb.wording import shown
 from o2cb_controld import actions as do
 from o2cb_controld import events as ev
-from o2cb_controld.cluster import why_cannot_serve
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.runtime import local_node
@@ -123,7 +121,6 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self._detour = DetourRunner(config, lambda number: self._state.name_of(number), self._on_change)  # noqa: PLW0108 (the state is replaced)
         self._queries.detours = self._detour.report
         self._is_replaced = False
-        self._started_as: local_node.LocalNode | None = None
         self._config = config
         self._limiting: asyncio.Task[None] | None = None
         has_real_dlm = traits(config.kernel.driver).lockspaces and not in_sandbox(config)
@@ -177,30 +174,7 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
         self.note_node_name(event)
         if isinstance(event, EngineUp | Configured):
             event = replace(event, notes=(*event.notes, *self._fencing_notes))
-        if isinstance(event, EngineUp) and traits(self._state.driver).lockspaces:
-            self._follow_local_node(local_node.LocalNode.of(event))
         self.post(event)
-
-    def _follow_local_node(self, node: local_node.LocalNode) -> None:
-        """See local_node.py. The worker does this before it reads the kernel for the same event."""
-        if why_cannot_serve(self._state, node.cluster):
-            return
-        change = f"this node is now number {node.number} at {shown(node.address)} in cluster {shown(node.cluster)}"
-
-        def removed(result: asyncio.Future[bool]) -> None:
-            if not result.cancelled() and result.result():
-                self.logger.write(log(Event.NOTE, cause=f"{change}: the kernel's old node entries were removed"))
-
-        def restart(result: asyncio.Future[bool]) -> None:
-            if not result.cancelled() and result.result():
-                self.logger.write(log(Event.NOTE, cause=f"{change}, and nothing is mounted: restarting"))
-                self.post(ev.Replace())
-
-        if self._started_as is None:
-            self._started_as = node
-            self._worker.do(partial(local_node.remove_if_outdated, self._config, node)).add_done_callback(removed)
-        elif node != self._started_as:
-            self._worker.do(partial(local_node.may_restart, self._config)).add_done_callback(restart)
 
     def _on_link_failures(self, cuts: frozenset[Cut]) -> None:
         if self._queries.note_cuts(frozenset(cut for cut in cuts if not self._detour.carries(cut.node))):
@@ -255,6 +229,9 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action | SendRecords]):
                 self.wake_at(at)
             case do.Exit(code):
                 self.end(code)
+            case do.CheckRestart() | do.RemoveEntries():
+                moved = self._worker.do(partial(local_node.carry_out, self._config, action))
+                moved.add_done_callback(lambda answer: self._post_result(answer.result()))
             case do.TryLock() | do.Unlock() if self._worker.idle:
                 self._post_result(self._ports.kernel.carry_out(action))
             case _:

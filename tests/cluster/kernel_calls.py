@@ -8,7 +8,7 @@ from tests.cluster.kernel import KernelModel, Refusal
 
 CALLS = (
     *(do.ReadKernel, do.MakeCluster, do.RemoveCluster, do.TryLock, do.Unlock, do.ListLinks, do.MakeNode, do.RemoveNode),
-    *(do.ClaimService, do.ReleaseService, do.FindUsers),
+    *(do.ClaimService, do.ReleaseService, do.FindUsers, do.CheckRestart, do.RemoveEntries),
 )
 """The actions that are kernel calls."""
 
@@ -62,6 +62,10 @@ def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[Ker
             return claimed or k, ev.ServiceLockResult(claimed is not None)
         case do.ReleaseService():
             return k.close("service", True, "o2cb"), None
+        case do.CheckRestart():  # as without systemd; search/move.py has one
+            return k, ev.RestartChecked(ev.MoveOutcome.IMPOSSIBLE)
+        case do.RemoveEntries():
+            return k, ev.EntriesRemoved(ev.MoveOutcome.IMPOSSIBLE)
         case do.FindUsers():
             uses = (
                 *(f"{r} links {n}" for r, n in sorted(k.links)),

@@ -20,8 +20,15 @@ LOCKS = "ocfs2_controld/group/node_locks.py"
 LIVES = "o2cb_controld/drivers/dlm.py"
 NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
+MOVE = "o2cb_controld/move.py"
 
 OF_DLM = (
+    Mutation("a-move-is-tried-once", "invariant 3", MOVE, "if outcome is MoveOutcome.BUSY else", "if False else"),
+    Mutation("a-move-is-tried-for-ever", "invariant 24", MOVE, "if outcome is MoveOutcome.BUSY else", "if True else"),
+    Mutation("a-mount-defeats-the-move", "invariant 24", DRIVER, "return local_entry.wait(state)", "return None"),
+    Mutation(
+        "a-join-delays-the-move", "invariant 24", LOCKSPACES, "moving := local_entry.wait(state)", "moving := None"
+    ),
     Mutation("mount-before-its-note", "rule crash loop", LOCKSPACES, "and not join.screened", "and False"),
     Mutation("join-right-after-a-replay", "invariant 19, rule replays", HOLD, " and not _seconds_left(journals)", ""),
     Mutation(

@@ -24,6 +24,7 @@ FINE = "nothing"
 HERE = Path(__file__).parents[2]
 UNITS = (
     "o2cb_controld/test_lock_requests",
+    "o2cb_controld/test_move",
     "o2cb_controld/test_takeover",
     "o2cb_controld/test_topology",
     "ocfs2_controld/plugins/test_former_keys",
@@ -36,7 +37,9 @@ UNITS = (
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
     "ocfs2_controld/fence/test_reconnect",
+    "ocfs2_controld/fence/test_unequal_nodes",
     "ocfs2_controld/fence/test_unseen_return",
+    "ocfs2_controld/drivers/dlm/test_admission",
     "ocfs2_controld/group/test_eviction",
     "test_ancestor_bugs",
     "ocfs2_controld/plugins/stuck/test_rule",

@@ -182,6 +182,15 @@ def test_mounts_are_kept_only_across_a_corosync_crash_or_a_restart_that_peers_wa
     assert [call.split()[1] for call in node.calls("systemctl") if call.startswith("--no-block")] == queued
 
 
+def test_after_a_restart_of_corosync_on_an_idle_node_a_mount_waits_for_the_cluster_again(node):
+    node.program("systemctl", "echo 5 corosync.service restart x")
+    node.program("ocfs2_ctl", """echo '"survives_corosync_restart": true'""")
+    stop = "--job-mode=ignore-dependencies --no-block stop ocfs2-cluster.service"
+    assert (node.run("leave").returncode, node.calls("systemctl").count(stop)) == (0, 1)
+    node.file(f"/sys/kernel/dlm/{UUID}/id")
+    assert (node.run("leave").returncode, node.calls("systemctl").count(stop)) == (0, 0)
+
+
 @pytest.mark.parametrize(
     ("text", "record", "code"),
     [

@@ -17,6 +17,7 @@ from tests.cluster.simulated import Choice, SimNode
 from tests.search.checks import InvariantViolation
 from tests.search.dlm import DlmSearchModel, Gfs2SearchModel, ReplaySearchModel
 from tests.search.model import SearchModel
+from tests.search.move import MoveModel
 from tests.search.scenario import Budget, Option, Scenario
 
 
@@ -192,6 +193,8 @@ class UnequalModel(OperatorModel):
 
 def model_of(scenario: Scenario) -> SearchModel:
     """Return the model of a scenario, in its initial state."""
+    if scenario.budget.readdress:
+        return MoveModel(scenario)
     if scenario.manual:
         return UnequalModel(scenario)
     if scenario.ports:

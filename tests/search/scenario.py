@@ -32,6 +32,7 @@ class Budget(NamedTuple):
         down: a node without a filesystem is shut down cleanly.
         reload: the configuration gives a running node a new address.
         idle: o2cb_controld notices that its kernel has no lockspace left.
+        readdress: corosync restarts with a new address for its node, on which systemd runs the daemons.
     """
 
     off: int = 0
@@ -56,6 +57,7 @@ class Budget(NamedTuple):
     down: int = 0
     reload: int = 0
     idle: int = 0
+    readdress: int = 0
 
     def spend(self, name: str) -> "Budget":
         """Return the budget with one use of this event deducted."""

@@ -609,6 +609,29 @@ _O2CB = (
     ),
 )
 
+
+def _move(name: str, about: str, budget: Budget, mounted: tuple[int, ...] = (), **more: Any) -> Scenario:
+    """The move concerns one node alone. The argument for the reduction does not cover a restart of corosync.
+
+    The prelude has ocfs2_controld start after o2cb_controld, as with systemd.
+    """
+    more = {"full": frozenset((1,)), "fast_network": True, "prelude": (("kill c", "1"),), **more}
+    return Scenario(f"move-{name}", about, 1, budget, mounted, dlm=True, reduced=False, **more)
+
+
+_MOVES = (
+    _move(
+        "mount",
+        "corosync restarts with a new address, and a mount asks",
+        Budget(readdress=1, mount=1),
+        admitted=True,
+        fast_network=False,
+    ),
+    _move("join", "the same with two joins that do not ask", Budget(readdress=1, mount=2)),
+    _move("unmount", "it restarts under a mount, which ends", Budget(readdress=1, umount=1, mount=1), (1,)),
+    _move("killed", "it restarts, and o2cb_controld is killed", Budget(readdress=1, mount=1, kill_o=1)),
+)
+
 _OPEN = (
     *("ordering-return-join", "ordering-return-o-killed", "ordering-return-c-killed"),
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
@@ -625,7 +648,8 @@ _LONGEST = (
 SCENARIOS: Mapping[str, Scenario] = {
     s.name: s
     for s in sorted(
-        (*ORDERING, *GROUPS, *DLM, *FENCING, *_O2CB), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1
+        (*ORDERING, *GROUPS, *DLM, *FENCING, *_O2CB, *_MOVES),
+        key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1,
     )
 }
 
@@ -651,6 +675,7 @@ SHORT = (
     *("dlm-gfs2-join", "dlm-replay-killed"),
     *("fencing-now", "fencing-now-storage", "fencing-unfence", "fencing-manual", "o2cb-death", "o2cb-removed"),
     "fencing-reconnect",
+    "move-unmount",
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )

@@ -23,7 +23,7 @@ from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTeste
 from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import recovery, replay_hold, stagger
+from ocfs2_controld.drivers.dlm import local_entry, recovery, replay_hold, stagger
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
@@ -167,6 +167,8 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
         return EBUSY, state.join_block.why
     if state.fencing.self_fenced:
         return EIO, mount_wait(state, join.fs, now).why
+    if moving := local_entry.wait(state):
+        return EAGAIN, f"try again after {moving.why}"
     if not engine.up and state.table is not None:
         return ENOTCONN, f"{state.settings.setup.engine_unavailable}: {engine.why}"
     if engine.ring is not None and not engine.quorate:

@@ -8,7 +8,7 @@ from ocfs2_controld.core.state import State
 from protocol.backing import Backing
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import StartName
-from protocol.identity import Life
+from protocol.identity import Life, NodeIdentity
 
 
 @frozen
@@ -138,6 +138,8 @@ class DlmState:
         readings: that plugin's pending or finished work for the joins in progress, by lockspace.
         held_joins: by lockspace.
         screens_joins: the plugin that refuses harmful mounts is running.
+        local_entry: this node as the kernel had it when the daemon started; None if it had no entry.
+        moves: corosync has restarted with another id or address for this node (local_entry.py).
     """
 
     join: WaitingJoin | None = None
@@ -150,6 +152,8 @@ class DlmState:
     readings: FrozenMap[str, Reading] = EMPTY
     held_joins: FrozenMap[str, HeldJoin] = EMPTY
     screens_joins: bool = False
+    local_entry: NodeIdentity | None = None
+    moves: bool = False
 
 
 _INITIAL: Final = DlmState()

@@ -74,3 +74,19 @@ def test_successors_take_over_whatever_a_reload_has_done_to_their_node(boot):
         typed(cluster, 1, "corosync-cfgtool -R")
         cluster.wait(2, "ours ocfs2_ctl status --strict")
     assert not cluster.fenced
+
+
+def test_the_daemons_follow_a_new_id_although_a_mount_comes_at_once_and_a_new_address_after_the_unmount(cluster):
+    is_well = "ocfs2_ctl status --strict && mountpoint /srv/vm && systemctl is-active o2cb_controld"
+    swap = "s/nodeid: 1/nodeid: X/; s/nodeid: 2/nodeid: 1/; s/nodeid: X/nodeid: 2/"
+    everywhere(cluster, f"systemctl stop /srv/vm; sed -i '{swap}' {CONF}")
+    everywhere(cluster, "systemctl restart corosync; systemctl start /srv/vm")
+    cluster.each(lambda node: cluster.wait(node, is_well), cluster.on)
+
+    for node in cluster.on:
+        typed(cluster, node, f"ip address add 10.7.0.{node}/24 dev eth0; sed -i s/10.9.0./10.7.0./ {CONF}")
+    everywhere(cluster, "systemctl restart corosync; date >>/srv/vm/log")
+    cluster.wait(2, "ocfs2_ctl status | grep restart_needed")
+    everywhere(cluster, "systemctl stop ocfs2-unmount")
+    everywhere(cluster, "systemctl start /srv/vm")
+    cluster.each(lambda node: cluster.wait(node, is_well), cluster.on)

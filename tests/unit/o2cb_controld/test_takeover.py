@@ -9,7 +9,7 @@ from libo2cb.kernel.port import NodeEntry
 from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.state import State
+from o2cb_controld.state import Move, State
 from o2cb_controld.status.waits import current_waits
 from protocol.identity import Ring
 from tests.support.o2cb_states import CONFIGURED, run
@@ -26,6 +26,8 @@ def successor(driver="dlm"):
 @pytest.mark.parametrize(("number", "address"), [(1, "10.7.0.1"), (1, "fd00::1"), (1, "unresolved"), (5, "10.0.0.1")])
 def test_a_local_entry_that_is_in_use_is_good_enough(driver, number, address):
     state, _ = run(successor(driver), EngineUp("prod", 1, (ConfiguredNode(number, "n1", address),)), FOUND, MEMBERS)
+    if state.move is Move.REMOVING:
+        state, _ = run(state, ev.EntriesRemoved(ev.MoveOutcome.BUSY), FOUND)
     assert not state.ready
     state, actions = run(state, ev.LockTaken(1), ev.LinksListed(1, ("F",)))
     assert do.Ready() in actions

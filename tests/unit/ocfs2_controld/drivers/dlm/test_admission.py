@@ -117,3 +117,19 @@ def test_a_join_goes_ahead_after_the_port_test_or_without_the_plugin(plugin_fail
     sim.ocfs2(1, PortTestsOffered(offered=False) if plugin_fails else PortTested(fs))
     sim.settle()
     assert sim.nodes[1].ocfs2.local(fs).running
+
+
+def test_no_lockspace_is_made_while_the_daemons_have_to_move_to_a_new_address():
+    sim = cluster(1, 2, 3)
+    sim.kill_ocfs2(3)
+    sim.start_ocfs2(3)  # after o2cb_controld, as with systemd
+    sim.settle()
+    sim.engine.stop_engine(3)
+    sim.engine.readdress(3, "10.0.1.13")
+    sim.engine.start_engine(3)
+    sim.settle()
+    assert refused(sim, 3) == [EAGAIN]
+    mounter = client(sim, 3)
+    sim.wait(10)
+    assert mounter.answered == []
+    assert any("former id or address" in wait.why for wait in waits(sim.nodes[3].ocfs2, sim.now))
