@@ -8,7 +8,7 @@ from pathlib import Path
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.scsi import nvme, record, sg, tables
+from libo2cb.fence.scsi import further_paths, nvme, record, sg, tables
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, on_disks
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.tools import NVME_CLI, SG_PERSIST
@@ -27,7 +27,7 @@ def check_keys(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[Ch
     # A member that has not announced its key may have registered another than the one that is derived for it.
     silent = " ".join(each.name for each in nodes if each.member and not each.announced)
     with suppress(DeviceError):  # the tests of the devices report that
-        disks = disks_of(agents_of(fencing, node), fencing.timeout)
+        disks = further_paths.known(disks_of(agents_of(fencing, node), fencing.timeout), run_dir)
         for disk, reading in zip(disks, on_disks(Disk.read, disks), strict=True):
             yield from _check_registrations(disk, reading, known.own.key, node)
             for key in sorted(reading.keys - {known.own.key, *(each.key for each in nodes)}):
@@ -51,7 +51,7 @@ def _check_registrations(disk: Disk, reading: Reading, key: int, node: str) -> I
 
     Each new iSCSI session can leave a registration behind, and an array has room for only so many.
     """
-    count, paths = reading.listed.count(key), len(block.paths(disk.path))
+    count, paths = reading.listed.count(key), len(disk.all_paths)
     if count > paths:
         what = f"{disk.path} has {count} registrations of this node, which has {counted(paths, 'path')} to it"
         do = "once ocfs2_ctl ok-to-stop agrees, move this node's guests away, "

@@ -1,6 +1,7 @@
-"""Finds the dead paths to the volumes and the fence disks. Multipath hides them until the last one fails."""
+"""Finds the paths to the volumes and the fence disks that are dead, which multipath hides, or that lack multipath."""
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -9,10 +10,13 @@ from typing import Final
 from libo2cb.check.stuck import volume_devices
 from libo2cb.config import Fencing
 from libo2cb.fence.scsi.disk import agents_of, disks_of, named_disks
+from libo2cb.fence.scsi.multipath import maps
+from libo2cb.fence.scsi.rules import ONE_TO_MULTIPATH
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, identifiers
 from libo2cb.programs import run_program
-from libo2cb.status.check_line import CheckLine, failed
+from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.status.human import listed
 
 TIMEOUT: Final = 10.0
 _WORKING: Final = frozenset({"", "running", "live"})
@@ -22,7 +26,7 @@ _NVME: Final = "repair that connection; this shows its state: nvme list-subsys"
 
 
 def check_paths(fencing: Fencing, node: str) -> Iterator[CheckLine]:
-    """A line for each dead path of this node. It sends no command to a disk."""
+    """A line for each such path of this node. It sends no command to a disk."""
     disks = [disk for table in fencing.devices_of(node) for disk in named_disks(dict(table.options))]
     with suppress(DeviceError):  # the tests of the devices report that
         disks += (disk.path for disk in disks_of(agents_of(fencing, node), fencing.timeout))
@@ -32,6 +36,20 @@ def check_paths(fencing: Fencing, node: str) -> Iterator[CheckLine]:
         with suppress(OSError):
             status = run_program(("dmsetup", "status", "--noflush", "--target", "multipath"), TIMEOUT).stdout
     yield from dead_paths(devices, status)
+    yield from paths_without_multipath(devices, identifiers.whole_disks() if devices else ())
+
+
+def paths_without_multipath(devices: Iterable[tuple[str, Path]], disks: Iterable[Path]) -> Iterator[CheckLine]:
+    """A note for each of these devices whose disk has the identifiers of another, and is not under multipath."""
+    named: defaultdict[frozenset[str], list[Path]] = defaultdict(list)
+    for disk in disks:
+        named[identifiers.unique_names(disk)].append(disk)
+    for name, device in devices:
+        for leaf in (leaf for leaf in block.leaves(device) if not maps(leaf)):
+            if (names := identifiers.unique_names(leaf)) and len(namesakes := named.pop(names, [])) > 1:
+                files = listed([block.device_node(each.name) for each in namesakes])
+                what = f"{files} have the same identifier, so the name {name} may lead to either at any time"
+                yield note("volumes", what, f"if they are one disk, {ONE_TO_MULTIPATH}; otherwise give each its own")
 
 
 def dead_paths(devices: Iterable[tuple[str, Path]], multipath_status: str) -> Iterator[CheckLine]:

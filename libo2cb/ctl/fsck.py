@@ -25,6 +25,9 @@ from libo2cb.kernel import block
 from libo2cb.kernel.disk_names import is_unstable, stable_path
 from libo2cb.kernel.disk_users import user_of_device
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.identifiers import are_namesakes
+from libo2cb.kernel.keepers import keepers
+from libo2cb.kernel.mounts import Mount
 from libo2cb.kernel.superblock import Superblock, SuperblockError, Unreadable, read_superblock
 from libo2cb.programs import run_program
 from libo2cb.tools import common
@@ -113,6 +116,7 @@ def _require_unused(config: Config, path: str, device: Path, volume: Volume, pla
     """Raise Failure if any node may use the volume. Return the reports of damage that a clean pass would end."""
     lockspace, until = daemons.lockspace_of(volume), time.monotonic() + SETTLE_SECONDS
     answers, reports, found = None, list[Damage](), list[str]()
+    kept = partial(keepers, partial(_is_mount_of, device))
     while traits(config.kernel.driver).mount_groups:
         report = daemons.report(config)
         if found := list(obstacles.of_the_cluster(report, lockspace)):
@@ -120,7 +124,7 @@ def _require_unused(config: Config, path: str, device: Path, volume: Volume, pla
             break
         if daemons.keep_records(config):
             answers, reports = daemons.ask(config, lockspace, volume=place)
-        found = list(obstacles.of_the_nodes(report, lockspace, answers, partial(_may_mean, device, volume)))
+        found = list(obstacles.of_the_nodes(report, lockspace, answers, partial(_may_mean, device, volume), kept))
         if not found or time.monotonic() >= until:
             break
         time.sleep(1)
@@ -130,6 +134,11 @@ def _require_unused(config: Config, path: str, device: Path, volume: Volume, pla
         raise Failure("\n".join(f"{path} is not checked, because {each}" for each in found))
     layers.require_current(path)
     return reports
+
+
+def _is_mount_of(device: Path, mount: Mount) -> bool:
+    mounted = block.by_number(mount.device.device)
+    return mounted == device or are_namesakes(mounted, device)
 
 
 def _may_mean(device: Path, volume: Volume, source: str) -> bool:

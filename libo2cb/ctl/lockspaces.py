@@ -6,17 +6,18 @@ The command does this instead of a daemon: a volume can have millions of locks, 
 import os
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
-from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.labels import labels, labels_of_blkid
-from libo2cb.kernel.mounts import parse_mountinfo
+from libo2cb.kernel.mounts import MOUNTINFO, Mount, parse_mountinfo
 from libo2cb.status.facts import Facts
 from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, is_volume, owner
 from libo2cb.status.schema import Group
@@ -38,6 +39,34 @@ def with_uses(config: Config, facts: Facts, *, count_locks: bool = True) -> Fact
     seconds = COUNT_SECONDS if count_locks else 0.0
     found = _sandbox_uses(facts.groups) if in_sandbox(config) else uses(facts.groups, seconds=seconds)
     return replace(facts, lockspaces=tuple(found))
+
+
+def with_keepers(facts: Facts) -> Facts:
+    """Add what keeps the volumes that are in use here, although they have no mount point."""
+    running = [group for group in facts.groups if group.here and group.state not in {"joining", "leaving"}]
+    hidden = [group for group in running if not group.mount_points]
+    gfs2 = {each.lockspace: each.device_number for each in gfs2_sysfs.clustered()} if hidden else {}
+    if not (hidden := [group for group in hidden if group.fs in gfs2 or facts.use(group).owner == "OCFS2"]):
+        return facts
+    from libo2cb.kernel.keepers import keepers  # noqa: PLC0415 (seldom needed)
+
+    shown = {_number(mount) for mount in parse_mountinfo(Path(MOUNTINFO).read_bytes(), ("ocfs2", "gfs2"))}
+    found: list[tuple[str, str, str]] = []
+    for group in hidden:
+        device = block.in_sysfs(group.device) if group.device else None
+        number = gfs2.get(group.fs) or (block.attribute(device, "dev") if device else "")
+        if number not in shown:
+            found += ((group.fs, *keeper) for keeper in keepers(partial(_may_be, number, shown)))
+    return replace(facts, kept_volumes=tuple(found))
+
+
+def _number(mount: Mount) -> str:
+    return block.number_text(mount.device.device)
+
+
+def _may_be(number: str, shown: Collection[str], mount: Mount) -> bool:
+    """Whether a mount is of this device. The device of an OCFS2 is unknown if the daemon never saw it mounted."""
+    return _number(mount) == number if number else mount.fstype == "ocfs2" and _number(mount) not in shown
 
 
 def with_labels(facts: Facts, known: Mapping[str, str]) -> Facts:

@@ -14,7 +14,7 @@ from libo2cb.choose import choose_refs, in_sandbox
 from libo2cb.config import STATE_DIR, Config, ConfigError
 from libo2cb.ctl import lock_tables, operands, watch
 from libo2cb.ctl.directories import unwritable
-from libo2cb.ctl.lockspaces import with_uses
+from libo2cb.ctl.lockspaces import with_keepers, with_uses
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.daemon import running_config, running_stack
@@ -110,6 +110,7 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
     if not in_sandbox(config):
         daemon = next((report.pid for report in facts.reports), 1)
         facts = replace(facts, unwritable=tuple(unwritable((config.sockets.run, STATE_DIR), daemon)))
+        facts = with_keepers(facts) if facts.dlm else facts
         facts = _with_services(replace(facts, lockless_mounts=tuple(lockless_mounts())))
         mounts = table.mounted()
         facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
@@ -192,6 +193,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "degraded": bool(reasons),
             "degraded_reasons": reasons,
             "unmounted": facts.unmounted,
+            "kept_volumes": [{"fs": fs, "why": why, "do": do} for fs, why, do in facts.kept_volumes],
             "pending_mounts": dict(facts.pending_mounts),
             "pending_services": facts.pending_services,
             "services_left_alone": dict(facts.services_left_alone),

@@ -118,8 +118,12 @@ def paths(path: str) -> list[str]:
 
 def live_paths(path: str) -> list[str]:
     """Those of `paths` on which the kernel does not hold commands back, as it does while it reconnects."""
-    states = ((each, attribute(device, "device/state") if (device := in_sysfs(each)) else "") for each in paths(path))
-    return [each for each, state in states if state in {"", "running"}]
+    return [each for each in paths(path) if (device := in_sysfs(each)) is None or is_live(device)]
+
+
+def is_live(device: Path) -> bool:
+    """Whether the kernel sends commands on this path."""
+    return attribute(device, "device/state") in {"", "running", "live"}
 
 
 def connection(path: str) -> tuple[object, ...]:

@@ -97,6 +97,25 @@ def known_to_kernel(disk: Path) -> tuple[str, ...]:
     return tuple(f"{kind}.{value}" for kind, value in digits if value.strip("0"))
 
 
+def unique_names(disk: Path) -> frozenset[str]:
+    """A disk's NAA and EUI identifiers. Each path of one disk has the same, but so may another disk."""
+    return frozenset(each for each in known_to_kernel(disk) if each.startswith(("naa.", "eui.")))
+
+
+def are_namesakes(one: Path, other: Path) -> bool:
+    """Whether two disks have the same `unique_names`, or two partitions have the same number on such disks."""
+    if (number := block.attribute(one, "partition")) != block.attribute(other, "partition"):
+        return False
+    names = {unique_names(each.parent if number else each) for each in (one, other)}
+    return len(names) == 1 and all(names)
+
+
+def whole_disks() -> list[Path]:
+    """All disks that have a device file, and are not made of others."""
+    devices = (each.resolve() for each in sorted(block.BY_NUMBER.glob("*")))
+    return [each for each in devices if (each / "device").exists() and not block.below(each)]
+
+
 def parse_page(page: bytes) -> tuple[str, ...]:
     """The NAA and EUI-64 identifiers of the logical unit in SCSI's Device Identification page, the longest NAA first.
 

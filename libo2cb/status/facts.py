@@ -70,7 +70,10 @@ class Facts:
         setup: what the node runs with.
         lockspaces: with the driver dlm, what the kernel shows of each group.
         changed_keys: the keys of the configuration file for which a running daemon has other values.
-        expected_mounts: the mount point of each cluster volume that a boot mounts, and whether it is mounted.
+        expected_mounts: the mount point of each cluster volume that a boot mounts, or of a mount that depends on one,
+            and whether it is mounted.
+        kept_volumes: for each volume that this node uses without a mount point: its lockspace, what keeps it, and the
+            remedy. A volume can have several entries.
         lockless_mounts: device and mount point of each cluster volume that is mounted without cluster locks.
         pending_mounts: the mount point of each volume that the boot is still trying to mount, and what is missing.
         pending_services: the services that the boot is going to start once their volumes are mounted.
@@ -98,6 +101,7 @@ class Facts:
     mount_notes: tuple[str, ...] = ()
     lock_tables: tuple[tuple[str, str], ...] = ()
     lock_waits: tuple[LockWait, ...] = ()
+    kept_volumes: tuple[tuple[str, str, str], ...] = ()
 
     @property
     def unmounted(self) -> list[str]:

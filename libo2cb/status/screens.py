@@ -7,6 +7,8 @@ list of lines without line ends; `paint` adds colour for a terminal that wants i
 import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby, islice
+from operator import itemgetter
 
 from libo2cb.status import findings_heartbeat, findings_locks, screens_dlm
 from libo2cb.status.causes import causes
@@ -63,7 +65,7 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
         lines.append(clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check"))
         tried = facts.pending_mounts[: None if details else _PENDING_SHOWN]
         lines += (f"  why  {clean(point)}: {clean(why)}; the mount will be retried" for point, why in tried)
-    lines += _services(facts)
+    lines += _services(facts) + _kept(facts, details=details)
     lines += _nodes(facts, details=details)
     if not brief:
         lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)
@@ -300,6 +302,16 @@ def _services(facts: Facts) -> list[str]:
     if facts.services_left_alone:
         lines.append("NOT STARTED  these services will not start with their volume; use systemctl start if needed")
     return lines + [f"  why  {clean(unit)}: {clean(why)}" for unit, why in facts.services_left_alone]
+
+
+def _kept(facts: Facts, *, details: bool) -> list[str]:
+    """The volumes that look unmounted, and are not. That may be intended, so it changes no exit code."""
+    lines = []
+    for fs, entries in groupby(facts.kept_volumes, itemgetter(0)):
+        lines.append(clean(f"IN USE  {facts.fs_name(fs)} has no mount point here, but is still mounted"))
+        for _, why, do in islice(entries, None if details else _PENDING_SHOWN):
+            lines += [f"  why  {clean(why)}", f"  do   if it is to be unmounted: {clean(do)}"]
+    return lines
 
 
 def _still_running(facts: Facts, affected: set[str]) -> list[str]:

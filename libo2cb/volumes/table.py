@@ -4,13 +4,14 @@ Nothing here touches a cluster filesystem or reads a disk, so it also answers wh
 """
 
 import os
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
 
 from libo2cb.config import system_files
-from libo2cb.kernel import block
+from libo2cb.kernel import block, identifiers
 from libo2cb.volumes import fstab
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.mount_units import MountUnits
@@ -20,6 +21,7 @@ FSTAB: Final = Path("/etc/fstab")
 MOUNTS: Final = Path("/proc/self/mounts")
 UNITS_ROOT: Final = Path("/")
 _MAX_LINKS: Final = 40
+_SHARED_NAMES: Final = tuple(f"/dev/disk/by-{kind}/" for kind in ("id", "uuid", "label", "partuuid", "partlabel"))
 
 
 def read_table(path: Path | None = None) -> list[FstabLine]:
@@ -33,8 +35,7 @@ def read_table(path: Path | None = None) -> list[FstabLine]:
 
 def table_for(text: str) -> list[FstabLine]:
     """What `read_table` would return if fstab had this text."""
-    remote = {point for point, it in mounted().items() if it.is_remote or it.fstype.startswith(("autofs", "fuse"))}
-    lines = []
+    remote, lines = _remote(mounted()), []
     for line in fstab.parse(text):
         point = _resolved(line.mount_point, remote) if line.mount_point.startswith("/") else line.mount_point
         lines.append(line if point == line.mount_point else replace(line, mount_point=point))
@@ -47,10 +48,64 @@ def mounted() -> dict[str, FstabLine]:
 
 
 def expected_mounts(table: Iterable[FstabLine], mounts: Mapping[str, FstabLine]) -> list[tuple[FstabLine, bool]]:
-    """Each cluster volume that a boot mounts, and whether it is mounted."""
+    """Each cluster volume that a boot mounts, and whether it is mounted; likewise the mounts that depend on one.
+
+    Those are its bind mounts, the images on it, and the mounts within it. systemd stops them with the volume, but does
+    not start them with it.
+    """
     first = {entry.mount_point: entry for entry in reversed([*table])}  # systemd skips later lines for a mount point
-    due = (entry for entry in reversed(first.values()) if entry.is_cluster_volume and _is_due(entry))
-    return [(entry, _is_mounted(entry, mounts.get(entry.mount_point))) for entry in due]
+    volumes = {point for point, entry in first.items() if entry.is_cluster_volume}
+    remote = _remote(mounts)
+    sources = {point: _source_path(entry, remote) for point, entry in first.items()} if volumes else {}
+    watched, found = _with_dependents(volumes, first, sources), []
+    for entry in (entry for entry in reversed(first.values()) if entry.mount_point in watched and _is_due(entry)):
+        mount = mounts.get(entry.mount_point)
+        if entry.is_cluster_volume:
+            found.append((entry, _is_mounted(entry, mount)))
+        else:  # one that was bound while its volume was away shows the bare directory
+            types = (*fstab.CLUSTER_TYPES, "autofs") if _origin(entry.mount_point, first, sources) in volumes else ()
+            found.append((entry, mount is not None and (not types or mount.fstype in types)))
+    return found
+
+
+def _remote(mounts: Mapping[str, FstabLine]) -> set[str]:
+    return {point for point, it in mounts.items() if it.is_remote or it.fstype.startswith(("autofs", "fuse"))}
+
+
+def _source_path(entry: FstabLine, remote: set[str]) -> str:
+    """The directory or the file that an entry mounts; empty if its source is of another kind."""
+    is_path = entry.source.startswith("/") and not entry.source.startswith(("/dev/", "//"))
+    return _resolved(entry.source, remote) if is_path and not entry.garbled else ""
+
+
+def _ancestors(path: str) -> list[str]:
+    """A path and the directories above it, the nearest first."""
+    return [path, *map(str, PurePosixPath(path).parents)] if path else []
+
+
+def _with_dependents(points: set[str], entries: Mapping[str, FstabLine], sources: Mapping[str, str]) -> set[str]:
+    """These mount points, and those of all entries that need one of them, even by way of others."""
+    needed_by: defaultdict[str, list[str]] = defaultdict(list)
+    for point, source in sources.items():
+        required = entries[point].values("x-systemd.requires-mounts-for")
+        for path in (point, source, *map(fstab.normal_path, required)) if point.startswith("/") else ():
+            for above in _ancestors(path):
+                needed_by[above].append(point)
+    found, waiting = set(points), list(points)
+    while waiting:
+        new = {point for point in needed_by.pop(waiting.pop(), ()) if not entries[point].garbled} - found
+        found |= new
+        waiting += new
+    return found
+
+
+def _origin(point: str, entries: Mapping[str, FstabLine], sources: Mapping[str, str]) -> str:
+    """The mount point of the filesystem that a bind mount shows; for any other entry its own."""
+    for _ in range(_MAX_LINKS):
+        if point not in entries or not entries[point].is_bind:
+            break
+        point = next((above for above in _ancestors(sources[point]) if above in entries and above != point), "")
+    return point
 
 
 def device_of(source: str) -> Path | None:
@@ -81,7 +136,11 @@ def _is_mounted(entry: FstabLine, mount: FstabLine | None) -> bool:
     if entry.fstype != "auto" and mount.fstype not in fstab.CLUSTER_TYPES:
         return False
     wanted, found = device_of(entry.source), device_of(mount.source)
-    return not (wanted and found) or wanted == found
+    if not (wanted and found) or wanted == found:
+        return True
+    # udev gives such a link to any one of the devices that answer to it, as the paths of a disk all do.
+    is_shared_name = fstab.device_path(entry.source).startswith(_SHARED_NAMES)
+    return is_shared_name and identifiers.are_namesakes(wanted, found)
 
 
 def _with_group(entry: FstabLine) -> FstabLine:

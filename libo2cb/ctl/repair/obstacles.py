@@ -1,7 +1,8 @@
 """Decides whether a volume may be checked now. Pure."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from libo2cb.kernel.keepers import Keeper
 from libo2cb.status.human import listed
 from libo2cb.status.lockspaces import owner
 from libo2cb.status.schema import Group, Ocfs2Report
@@ -21,13 +22,18 @@ def of_the_cluster(report: Ocfs2Report, lockspace: str) -> Iterator[str]:
 
 
 def of_the_nodes(
-    report: Ocfs2Report, lockspace: str, answers: Mapping[int, Answer] | None, may_mean: Callable[[str], bool]
+    report: Ocfs2Report,
+    lockspace: str,
+    answers: Mapping[int, Answer] | None,
+    may_mean: Callable[[str], bool],
+    keepers: Callable[[], Sequence[Keeper]] = tuple,
 ) -> Iterator[str]:
     """An obstacle that names the members that use the volume, are about to mount it, or have not answered.
 
     Args:
         answers: None if the daemons of this setup cannot be asked.
         may_mean: whether a source in another node's fstab may be this volume.
+        keepers: finds what keeps it on this node in spite of `systemctl stop`.
     """
     names = {node.number: node.name for node in report.engine.nodelist}
 
@@ -39,8 +45,11 @@ def of_the_nodes(
     trying = {it.number for group in groups for it in group.queue}
     trying |= {it.node for it in said if it.trying or any(map(may_mean, it.unknown_sources))}
     do = "run `systemctl stop` with its mount point there"
-    if users:
-        yield f"it is in use on {named(users)}: {do}, or wait for a check that runs there"
+    kept = keepers() if report.local in users else ()
+    yield from (f"{keeper.what}: {keeper.do}" for keeper in kept)
+    if others := users - {report.local} if kept else users:
+        then = "if it is stopped there already, ocfs2_ctl status there names what keeps it"
+        yield f"it is in use on {named(others)}: {do}, or wait for a check that runs there; {then}"
     if trying - users:
         yield f"a mount is still being tried on {named(trying - users)}: {do}"
     if answers is not None and (silent := set(report.engine.members) - answers.keys() - users):

@@ -9,7 +9,7 @@ from typing import NamedTuple, cast
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.proof import ASKABLE, FenceEffect, Proof
-from libo2cb.fence.scsi import abort, doubts, record, rules, tools
+from libo2cb.fence.scsi import abort, doubts, further_paths, record, rules, tools
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, on_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
@@ -46,7 +46,7 @@ class ReservationDevice(Device):
             if Path(path).resolve() not in ours:
                 why = f"{path} is a disk of {self.agent.node} but not of {local}, which therefore has no key there"
                 raise DeviceError(why, "give all nodes the same devices in controld.toml")
-        return {disk.path: disk for disk in disks}
+        return {disk.path: disk for disk in further_paths.known(disks, self.context.run_dir)}
 
     def _target(self, cluster: rules.Cluster) -> rules.Node | None:
         return next((node for node in cluster.nodes if node.name.casefold() == self.agent.node.casefold()), None)

@@ -41,20 +41,25 @@ class Connection:
         complaint: the key is registered, but the disk answers with this error; empty if it does not.
         accepted: the paths on which the key is registered.
         failures: the errors of the other paths. They prove nothing: a path may be down.
+        new_path: only this path refuses the key. The disk's name has moved to it, while the volumes use another.
+        unused: the further paths that need no key, because neither the disk's name nor a volume leads to them.
     """
 
     refused: bool = False
     complaint: str = ""
     accepted: frozenset[str] = frozenset()
     failures: FrozenMap[str, str] = EMPTY
+    new_path: str = ""
+    unused: frozenset[str] = frozenset()
 
     def failure(self, reading: Reading) -> str:
         """The error of a path that fails the test although it can be read; empty if there is none."""
         return next((f"{it.disk}: {self.failures[it.disk]}" for it in reading.paths if it.disk in self.failures), "")
 
     def confirms(self, reading: Reading) -> bool:
-        """Whether each path of this reading has accepted the key."""
-        return not self.refused and not reading.error and all(each.disk in self.accepted for each in reading.paths)
+        """Whether each path of this reading that needs the key has accepted it."""
+        tested = (each.disk for each in reading.paths if each.disk not in self.unused)
+        return not self.refused and not reading.error and all(path in self.accepted for path in tested)
 
 
 @frozen
@@ -67,6 +72,8 @@ class Disk:
         agent: this node's own table for it.
         tool: the program that registers keys with it.
         timeout: seconds for each command.
+        further: its paths that `path` does not lead to (further_paths.py).
+        mounted: those of them that a volume uses.
     """
 
     path: str
@@ -74,6 +81,13 @@ class Disk:
     agent: FenceAgent
     tool: Tool
     timeout: float
+    further: tuple[str, ...] = ()
+    mounted: tuple[str, ...] = ()
+
+    @property
+    def all_paths(self) -> list[str]:
+        """The device files of all its paths."""
+        return [*block.paths(self.path), *self.further]
 
     @property
     def transport(self) -> Transport:
@@ -102,8 +116,8 @@ class Disk:
     def live_paths(self) -> list[str]:
         """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""
         if self.tool is NVME_CLI:  # the states of a controller are not those of a SCSI device
-            return block.paths(self.path)
-        return block.live_paths(self.path) or block.paths(self.path)
+            return self.all_paths
+        return [path for each in (self.path, *self.further) for path in block.live_paths(each)] or self.all_paths
 
     def read(self) -> Reading:
         """Read the keys and the reservation on every live path. `doubts.read` adds what earlier readings showed."""
@@ -123,13 +137,17 @@ class Disk:
         """Find out on which paths our key is registered."""
         renew = self.transport.renewal(key)
         answers = parallel.on_each(self.live_paths(), renew, lambda it: it.outcome in _FROM_THE_DISK)
+        unused = frozenset(self.further).difference(self.mounted)
+        has_further_key = any(answers[path].ok for path in answers.keys() & self.further)
+        answers = {path: answer for path, answer in answers.items() if path not in unused}
         outcomes = {answer.outcome for answer in answers.values()}
-        if Outcome.CONFLICT in outcomes:
-            return Connection(refused=True)
+        if refusing := [path for path, answer in answers.items() if answer.outcome is Outcome.CONFLICT]:
+            is_only_new = has_further_key and set(refusing).isdisjoint(self.further)
+            return Connection(refused=True, new_path=refusing[0] if is_only_new else "")
         if outcomes == {Outcome.NOT_READY}:
-            return Connection(complaint=next(iter(answers.values())).text, accepted=frozenset(answers))
+            return Connection(complaint=next(iter(answers.values())).text, accepted=frozenset(answers), unused=unused)
         failures = FrozenMap({path: answer.text for path, answer in answers.items() if not answer.ok})
-        return Connection(accepted=frozenset(answers.keys() - failures.keys()), failures=failures)
+        return Connection(accepted=frozenset(answers.keys() - failures.keys()), failures=failures, unused=unused)
 
     def register(self, key: int, *, present: bool) -> str:
         """Register a key for this connection, without reserving the disk.
@@ -194,7 +212,7 @@ class Disk:
 
         After a failure the next path is tried, but only if all paths still show that the command has had no effect.
         """
-        if len(all_paths := block.paths(self.path)) == 1:
+        if len(all_paths := self.all_paths) == 1:
             return send(all_paths[0])
         answer, tried = None, set[str]()
         while answer is None or answer.outcome not in {Outcome.DONE, Outcome.UNANSWERED}:
@@ -255,7 +273,7 @@ class Disk:
 def on_disks(work: Callable[[Disk], T], disks: Iterable[Disk]) -> list[T]:
     """Call `work` for these disks together, within the bounds of `parallel.on_all`. Returns the results in order."""
     listed = list(disks)
-    widest = max((len(block.paths(disk.path)) for disk in listed), default=1)
+    widest = max((len(disk.all_paths) for disk in listed), default=1)
     return parallel.on_all(work, listed, paths=widest)
 
 

@@ -15,7 +15,6 @@ from typing import Final
 from libo2cb.fence.scsi import paths
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.kernel import block
 
 BY_PATH = Path("/dev/disk/by-path")
 _lock: Final = threading.Lock()
@@ -51,7 +50,7 @@ def forget_removed_paths(disk: Disk, run_dir: Path) -> None:
     file = _file(disk, run_dir)
     with _lock:
         if doubted := _doubted(_load(file)):
-            _store(file, doubted.intersection(map(_lasting_name, block.paths(disk.path))))
+            _store(file, doubted.intersection(map(_lasting_name, disk.all_paths)))
 
 
 def _lasting_name(path: str) -> str:

@@ -27,6 +27,7 @@ reads again. paths.py says what a disk with several paths shows, and abort.py wh
 import shlex
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import field
 from typing import Final, TypeAlias
 
 from libo2cb.engine.advice import IF_DISKLESS_HERE
@@ -35,6 +36,9 @@ from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
 STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/upgrading.md describes under "Migrating keys"'
+ONE_TO_MULTIPATH: Final = RebootHere(
+    'set up multipath and reboot this node, as docs/recipes.md describes under "From one path to multipath"'
+)
 NEW_HOST_ID: Final = RebootHere(
     "write a new UUID to /etc/nvme/hostid and a new name to /etc/nvme/hostnqn, and reboot this node"
 )
@@ -54,6 +58,8 @@ class Reading:
         host_key: with NVMe, the key that this node's host id has; None if it has none.
         paths: the answers of the single paths. They are kept when they disagree.
         remedy: what to do if the error is that its paths disagree, or have disagreed; else empty.
+        new_path: if only a further path has refused our key, and the volumes use another: that path.
+        generation: with SCSI, the disk's count of the commands that could change a key.
     """
 
     disk: str
@@ -67,6 +73,8 @@ class Reading:
     host_key: int | None = None
     paths: tuple["Reading", ...] = ()
     remedy: str = ""
+    new_path: str = ""
+    generation: int = field(default=0, compare=False)
 
     @property
     def split(self) -> bool:
@@ -300,6 +308,11 @@ def _register_anew(
 
     A has read its key, and B then fences A and recovers its volume. If A registered now, it would write again.
     """
+    if cluster.mounted and all(each.new_path for each in refused):
+        why = f"{refused[0].disk} now leads to {refused[0].new_path}, a further path without this node's key"
+        return Blocked(
+            f"{why}: mounted volumes and fences keep working on the old one", ONE_TO_MULTIPATH, may_fence=True
+        )
     if cluster.mounted:
         # Another node should fence if there is one. Otherwise a further level may still work.
         alone = not any(node.member for node in cluster.nodes if node.number != cluster.local)

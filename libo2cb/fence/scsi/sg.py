@@ -51,7 +51,9 @@ def parse(disk: str, reservation: str, keys: str) -> Reading:
     held_by = int(holder[1], 16) if holder else 0
     if holder and (not found or held_by not in {0, *found}):
         return Reading(disk, error="the reservation keeps changing")
-    return Reading(disk, frozenset(found), reserved=bool(holder), holder=held_by, listed=tuple(sorted(found)))
+    generation = int(counted[1], 16) if (counted := re.search(r"PR generation=0x([0-9a-f]{1,8})", keys)) else 0
+    listed = tuple(sorted(found))
+    return Reading(disk, frozenset(found), reserved=bool(holder), holder=held_by, listed=listed, generation=generation)
 
 
 def read(path: str, program: str, tool: Tool, timeout: float) -> Reading:

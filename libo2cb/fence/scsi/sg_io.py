@@ -107,7 +107,9 @@ def parse(path: str, reservation: bytes, keys: bytes) -> Reading | None:
     holder, kind = _RESERVATION.unpack(held) if held else (0, 0)
     if held and (kind != _REGISTRANTS_ONLY or holder not in listed):
         return None
-    return Reading(path, frozenset(listed), reserved=bool(held), holder=holder, listed=listed)
+    return Reading(
+        path, frozenset(listed), reserved=bool(held), holder=holder, listed=listed, generation=int.from_bytes(keys[:4])
+    )
 
 
 def read(path: str, timeout: float) -> Reading | None:

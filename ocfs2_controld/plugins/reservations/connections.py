@@ -31,7 +31,7 @@ class _Test(NamedTuple):
 
 
 def _connection(disk: Disk) -> object:
-    return block.connection(disk.path) or Path(disk.path).exists()
+    return block.connection(disk.path) or Path(disk.path).exists(), disk.further, disk.mounted
 
 
 class Connections:
@@ -85,7 +85,7 @@ class Connections:
         reading = doubts.read(disk, self._run_dir)
         failure = answer.failure(reading)
         test = _Test(answer, connection, False, failure, (old.failures if old else 0) + 1 if failure else 0)
-        reading = replace(reading, refused=answer.refused, confirmed=answer.confirms(reading))
+        reading = replace(reading, refused=answer.refused, confirmed=answer.confirms(reading), new_path=answer.new_path)
         return reading, None if reading.error else test
 
     def _with_earlier_host_key(self, reading: Reading) -> Reading:

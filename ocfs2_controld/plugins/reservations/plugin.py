@@ -33,7 +33,7 @@ from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
 from ocfs2_controld.plugins.reservations.former_keys import FormerKeys
 from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
-from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey
+from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey, targets
 from protocol.frozen import replace
 from protocol.reservations import Announcement
 
@@ -288,9 +288,10 @@ class Reservations(Plugin):
 
     async def _look_around(self, state: State) -> Survey | None:
         old = self._survey
-        if old is None or not isinstance(self._reported, rules.Done) or self._surveyed != inputs(state):
+        is_current = old is not None and isinstance(self._reported, rules.Done) and self._surveyed == inputs(state)
+        if old is None or not is_current or old.targets != await in_thread(partial(targets, old.disks), "reservations"):
             try:
-                self._survey = await in_thread(partial(survey, self._fencing, state), "reservations")
+                self._survey = await in_thread(partial(survey, self._fencing, state, self._run), "reservations")
             except DeviceError:
                 if old is None:
                     raise

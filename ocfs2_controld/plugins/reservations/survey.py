@@ -1,12 +1,12 @@
 """What the configuration means on this node just now: its disks, everybody's keys, and what is not covered. Blocks."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Fencing
-from libo2cb.fence.scsi import topology
+from libo2cb.fence.scsi import further_paths, topology
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
 from libo2cb.fence.scsi.tools import SG_PERSIST
@@ -34,6 +34,7 @@ class Survey:
         uncovered: a volume in use that lies on another disk; empty if there is none.
         in_use: the disks that hold a volume in use, each by its identifier or else by its path.
         without_abort: the paths of the disks to which a fence sends a plain PREEMPT.
+        targets: the devices that the disks' names have led to.
     """
 
     disks: dict[str, Disk]
@@ -43,6 +44,7 @@ class Survey:
     uncovered: str
     in_use: tuple[str, ...] = ()
     without_abort: tuple[str, ...] = ()
+    targets: tuple[Path | None, ...] = ()
 
 
 def inputs(state: State) -> object:
@@ -50,7 +52,12 @@ def inputs(state: State) -> object:
     return state.engine.local, state.engine.nodes, state.mounts, lockspaces(state)
 
 
-def survey(fencing: Fencing, state: State) -> Survey | None:
+def targets(disks: Iterable[str]) -> tuple[Path | None, ...]:
+    """The devices that these names lead to. udev can move a name at any time, which outdates a survey. Blocks."""
+    return tuple(map(block.in_sysfs, disks))
+
+
+def survey(fencing: Fencing, state: State, run_dir: Path) -> Survey | None:
     """Survey this node; None if it is not fenced by reservations.
 
     Raises:
@@ -65,15 +72,23 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
     for node in engine.nodes:
         with suppress(DeviceError):  # that node reports it
             keys[node.number] = derive.of(agents_of(fencing, node.name))
-    disks = {disk.path: disk for disk in disks_of(agents, fencing.timeout)}
+    named, volumes = disks_of(agents, fencing.timeout), list(_volumes(state, fencing.timeout))
+    devices = targets(disk.path for disk in named)  # first, so that a move during the survey causes another
+    in_use = {leaf for _, device in volumes for leaf in block.leaves(device)}
+    disks = {disk.path: disk for disk in further_paths.find(named, in_use, run_dir)}
     noted = noted_by_agent() if any(disk.tool is SG_PERSIST for disk in disks.values()) else 0
-    uncovered, volumes = "", list(_volumes(state, fencing.timeout))
+    uncovered = ""
     # A disk that is missing would make its own volumes look uncovered. It is reported as unreadable.
     if topology.relied_on(fencing, local) and all(map(block.in_sysfs, disks)):
-        outside = ((name, block.uncovered(device, disks)) for name, device in volumes)
+        outside = ((name, block.uncovered(device, _names(disks))) for name, device in volumes)
         uncovered = next((f"{name} on {' '.join(below)}" for name, below in outside if below), "")
     plain = tuple(path for path, disk in disks.items() if disk.why_no_abort())
-    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered, _in_use(disks, volumes), plain)
+    used = _in_use(disks, volumes)
+    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered, used, plain, devices)
+
+
+def _names(disks: dict[str, Disk]) -> list[str]:
+    return [name for disk in disks.values() for name in (disk.path, *disk.further)]
 
 
 def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[str, ...]:
@@ -82,9 +97,11 @@ def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[st
     A disk that has gone leaves no trace there. So it counts if a volume is not wholly on the others.
     """
     leaves = {leaf for _, device in volumes for leaf in block.leaves(device)}
-    unexplained = any(block.uncovered(device, disks) for _, device in volumes)
+    unexplained = any(block.uncovered(device, _names(disks)) for _, device in volumes)
     devices = ((disk, block.in_sysfs(disk.path)) for disk in disks.values())
-    used = (disk for disk, it in devices if (not leaves.isdisjoint(block.leaves(it)) if it else unexplained))
+    used = (
+        disk for disk, it in devices if disk.mounted or (not leaves.isdisjoint(block.leaves(it)) if it else unexplained)
+    )
     return tuple(disk.name for disk in used)
 
 

@@ -25,14 +25,16 @@ from tests.real.vm.lab.stock import Rig, StockCluster, stock
 from tests.real.vm.scsi.lab import Storage
 from tests.support.stock_guests import PACKAGES
 
-KEPT: Final = "etc/{fstab,corosync,default,dlm,lvm,ocfs2,rc?.d,systemd/system} var/lib/{corosync,ocfs2-controld}"
+KEPT: Final = (
+    "etc/{fstab,corosync,default,dlm,lvm,multipath,ocfs2,rc?.d,systemd/system} var/lib/{corosync,ocfs2-controld}"
+)
 INSTALL: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 """What is left of the package's installation: every machine has its files."""
 _EVERY_BOOT: Final = f"""
     set -e
     # Nothing that the host runs at its own boot is started here.
     rm -rf /.dockerenv /etc/systemd/system /etc/rc?.d /etc/rc.local /lib/systemd/system/*.target.wants
-    mkdir -p /etc/systemd/system /etc/rc{{0..6}}.d /etc/dlm /var/lib/ocfs2-controld
+    mkdir -p /etc/systemd/system /etc/rc{{0..6}}.d /etc/dlm /etc/multipath /var/lib/ocfs2-controld
     cd /lib/systemd/system; mkdir {{sysinit,multi-user}}.target.wants
     ln -s ../systemd-{{journald,udevd,udev-trigger}}.service sysinit.target.wants
     ln -s ../remote-fs.target multi-user.target.wants

@@ -60,6 +60,7 @@ def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixt
         "node_states",
         "changed_keys",
         "unmounted",
+        "kept_volumes",
         "lock_waits",
         "unread_lock_tables",
         "pending_mounts",

@@ -133,3 +133,23 @@ def test_ten_times_the_volumes_take_ten_times_the_calls(read):
         return len(made)
 
     assert calls(500) < 11 * calls(50)
+
+
+@pytest.mark.parametrize(
+    ("lines", "mounts", "missing"),
+    [
+        ("/srv/vm/www /srv/www none bind", "", ["/srv/www"]),
+        ("/srv/vm/www /srv/www none bind", "/dev/a /srv/www ocfs2 rw", []),
+        ("/srv/vm/www /srv/www none bind", "/dev/root /srv/www ext4 rw", ["/srv/www"]),
+        ("/srv/vm/www /srv/www none bind,noauto", "", []),
+        ("/srv/www/a /a none rbind\n/srv/vm/www /srv/www none bind", "", ["/a", "/srv/www"]),
+        ("/srv/vm/disk.img /image ext4 loop", "", ["/image"]),
+        ("tmpfs /srv/vm/tmp tmpfs size=1M\n/srv/vm/tmp /t none bind", "tmpfs /t tmpfs rw", ["/srv/vm/tmp"]),
+        ("overlay /merged overlay x-systemd.requires-mounts-for=/srv/vm", "", ["/merged"]),
+        ("/srv/vms /other none bind\n/dev/b /srv ext4 defaults\n/srv/vm/swap none swap sw", "", []),
+    ],
+)
+def test_the_mounts_that_depend_on_a_volume_are_expected_too(read, lines, mounts, missing):
+    entries = read({"fstab": f"{LINE}\n{lines}\n", "mounts": f"/dev/a /srv/vm ocfs2 rw\n{mounts}\n"})
+    expected = table.expected_mounts(entries, table.mounted())
+    assert [entry.mount_point for entry, is_mounted in expected if not is_mounted] == missing
