@@ -71,6 +71,25 @@ def check_partition(fencing: Fencing, engine: EngineUp, *, device_votes: bool = 
         yield from method_for(fencing, FenceContext(nodes=engine.nodes)).check_race(first, *names.values())
 
 
+def check_wait_for_all(fencing: Fencing, engine: EngineUp) -> Iterator[CheckLine]:
+    """Warn if nodes that boot behind a broken link can have quorum beside the working ones, and would fence them.
+
+    Of two nodes with reservations, such a node does not register while the other's key is there.
+    """
+    if engine.votes.together or fencing.mode != "command":
+        return
+    if engine.two_node and not any(map(topology.names_reservations, fencing.device)):
+        what = "with two_node and wait_for_all: 0, a node that boots behind a broken link fences the working one"
+        yield note(
+            "quorum", what, "delete wait_for_all in corosync.conf on both nodes; it takes effect at their restart"
+        )
+    elif engine.votes.shrinking:
+        what = "with last_man_standing and no wait_for_all, nodes that boot behind a broken link can fence the rest"
+        yield note(
+            "quorum", what, "set wait_for_all: 1 in corosync.conf on all nodes; it takes effect at their restart"
+        )
+
+
 def check_reservations(fencing: Fencing) -> Iterator[CheckLine]:
     """Warn of SCSI keys and disk names that can change."""
     tables = [(each.agent, dict(each.options)) for each in fencing.device if topology.names_reservations(each)]

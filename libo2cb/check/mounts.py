@@ -1,12 +1,15 @@
 """Checks what is mounted: that each volume is, that it has its locks, and that it hides no files."""
 
-from collections.abc import Iterator, Mapping, Sequence
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 
 from libo2cb.check.entries import check_mounted
+from libo2cb.kernel.mounts import MOUNTINFO, MountinfoLine, mountinfo_lines
 from libo2cb.status.check_line import CheckLine, failed, note
 from libo2cb.status.findings_kernel import lockless_reason
 from libo2cb.volumes import bare, table
-from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.fstab import LOCKLESS, FstabLine
 from libo2cb.volumes.lockless import lockless_mounts
 from protocol.frozen import replace
 
@@ -17,10 +20,12 @@ def check_mounts(entries: Sequence[FstabLine], *, damage: bool = False) -> Itera
     for device, point in lockless_mounts():
         what, reason = lockless_reason(device, point)
         yield failed("mounts", f"{what}: {reason.why}", reason.do)
-    volumes = {entry.mount_point: entry for entry in reversed(entries) if entry.is_cluster_volume}
+    yield from check_read_only(entries, mountinfo_lines(Path(MOUNTINFO).read_bytes(), ("gfs2",)))
+    expected = table.expected_mounts(entries, mounts)
+    volumes = {entry.mount_point: entry for entry, is_mounted in expected if not is_mounted}
+    volumes |= {entry.mount_point: entry for entry in reversed(entries) if entry.is_cluster_volume}
     written = {point: bare.listing(found) for point, entry in volumes.items() if (found := _bare_files(entry, mounts))}
     uncovered = {point: files for point, files in written.items() if point not in mounts}
-    expected = table.expected_mounts(entries, mounts)
     first = "if it is the damaged volume, first run ocfs2_ctl fsck; then " if damage else ""
     yield from (replace(line, do=first + line.do) for line in check_mounted(expected, uncovered))
     due = {entry.mount_point for entry, _ in expected}
@@ -31,6 +36,22 @@ def check_mounts(entries: Sequence[FstabLine], *, damage: bool = False) -> Itera
         elif point not in due:
             what = f"files were written into {point} without its volume: {files}"
             yield note("mounts", what, "move them away before you mount it, or the mount hides them")
+
+
+def check_read_only(entries: Iterable[FstabLine], mounts: Iterable[MountinfoLine]) -> Iterator[CheckLine]:
+    """A note for each GFS2 volume that is, or will be, mounted with ro. A read-only bind mount of it does no harm."""
+    options = {it.mount_point: set(it.options) for it in entries if it.meant_type == "gfs2" and not it.is_bind}
+    points = {point for point, each in options.items() if _only_reads(each)}
+    points |= {it.mount.mount_point for it in mounts if _only_reads(set(map(os.fsdecode, it.options)))}
+    for point in sorted(points):
+        what = (
+            f"GFS2 on {point} has the option ro: if the last node that writes fails, it hangs until this one is reset"
+        )
+        yield note("mounts", what, "mount it with spectator instead, which lets the next writer replay the journal")
+
+
+def _only_reads(options: set[str]) -> bool:
+    return "ro" in options and options.isdisjoint(("spectator", "norecovery", *LOCKLESS))
 
 
 def _bare_files(entry: FstabLine, mounts: Mapping[str, FstabLine]) -> list[str]:

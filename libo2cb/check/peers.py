@@ -204,7 +204,7 @@ def _views(
             if listed.get(key) != view.nodes.get(key)
         ]
         found += [
-            failed(
+            (note if key.startswith("timeouts.") else failed)(
                 "peers",
                 f"{name} runs with {key} {view.settings[key]}, but the file here has {value}",
                 (
@@ -213,7 +213,11 @@ def _views(
                     else ""
                 )
                 + "make controld.toml the same on all nodes; where it was changed: "
-                + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all)
+                + (
+                    "ocfs2_ctl replace"
+                    if key.startswith(("fencing.", "timeouts."))
+                    else choose.choose_setup(config).restart_all
+                )
                 + (_if_diskless(value, view.settings[key]) if key == "fencing.kind" else ""),
             )
             for key, value in ours.items()

@@ -128,6 +128,8 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from check_keys(config.fencing, local, config.sockets.run)
         yield from check_validated(config, local, names.values()) if engine and answers_peer_check(config) else ()
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
+        if engine and config.engine.kind == "corosync":
+            yield from fencing.check_wait_for_all(config.fencing, engine)
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
     on_proxmox = not in_sandbox(config) and proxmox.is_installed()

@@ -17,7 +17,7 @@ from libo2cb.wording import check_volume
 from protocol.health import Kind
 
 _NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
-_REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK, Kind.SLOT_LOST})
+_REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK, Kind.REPLAY_READ_ONLY, Kind.SLOT_LOST})
 _WAITS: Final = frozenset({Kind.RECOVERY_STUCK, Kind.RECONNECTING, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN})
 _FREEZING: Final = _NETWORK | _REPLAY | _WAITS | {Kind.DISK_STALLED}
 """With these, I/O waits. With the others it fails."""

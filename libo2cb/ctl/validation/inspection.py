@@ -33,7 +33,7 @@ def inspect() -> Iterator[CheckLine]:
     node = next((each.name for each in engine.nodes if each.number == engine.local), f"nodeid {engine.local}")
     yield from asyncio.run(probe_network(engine, members.members, config.cluster.port))
     yield from summarize(node, list(check.lines(None)), config)
-    if not in_sandbox(config):
+    if not (in_sandbox(config) or config.node.diskless):
         yield from asyncio.run(measure_latency(config, node))
 
 

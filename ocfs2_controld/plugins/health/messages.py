@@ -45,7 +45,7 @@ def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
     return ("on another node, " if node == engine.local else "") + f"ocfs2_ctl fence now {shlex.quote(name)}"
 
 
-def _sentences(  # noqa: C901, PLR0912 (one case per kind)
+def _sentences(  # noqa: C901, PLR0912, PLR0915 (one case per kind)
     problem: Problem, node: int, engine: Engine, to_reset: str, *, has_device: bool
 ) -> tuple[str, str, str]:
     here, place = engine.name(node), problem.place
@@ -78,6 +78,12 @@ def _sentences(  # noqa: C901, PLR0912 (one case per kind)
         case Kind.REPLAY_STUCK:
             do = f"see dmesg on all nodes that have it mounted, and check their paths to {place}"
             return f"the replay of a failed node's journal does not finish on {here}", "it has taken minutes", do
+        case Kind.REPLAY_READ_ONLY:
+            what = f"a failed node's journal is not replayed, because {here} has mounted read-only"
+            why = "no member that writes is left, and GFS2 admits no other node before that replay"
+            how = "by power or with `echo b >/proc/sysrq-trigger`, because umount and remount would hang"
+            do = f"reset {to_reset}, {how}; the next mount replays the journal. From then on, use spectator and not ro"
+            return what, why, do
         case Kind.SLOT_LOST:
             why = f"a node failed during lock recovery, and the kernel of {here} has lost the number of its journal"
             how = "by power or with `echo b >/proc/sysrq-trigger`, because umount and shutdown would hang"

@@ -31,7 +31,7 @@ from protocol.health import Joining, Kind, Message, Ping, Probed, ProbeMe, Probl
 MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
 """The part of timeouts.join that the port test may take."""
-_OF_THE_VOLUME: Final = frozenset({Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN})
+_OF_THE_VOLUME: Final = frozenset({Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY})
 """These also concern a node that has yet to mount it."""
 
 

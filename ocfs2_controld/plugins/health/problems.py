@@ -26,6 +26,8 @@ starved, and whatever we wait for has had no chance either."""
 MIN_RETRANSMITS: Final = 3
 RETRY_SECONDS: Final = 60.0
 """OCFS2 repeats a failed replay at once, and may not log its success. This long without an error counts as that."""
+READ_ONLY_SECONDS: Final = 8.0
+"""For how long a read-only GFS2 must keep finding a dirty journal. A member that writes would have taken it by then."""
 REPLAY_SECONDS: Final = 300.0
 """No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked."""
 MOUNT_SECONDS: Final = 60.0
@@ -128,6 +130,7 @@ class ProblemFinder:
         self._lasted: dict[Hashable, float] = {}
         self._judged = 0.0
         self._replay_errors: dict[str, _ReplayErrors] = {}
+        self._refused_replays: dict[str, tuple[int, float | None]] = {}  # the count, and when it last rose
 
     def judge(
         self,
@@ -162,9 +165,13 @@ class ProblemFinder:
     def _of_replays(self, now: float, lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
         """Errors in a single burst, as during a path failover, are no problem. Those that keep coming are."""
         before, self._replay_errors = self._replay_errors, {}
+        read_only = set(self._refusing_replays(now, sample))
         for name, filesystem in sample.filesystems.items():
             disk = sample.disks.get(filesystem.device)
             base = Problem(Kind.REPLAY_STUCK, (name,), place=disk.title if disk else f"device {filesystem.device}")
+            if name in read_only:
+                yield _Suspicion(replace(base, kind=Kind.REPLAY_READ_ONLY), READ_ONLY_SECONDS)
+                continue
             if failure := filesystem.replay_failure:
                 errors = before.get(name) or _ReplayErrors(failure, now, now)
                 if errors.failure != failure:
@@ -178,6 +185,16 @@ class ProblemFinder:
             start = lockspaces[name].start if name in lockspaces else None
             if start is not None and (filesystem.recovering or filesystem.blocked) and not filesystem.withdrawn:
                 yield _Suspicion(base, REPLAY_SECONDS, (start, filesystem.recovering))
+
+    def _refusing_replays(self, now: float, sample: Sample) -> Iterator[str]:
+        """The blocked GFS2 volumes that have just left a dirty journal again, because they only read."""
+        before, self._refused_replays = self._refused_replays, {}
+        for name, filesystem in sample.filesystems.items():
+            count, rose = before.get(name, (filesystem.refused_replays, None))
+            rose = now if filesystem.refused_replays > count else rose
+            self._refused_replays[name] = filesystem.refused_replays, rose
+            if filesystem.blocked and rose is not None and now - rose < READ_ONLY_SECONDS / 2:
+                yield name
 
 
 def _of_filesystems(sample: Sample, probes: Mapping[str, DiskProbe]) -> Iterator[_Suspicion]:

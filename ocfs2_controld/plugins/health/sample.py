@@ -58,6 +58,7 @@ class Filesystem:
         replay_failure: OCFS2: the last one, unless a replay has succeeded since.
         skipped_journal: GFS2: since its mount, it has been told of a failed node without that node's journal.
         frozen_here: GFS2: this node has frozen it for all nodes.
+        refused_replays: GFS2: how often it has left a dirty journal because it is mounted read-only.
     """
 
     device: str
@@ -69,6 +70,7 @@ class Filesystem:
     replay_failure: ReplayFailure | None = None
     skipped_journal: bool = False
     frozen_here: bool = False
+    refused_replays: int = 0
 
 
 @frozen

@@ -14,6 +14,7 @@ from ocfs2_controld.plugins.stuck.paths import Details
 _DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkdev_fallocate")
 """Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
 _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
+_NO_REPLAY: Final = frozenset({b"spectator", b"ro"})
 _ESTABLISHED: Final = "01"
 _KTHREADD: Final = "2"
 
@@ -31,7 +32,7 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
     return Details(
         discarding=busy if busy and _may_wait_for_discard(root / "proc") else frozenset(),
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
-        spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if b"spectator" in x.options),
+        spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if _NO_REPLAY & {*x.options}),
         flowing=_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
         replaying=sample.replay_given_up or _has_recovery_thread(root / "proc"),
     )

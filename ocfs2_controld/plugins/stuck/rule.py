@@ -181,7 +181,7 @@ class _Case:
                 if name in evidence.disks:
                     yield self._proved(node, evidence.disks[name].works, "has completed no I/O lately")
             if all(name in self._evidence[node].spectator for node in survivors):
-                raise _Forbidden("the other nodes are spectators, and could not replay its journal")
+                raise _Forbidden("the other nodes are spectators or read-only, and could not replay its journal")
 
     def _working_links(self, *, of_network: bool) -> Iterator[Span]:
         pairs = sorted({pair for nodes in set(self._shared.values()) for pair in permutations(nodes, 2)})

@@ -12,7 +12,8 @@ import pytest
 from libo2cb.ctl import hb_ctl
 from tests.process.lab import O2CB, OCFS2, until
 from tests.real.corosync.cluster import Cluster, Member, Settings, configuration
-from tests.support.corosync_nodes import fenced_by_dummy, finding
+from tests.real.corosync.lab import RealLab
+from tests.support.corosync_nodes import TWO, fenced_by_dummy, finding
 from tests.support.old_configuration import CONF, parts
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
@@ -174,3 +175,9 @@ def test_an_edit_that_corosync_accepts_but_that_would_keep_it_from_its_peers_is_
         with edited(two, "version: 5", "version: 6"):  # an edit that has not reached n1
             cluster.run(2, ["corosync-cfgtool", "-R"]).check_returncode()
             until("n1 is behind", lambda: "has config_version 5, and a member runs with 6" in said())
+
+
+def test_two_nodes_that_do_not_wait_for_each_other_are_warned():
+    corosync = Settings(two_node=True, token=2000, why_no_wait="the check has to name that")
+    with RealLab.of(2, replace(TWO, fencing="command", corosync=corosync)) as lab:
+        assert "wait_for_all: 0" in str(check(lab["n1"], "note"))

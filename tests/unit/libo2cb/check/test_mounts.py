@@ -6,8 +6,9 @@ import subprocess
 
 import pytest
 
-from libo2cb.check.mounts import check_mounts
+from libo2cb.check.mounts import check_mounts, check_read_only
 from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.mounts import mountinfo_lines
 from libo2cb.status.verdict import findings
 from libo2cb.volumes import bare, fstab, lockless, table
 from protocol.frozen import replace
@@ -63,3 +64,18 @@ def test_files_are_found_under_a_mount_and_those_of_the_volume_are_not(check, tm
     finally:
         subprocess.run(["umount", point], check=True)
     assert f"{point}/a, {point}/b, {point}/c and more; {bare.how_to_move(str(point))}" in line
+
+
+@pytest.mark.parametrize(
+    ("entry", "mount", "warned"),
+    [
+        ("/dev/a /m gfs2 ro", "", True),
+        ("", "ro - gfs2 /dev/a ro,rgrplvb", True),
+        ("/dev/a /m gfs2 spectator,ro", "ro - gfs2 /dev/a ro,spectator", False),
+        ("/m /bound gfs2 bind,ro", "ro - gfs2 /dev/a rw", False),
+        ("/dev/a /m ocfs2 ro", "ro - gfs2 /dev/b ro,lockproto=lock_nolock", False),
+    ],
+)
+def test_spectator_is_advised_for_gfs2_that_is_mounted_read_only(entry, mount, warned):
+    lines = check_read_only(fstab.parse(entry), mountinfo_lines(f"40 1 8:0 / /m {mount}".encode(), ("gfs2",)))
+    assert ["spectator" in line.do for line in lines] == [True] * warned

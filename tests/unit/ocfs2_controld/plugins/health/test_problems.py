@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.plugins.health.gfs2_log import Gfs2Log
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.messages import describe
 from ocfs2_controld.plugins.health.monitor import INTERVAL, PROBE_INTERVAL
@@ -288,3 +289,17 @@ def test_messages_of_other_versions_and_garbage_are_ignored_and_long_ones_are_tr
     for payload in (b"", b"[]", b"\xff", b"[" * 60_000, *(good.replace(*edit) for edit in edits)):
         assert health.decode(payload) is None
     assert 0 < len(health.decode(health.encode(Problems((problem,) * 5000))).problems) < 5000
+
+
+@pytest.mark.parametrize(("refuses_until", "found"), [(60, {(Kind.REPLAY_READ_ONLY, 0)}), (3, set())])
+def test_a_read_only_gfs2_is_a_problem_only_if_no_other_node_takes_the_journal(captured, refuses_until, found):
+    lockspaces, sample = captured("replaying")
+    log = Gfs2Log()
+
+    def at(now):
+        if now <= refuses_until:
+            log.read("gfs2: fsid=demo:web.1: jid=0: Can't replay: read-only block device")
+        web = replace(sample.filesystems["web"], refused_replays=log.refused_replays["web"])
+        return replace(sample, filesystems={"web": web})
+
+    assert after(14, lockspaces, at) == found

@@ -71,6 +71,8 @@ TRIM = {"proc/7/task/8/stack": "[<0>] submit_bio_wait+0x5b/0xc0\n[<0>] ocfs2_tri
         ({"proc/self/stack": None}, {"discarding": {"8:0"}}),
         ({"sys/dev/block/8:0/device/state": "blocked"}, {"pathless": {"8:0"}}),
         ({"proc/self/mountinfo": "40 1 8:0 / /vm ro - gfs2 /dev/sda ro,spectator,rgrplvb\n"}, {"spectator": {"8:0"}}),
+        ({"proc/self/mountinfo": "40 1 8:0 / /vm ro - gfs2 /dev/sda ro,rgrplvb\n"}, {"spectator": {"8:0"}}),
+        ({"proc/self/mountinfo": "40 1 8:0 / /bound ro - gfs2 /dev/sda rw,rgrplvb\n"}, {}),
         ({"proc/net/tcp": tcp(retransmits=1)}, {"flowing": {"10.0.0.2"}}),
         ({"proc/net/tcp": tcp() + tcp(retransmits=10)}, {}),
         ({"proc/net/tcp": tcp(probes=4)}, {}),
