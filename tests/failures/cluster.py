@@ -321,8 +321,8 @@ class Cluster(StockCluster):
         self.run(number, script).check()
 
     def _settings(self) -> Settings:
-        """As in the manual, two nodes wait for each other at their start."""
-        return replace(super()._settings(), two_node=False, quorum=("two_node: 1",) if self.plan.nodes == 2 else ())
+        """By the size of the plan, whichever nodes are members at present."""
+        return replace(super()._settings(), two_node=self.plan.nodes == 2)
 
     # Down.
 

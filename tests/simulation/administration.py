@@ -1,4 +1,4 @@
-"""Seeded runs that mix failures with what administrators do, with every fence method and the default time-outs.
+"""Seeded runs that mix failures with what administrators do, with every fence method, and nodes that differ.
 
 A run has a few episodes. Each begins with a stable cluster, lets up to four events happen within seconds or even steps
 of each other, and then has an operator repair what is broken. maintenance.py has longer episodes.
@@ -26,6 +26,7 @@ from tests.simulation.stuck import StuckFaults, stuck_episode
 
 MOST_NODES = 5
 _CHANGEABLE = (Method.POWER, Method.SBD, Method.PORT, Method.MANUAL)
+_OWN_TIMEOUTS = ("grace_seconds", "restart_seconds", "join_delay_seconds")
 RESTART_SECONDS = 10.0
 """How long a routine restart may last. Two in a row still end within the default time-outs."""
 
@@ -197,7 +198,7 @@ class Administration(StuckFaults, StorageFaults):
         """The node starts sbd before its daemon is replaced, and stops it afterwards."""
         w, host = self.cluster, self.cluster.hosts[n]
         daemons = all(w.nodes[x].ocfs2 is not None for x in w.configured)
-        if n not in w.configured or not self._is_whole() or not daemons or host.method is Method.SCSI:
+        if n not in w.configured or not self._is_whole() or not daemons or self._has_reservations():
             return False
         host.method = Method(method)
         if host.method is Method.SBD:
@@ -209,12 +210,18 @@ class Administration(StuckFaults, StorageFaults):
             self.on_seconds(2.0)
         return True
 
+    def _with_disk(self):
+        return [n for n in self.cluster.configured if self.cluster.hosts[n].method is not Method.DISKLESS]
+
+    def _has_reservations(self):
+        return any(self.cluster.hosts[n].method is Method.SCSI for n in self.cluster.configured)
+
     def on_set_up_reservations(self, pauses):
         """Set up reservations on all nodes at once, with volumes mounted."""
         w = self.cluster
-        if not self._is_whole() or w.hosts[w.configured[0]].method is Method.SCSI:
+        if not self._is_whole() or self._has_reservations():
             return False
-        for n, seconds in zip(w.configured, pauses, strict=False):
+        for n, seconds in zip(self._with_disk(), pauses, strict=False):
             w.hosts[n].method = Method.SCSI
             self.on_replace(n, (OCFS2,), seconds)
         return True
@@ -238,7 +245,7 @@ class Administration(StuckFaults, StorageFaults):
         if not w.hands_over and any(stray.life.node == n for stray in w.strays):
             return False  # with all handovers lost, nothing tells the new machine from the old one
         name = w.hosts[n].name if same_name and n in w.hosts else f"n{n}.{len(w.addresses)}"
-        w.add_host(n, name, w.hosts[w.configured[0]].method)
+        w.add_host(n, name, w.hosts[self._with_disk()[0]].method)
         self.on_steps(w.random.choice((0, 50)))
         w.power_on(n, singleton=True)
         return True
@@ -323,6 +330,24 @@ class AdministrationRun:
         w.san = blank(r.choice((1, 3)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
         self.faults = Administration(w, self.trace.append)
+        if not self.has_known_faults:
+            self._make_unequal(random.Random(f"nodes {seed}"))  # noqa: S311 (the seed determines the run)
+
+    def _make_unequal(self, r):
+        """In half of the runs each node draws its own method and time-outs, and one may have no shared disk.
+
+        Reservations need a key on every node that mounts, and a script is safe only among its own kind.
+        """
+        w = self.cluster
+        if r.random() < 0.5:
+            return
+        for host in w.hosts.values():
+            if self.method in _CHANGEABLE:
+                host.method = r.choice((self.method, *_CHANGEABLE))
+                host.runs_sbd = host.method is Method.SBD
+            host.timeouts = {name: r.choice((30.0, 40.0, 55.0)) for name in _OWN_TIMEOUTS}
+        if self.size > 2 and r.random() < 0.5 and (n := r.choice((1, *w.hosts))) not in w.outdated:
+            w.hosts[n].method, w.hosts[n].runs_sbd = Method.DISKLESS, False
 
     def _choose_quorum(self):
         w = self.cluster

@@ -79,7 +79,8 @@ class Settings:
         cluster: its name.
         transport: udpu forms a ring within 0.3 s, knet needs a second more. A corosync without udpu gets knet.
         token: milliseconds until a lost token is noticed. A failure is detected after about twice that.
-        two_node: two nodes, each a quorum alone, without waiting for the other at start.
+        two_node: two nodes, each a quorum alone once it has seen the other.
+        why_no_wait: if given, they have `wait_for_all: 0`, and need not see each other first.
         quorum, system, totem: further lines of these sections.
         nodeids: whether they are written. If not, each member's number has to be the one that corosync derives.
     """
@@ -92,6 +93,7 @@ class Settings:
     system: tuple[str, ...] = ()
     totem: tuple[str, ...] = ()
     nodeids: bool = True
+    why_no_wait: str = ""
 
 
 @cache
@@ -123,7 +125,7 @@ def configuration(members: Iterable[Member], settings: Settings) -> str:
         lines += ["  node {", f"    name: {it.name}", *nodeid, *links, "  }"]
     lines += ["}", "quorum {", "  provider: corosync_votequorum"]
     if settings.two_node:
-        lines += ["  two_node: 1", "  wait_for_all: 0"]
+        lines += ["  two_node: 1", *(["  wait_for_all: 0"] if settings.why_no_wait else [])]
     lines += [*(f"  {line}" for line in settings.quorum), "}"]
     lines += ["system {", "  move_to_root_cgroup: no", *(f"  {line}" for line in settings.system), "}"]
     lines += ["logging {", "  to_stderr: no", "  to_syslog: no", "  to_logfile: yes", "  timestamp: hires"]

@@ -157,7 +157,6 @@ def test_a_dead_node_is_replaced():
 def test_one_of_two_nodes_goes_on_alone_after_a_power_cut_and_the_other_joins_later():
     with site(nodes=2) as cluster:
         install(cluster)
-        everywhere(cluster, "sed -i /wait_for_all/d /etc/corosync/corosync.conf")  # as in the manual
         cluster.each(cluster.save, cluster.on)
         cluster.each(cluster.power_off, cluster.on)
         cluster.power_on(1)

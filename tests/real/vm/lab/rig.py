@@ -52,6 +52,7 @@ class Rig:
         init: the lab's service manager, or systemd (site.py).
         why_qemu: required with that kind.
         why_patient: required if `timeouts` or `token` raises a time-out.
+        why_no_wait: if given, two nodes have `wait_for_all: 0`, so that one has quorum although it starts alone.
     """
 
     nodes: int = 2
@@ -81,6 +82,7 @@ class Rig:
     init: Init = field(default_factory=Init)
     why_qemu: str = ""
     why_patient: str = ""
+    why_no_wait: str = ""
 
     def __post_init__(self) -> None:
         usual, given = Timeouts().model_dump(exclude_none=True), tomllib.loads(self.timeouts)

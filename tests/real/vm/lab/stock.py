@@ -203,7 +203,8 @@ class StockCluster(Cluster):
         totem = ["join: 300", f"ip_version: {family}"]
         if self.rig.kind == "uml":  # an idle token goes round 30 times before it rests, and system calls are slow
             totem.append("seqno_unchanged_const: 2")
-        return Settings(NAME, self.rig.transport, self.rig.token, len(self.members) == 2, totem=tuple(totem))
+        more = {"totem": tuple(totem), "why_no_wait": self.rig.why_no_wait}
+        return Settings(NAME, self.rig.transport, self.rig.token, len(self.members) == 2, **more)
 
     def _manager(self, number: int) -> None:
         ready = self.guests[number].out / "manager.ready"

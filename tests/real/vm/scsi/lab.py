@@ -20,7 +20,7 @@ from tests.support.manual import DOCS, typed
 
 PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *lio.PACKAGES)
 MULTIPATH_PACKAGES: Final = (
-    *("multipath-tools", "liburcu8", "libaio1", "libdevmapper1.02.1", "dmsetup"),
+    *("multipath-tools", "kpartx", "liburcu8", "libaio1", "libdevmapper1.02.1", "dmsetup"),
     *("udev", "libsystemd-shared", "sg3-utils-udev"),
 )
 
