@@ -26,7 +26,7 @@ def test_a_volume_in_use_on_another_disk_is_found(tmp_path, monkeypatch):
 
     def uncovered(*points, **lockspaces):
         state = replace(state_of(A, **lockspaces), mounts=FrozenMap({"UUID": points}))
-        return survey.survey(fencing, state).uncovered
+        return survey.survey(fencing, state, tmp_path).uncovered
 
     assert uncovered("/a") == ""  # /b is then a local volume
     assert uncovered("/a", "/b") == "/b on /dev/sdb"

@@ -13,6 +13,8 @@ from protocol.health import Kind
 from tests.engine.hubs import PATIENCE
 from tests.unit.ocfs2_controld.plugin_support import state_of
 
+CONTEXT = SimpleNamespace(spawn=asyncio.ensure_future, now=lambda: 0.0)
+
 
 def test_a_replay_is_not_lost_with_a_sample_during_which_the_lockspaces_changed(monkeypatch):
     for name in ("INTERVAL", "REPLAY_INTERVAL"):
@@ -31,7 +33,7 @@ def test_a_replay_is_not_lost_with_a_sample_during_which_the_lockspaces_changed(
         return reported
 
     checked = asyncio.Queue()
-    watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda _, ended: checked.put_nowait(ended))
+    watcher = monitor.Monitor(CONTEXT, SimpleNamespace(read=read), None, lambda _, ended: checked.put_nowait(ended))
     watcher._lockspaces = {"vm": Lockspace(start=1)}
     assert asyncio.run(play()) == [[], [1], []]
 
@@ -60,7 +62,7 @@ def test_a_sample_waits_for_a_stopped_lockspace_but_not_forever(monkeypatch, sta
         await asyncio.wait_for(checked.wait(), PATIENCE)
         task.cancel()
 
-    watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda *_: checked.set())
+    watcher = monitor.Monitor(CONTEXT, SimpleNamespace(read=read), None, lambda *_: checked.set())
     asyncio.run(play())
     assert sampled[0] == ("second" if starts else None)
 
@@ -83,7 +85,7 @@ def test_retransmissions_are_a_dead_connection_only_while_the_port_answers(monke
             await asyncio.sleep(0)
 
     watcher = monitor.Monitor(
-        SimpleNamespace(spawn=asyncio.ensure_future),
+        CONTEXT,
         None,
         SimpleNamespace(probe=probe),
         lambda problems, _: kinds.update(problem.kind for problem in problems),
