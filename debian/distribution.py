@@ -1,8 +1,9 @@
 """Decides by what the distribution offers what the package has to carry: `distribution.py QUESTION`.
 
-bundled      the requirements of pyproject.toml that it lacks or has too old, for pip
+bundled      the requirements of pyproject.toml that it lacks, has too old, or compiles for one Python; for pip
 depends      the others, as Debian dependencies
-lvm-adopt    "yes" if its lvmlockd needs the script of that name
+
+The package stays installed through an upgrade of the distribution, so the answers must hold for the next release too.
 """
 
 import functools
@@ -15,15 +16,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-DEBIAN_NAMES: Final = {"cffi": "python3-cffi-backend"}  # the rest of cffi is only a compiler and a parser
-LVM: Final = "lvm2-lockd"
-LVM_NEEDS_ADOPT: Final = "2.03.31"
+FOR_ONE_PYTHON: Final = frozenset({"cffi", "pydantic"})
+"""The next release compiles these only for its own Python. psutil uses the stable ABI, and the others are pure."""
+WITNESS: Final = "lvm2-lockd"
+"""Every release has this package, and hardly a machine that builds has it installed. So only apt's lists know it."""
 
 
 @functools.cache
 def candidates() -> dict[str, str]:
     """The versions that apt would install. It is asked once, because without its index each call parses all lists."""
-    command = ("apt-cache", "policy", LVM, *(package for _, package, _ in libraries()))
+    command = ("apt-cache", "policy", WITNESS, *(package for _, package, _ in libraries()))
     policy = subprocess.check_output(command, env={**os.environ, "LC_ALL": "C"}, text=True)  # noqa: S603
     return dict(re.findall(r"^(\S+):\n.*\n +Candidate: (\d\S*)", policy, re.MULTILINE))
 
@@ -39,18 +41,17 @@ def libraries() -> Iterator[tuple[str, str, str]]:
     """The name on PyPI, the name in Debian and the minimum version of each library."""
     project = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text("utf-8"))["project"]
     for name, minimum in (requirement.split(">=") for requirement in project["dependencies"]):
-        yield name, DEBIAN_NAMES.get(name, f"python3-{name}"), minimum
+        yield name, f"python3-{name}", minimum
 
 
 def answer(question: str) -> str:
     """See the module's docstring."""
-    if LVM not in candidates():
+    if WITNESS not in candidates():
         raise SystemExit("apt does not know this distribution's packages. Run: apt-get update")
-    if question == "lvm-adopt":
-        return "yes" if offers(LVM, LVM_NEEDS_ADOPT) else ""
+    usable = {name for name, package, minimum in libraries() if name not in FOR_ONE_PYTHON and offers(package, minimum)}
     if question == "bundled":
-        return " ".join(name for name, package, minimum in libraries() if not offers(package, minimum))
-    return ", ".join(f"{package} (>= {minimum})" for _, package, minimum in libraries() if offers(package, minimum))
+        return " ".join(name for name, _, _ in libraries() if name not in usable)
+    return ", ".join(f"{package} (>= {minimum})" for name, package, minimum in libraries() if name in usable)
 
 
 if __name__ == "__main__":

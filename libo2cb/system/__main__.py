@@ -33,7 +33,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         ("--python", sys.executable, "the interpreter that has the modules (default: %(default)s)"),
     ):
         parser.add_argument(option, type=_path, default=default, metavar="PATH", help=meaning)
-    parser.add_argument("--lvm-adopt", action="store_true", help="add what lvmlockd 2.03.31 and later need to restart")
+    parser.add_argument("--lvm-adopt", action="store_true", help="has no effect: that script is always installed")
     options = parser.parse_args(arguments)
     lib = options.prefix / "lib"
     layout = Layout(
@@ -44,7 +44,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         python=options.python,
     )
     try:
-        for file in install(options.root, layout, lvm_adopt=options.lvm_adopt):
+        for file in install(options.root, layout):
             sys.stdout.write(f"{file}\n")
     except OSError as error:
         sys.stderr.write(f"libo2cb.system: {error}. The installation is incomplete: correct this and run it again.\n")

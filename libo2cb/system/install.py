@@ -65,7 +65,7 @@ class Layout:
         return re.sub("|".join(map(re.escape, paths)), lambda found: str(paths[found[0]]), text)
 
 
-def install(root: Path, layout: Layout, *, lvm_adopt: bool) -> Iterator[Path]:
+def install(root: Path, layout: Layout) -> Iterator[Path]:
     """Write the files below `root`, and yield the path of each. Existing configuration is kept.
 
     Raises:
@@ -73,7 +73,7 @@ def install(root: Path, layout: Layout, *, lvm_adopt: bool) -> Iterator[Path]:
     """
     for directory, pattern, destination, mode in FILES:
         for source in sorted((HERE / directory).glob(pattern)):
-            if source.is_dir() or (source.stem == "lvm-adopt" and not lvm_adopt):
+            if source.is_dir():
                 continue
             file = root / destination.format(name=source.relative_to(HERE / directory), **asdict(layout)).lstrip("/")
             if not (destination.startswith("/etc/") and (file.exists() or file.is_symlink())):

@@ -32,9 +32,9 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         assert debian.run(ENABLED).out.split() == ["enabled"] * 2
         assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld").check()
         files = debian.run("dpkg -L ocfs2-controld").check()
-        assert ("/pydantic/" in files) == (suite == "bookworm")
+        assert "/pydantic/" in files, "the next release's would not load in this one's Python"
         assert "/psutil/" not in files, "Debian's psutil is new enough in both releases"
-        assert ("/lvm-adopt" in files) == (suite == "trixie")
+        assert "/lvm-adopt" in files
         assert debian.run("systemctl is-enabled san-login").out == "disabled\n"
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
         assert not debian.run(f"systemd-analyze verify --man=no {units} san-login.service").check()

@@ -11,7 +11,6 @@ from tests.real.vm.lab.machine import SOURCE
 
 pytestmark = pytest.mark.skipif(not shutil.which("dpkg"), reason="there is no dpkg")
 OFFERED = {
-    "python3-cffi-backend": "1.16.0-2build1",
     "python3-prometheus-client": "0.19.0+ds1-1",
     "python3-psutil": "1:5.8.0-2",
     "python3-pydantic": "2.10.6-2",
@@ -32,13 +31,15 @@ def ask(tmp_path, question, offered):
 
 
 def test_each_library_is_either_bundled_or_a_dependency(tmp_path):
-    assert ask(tmp_path, "bundled", OFFERED) == "cffi psutil structlog"
-    assert ask(tmp_path, "depends", OFFERED) == "python3-prometheus-client (>= 0.16), python3-pydantic (>= 2.10)"
+    assert ask(tmp_path, "bundled", OFFERED) == "cffi psutil pydantic structlog"
+    assert ask(tmp_path, "depends", OFFERED) == "python3-prometheus-client (>= 0.16)"
 
 
-@pytest.mark.parametrize(("version", "answer"), [("2.03.16-3", ""), ("2.03.31-2+pmx1", "yes")])
-def test_the_adoption_script_follows_the_version_of_lvm(tmp_path, version, answer):
-    assert ask(tmp_path, "lvm-adopt", OFFERED | {"lvm2-lockd": version}) == answer
+def test_the_package_is_not_tied_to_the_distributions_default_python(tmp_path):
+    ask(tmp_path, "depends", OFFERED)
+    command = ("make", "--dry-run", "-f", "debian/rules", "override_dh_gencontrol")
+    output = subprocess.check_output(command, cwd=SOURCE, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, text=True)
+    assert ("Depends=python3." in output, "<<" in output) == (True, False)
 
 
 def test_nothing_is_guessed_without_package_lists(tmp_path):

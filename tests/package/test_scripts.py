@@ -269,7 +269,15 @@ def test_a_restart_of_lvmlocks_alone_stops_no_lockspace(node, job, of, stops):
     assert ("stop ocfs2-lvm@*.service" in node.calls("systemctl")) == (job == "stop")
 
 
+@pytest.mark.parametrize(("version", "aside"), [("2.03.16(2)", False), ("2.03.31(2)", True), ("2.03.100(2)", True)])
+def test_the_adoption_script_follows_the_installed_version_of_lvm(node, version, aside):
+    node.program("lvmlockd", f"echo 'lvmlockd version: {version} (2025-02-27)'")
+    locks = node.file("/run/lvm/lvmlockd.adopt", "VG: u1 vg dlm x\n")
+    assert (node.run("lvm-adopt", "before").returncode, locks.exists()) == (0, not aside)
+
+
 def test_failed_lvmlockd_adoption_stops_nothing_and_is_retried_at_the_next_start(node):
+    node.program("lvmlockd", "echo 'lvmlockd version: 2.03.31(2) (2025-02-27)'")
     for path in ("/sys/kernel/dlm/lvm_bad/id", "/sys/kernel/dlm/lvm_good/id", "/dev/good/lv"):
         node.file(path)
     node.program("lvm", "case $* in *bad) exit 5 ;; lvs*) echo '  good/lv' ;; esac")

@@ -47,7 +47,6 @@ def test_a_second_installation_keeps_the_configuration(tmp_path):
     (tmp_path / "etc/ocfs2/controld.toml").write_text("# mine")
     assert main([str(tmp_path)]) == 0
     assert (tmp_path / "etc/ocfs2/controld.toml").read_text() == "# mine"
-    assert list(tmp_path.rglob("lvm-adopt*")) == []
 
 
 @pytest.mark.parametrize("path", ["relative", "/two words", "/100%", "/a/../b"])

@@ -62,17 +62,21 @@ class Machines:
             file.write(bytes(MEGABYTES << 20))
 
 
+def packages(suite: str) -> tuple[str, ...]:
+    """Those of Debian that a whole machine has."""
+    return (*(it for it in pair.PACKAGES[suite] if "corosync-q" not in it), "open-iscsi", "sg3-utils")
+
+
 @contextmanager
 def with_the_package(*suites: str) -> Iterator[Machines]:
     """Whole machines with these releases of Debian, and the package's file."""
     with ExitStack() as stack:
-        packages = list(map(chroot.built, suites))
+        built = list(map(chroot.built, suites))
         lab = stack.enter_context(VmLab.up("uml", uml.FASTEST, switch=True))
         os.truncate(lab.disk, MEGABYTES << 20)
         target, nodes = stack.enter_context(closing(Lio(lab, [lab.disk]))), []
-        for number, (suite, package) in enumerate(zip(suites, packages, strict=True), 1):
-            wanted = (*(it for it in pair.PACKAGES[suite] if "corosync-q" not in it), "open-iscsi", "sg3-utils")
-            nodes.append(stack.enter_context(System(lab, number, suite, wanted, attach=target.attach)))
+        for number, (suite, package) in enumerate(zip(suites, built, strict=True), 1):
+            nodes.append(stack.enter_context(System(lab, number, suite, packages(suite), attach=target.attach)))
             cards = {"eth0": "10.0.0", "vec1" if lab.kind == "uml" else "eth1": "10.8.1"}
             card = "auto {0}\niface {0} inet static\n  address {1}.{2}/24\n"
             files = {
