@@ -267,6 +267,7 @@ NOTICED: dict[str, str] = {
     "fence-now-without-quorum": "transcript fencing/now_without_quorum",
     "a-fenced-member-is-not-told": "transcript fencing/now_with_reservations",
     "fence-now-leaves-a-member-in": "transcript fencing/now_without_a_daemon",
+    "stuck-journal-aborts-at-every-boot": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-aborted-journal-is-no-fault": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-second-victim-before-the-replay": "unit ocfs2_controld/plugins/stuck/test_rule",
     "stuck-older-release-has-replayed": "unit ocfs2_controld/plugins/stuck/test_rule",

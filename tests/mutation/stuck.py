@@ -29,6 +29,7 @@ OF_STUCK_NODES = tuple(
         ("full-queue-is-a-lost-disk", PATHS, " and not self._began_with_writes", ""),
         ("late-answers-count", MACHINE, " if evidence.answers == proposed.name", " if evidence"),
         ("node-is-fenced-for-ever", MACHINE, "if last.repeated and", "if False and"),
+        ("journal-aborts-at-every-boot", MACHINE, "message.aborted or message.cause", "message.cause"),
         ("fence-during-a-restart", FENCE, "hold.until > now", "False"),
     )
 )

@@ -33,7 +33,7 @@ LEAD: Final = 4.0
 REPEAT_SECONDS: Final = 3600.0
 """A second fence of a node within this time shows that a reboot does not cure its fault."""
 _PASSING_A_MOUNT: Final = frozenset({Cause.WRITES, Cause.CONNECTION})
-"""With the other faults a mount fails before it has joined: at the superblock, or at the test of the port."""
+"""So does an aborted journal. With the other faults a mount fails at the superblock, or at the test of the port."""
 
 Action: TypeAlias = Message | Log | FenceStuck | NoLongerStuck | FencingReadiness
 """A message is multicast, and an event goes to the controller."""
@@ -162,7 +162,8 @@ class Machine:
                 if sender != state.engine.local:
                     yield _logged(message)
             case Barred() if message.incarnation == state.settings.incarnation:
-                why = f"this node was fenced twice within an hour, because {rule.FAULTS[message.cause]}"
+                fault = rule.ABORTED if message.cause is Cause.DISK else rule.FAULTS[message.cause]
+                why = f"this node was fenced twice within an hour, because {fault}"
                 do = "repair that, then allow mounts again on this node: ocfs2_ctl replace ocfs2_controld"
                 yield FencingReadiness("stuck", why, do, may_fence=True)
             case None:  # it may have said that its last evidence no longer holds
@@ -214,7 +215,8 @@ class Machine:
 
     def _remember(self, message: Fencing, now: float) -> None:
         last = self._fenced.get(message.node)
-        if message.cause in _PASSING_A_MOUNT and (last is None or last.message.boot != message.boot):
+        passes_a_mount = message.aborted or message.cause in _PASSING_A_MOUNT
+        if passes_a_mount and (last is None or last.message.boot != message.boot):
             self._fenced[message.node] = _Fenced(message, now, last is not None and now < last.at + REPEAT_SECONDS)
 
     def _bare_evidence(self, state: State, now: float) -> Evidence:

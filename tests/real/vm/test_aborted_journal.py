@@ -13,6 +13,7 @@ from tests.support.stock_guests import typed
 
 RIG = Rig(suite=FASTEST, timeouts="stuck = 30", packages=("dmsetup", "libdevmapper1.02.1"))
 GOOD, NO_PATH, NO_WRITES = "linear {} 0", "error", "flakey {} 0 0 3600 1 error_writes"
+MOUNT = "mount -t ocfs2 /dev/mapper/vol /mnt/0"
 WRITE = "date >>/mnt/0/log; sync /mnt/0/log"
 WRITE_OWN = "date >>/mnt/0/$HOSTNAME; sync /mnt/0/$HOSTNAME"
 
@@ -22,10 +23,10 @@ def table(cluster, target):
     return f'--table "0 $(blockdev --getsz {disk}) {target.format(disk)}"'
 
 
-def mount(cluster):
-    for node in cluster.on:
+def mount(cluster, *nodes, fails=False):
+    for node in nodes or cluster.on:
         typed(cluster, node, f"modprobe dm_mod; dmsetup --noudevsync create vol {table(cluster, GOOD)}")
-        typed(cluster, node, f"dmsetup mknodes; mount -t ocfs2 /dev/mapper/vol /mnt/0; {WRITE_OWN}; {WRITE}")
+        typed(cluster, node, f"dmsetup mknodes; {MOUNT}; {WRITE_OWN}; {WRITE}", fails=fails)
 
 
 def switch(cluster, node, target):
@@ -56,6 +57,24 @@ def test_the_others_go_on_after_a_short_outage_of_one_node(boot, stuck):
     mount(cluster)
     n2_is_fenced_after_a_short_outage(cluster, stuck)
     assert cluster.on == [1]
+
+
+@pytest.mark.apart
+def test_a_node_refuses_mounts_after_its_second_fence_for_that(boot):
+    cluster = boot(RIG)
+    mount(cluster)
+    for is_second in (False, True):
+        switch(cluster, 2, NO_PATH)
+        abort(cluster, 2, WRITE)
+        switch(cluster, 2, GOOD)
+        cluster.until("n2 is fenced", lambda: cluster.on == [1])
+        typed(cluster, 1, WRITE)
+        cluster.power_on(2)
+        mount(cluster, 2, fails=is_second)
+    assert "twice within an hour, because its journal" in typed(cluster, 2, "ours ocfs2_ctl status", fails=True)
+    cluster.stop(2, OCFS2)
+    cluster.start(2, OCFS2)
+    typed(cluster, 2, f"{MOUNT}; {WRITE}")
 
 
 @pytest.mark.apart

@@ -375,6 +375,20 @@ def test_a_fault_that_a_mount_does_not_notice_costs_two_fences_and_no_more():
     assert it.cluster.volumes_of(3) == ["F"]
 
 
+def test_a_journal_that_aborts_at_every_boot_costs_two_fences_and_no_more():
+    it = Scene()
+    for _ in range(4):
+        it.on_journal_aborts(3, "F", False, EVER)
+        it.on_seconds(60.0)
+        it.on_boot(3)
+        it.on_seconds(5.0)
+        it.on_mount(3, "F", False)
+        it.on_seconds(5.0)
+    assert it.fenced_after(60) == [3, 3]
+    assert it.cluster.volumes_of(3) == []
+    assert "twice within an hour, because its journal" in it.cluster.nodes[3].ocfs2.fencing.join_obstacle.why
+
+
 def test_a_journal_that_was_aborted_for_a_lack_of_space_fences_nobody():
     it = Scene()
     it.on_journal_aborts(3, "F", True, EVER)
