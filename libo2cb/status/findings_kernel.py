@@ -9,7 +9,7 @@ from typing import Final
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict, finding_for
-from libo2cb.status.human import clean, moment, since, some, took
+from libo2cb.status.human import clean, moment, since, some, took, until
 from libo2cb.status.older_daemons import problem_reason, problem_summary
 from libo2cb.status.reason import Reason, action, waiting
 from libo2cb.status.schema import CrashLoop, DamagedVolume, JournalReplay, KernelProblem, StuckNode, VolumeCheck
@@ -85,14 +85,23 @@ def _problem(facts: Facts, problem: KernelProblem) -> Finding:
 
 def crash_loop_reason(loop: CrashLoop) -> Reason:
     """Why this node refuses to mount a volume, and the remedy."""
-    why = f"{loop.crashes} boots in a row have ended within five minutes of its mount with errors=panic"
-    return action("crash_loop", why, check_volume(loop.device))
+    why = f"{loop.crashes} boots in a row have ended within five minutes of its mount"
+    if loop.ends_in is None:
+        return action("crash_loop", f"{why} with errors=panic", check_volume(loop.device))
+    why += f", as when OCFS2 cannot write its journal; mounts are allowed again in {until(loop.ends_in)}"
+    return action("crash_loop", why, "check that the array has free space and accepts writes from this node")
 
 
 def _crash_loop(loop: CrashLoop) -> Finding:
     found = finding_for(crash_loop_reason(loop), "this node keeps it unmounted, because it may cause a panic")
-    waive = f"if power cuts or resets have ended them: ocfs2_ctl waive crash_loop {shlex.quote(loop.lockspace)}"
-    found = found.plus(("but", waive), ("then", "start its mount point and its services with systemctl start"))
+    waive = f"ocfs2_ctl waive crash_loop {shlex.quote(loop.lockspace)}"
+    if loop.ends_in is None:
+        but = f"if power cuts or resets have ended them: {waive}"
+        then = "start its mount point and its services with systemctl start"
+    else:
+        but = f"after a repair, or if power cuts or resets have ended them, you need not wait: {waive}"
+        then = "what this boot has been waiting to mount and start follows by itself"
+    found = found.plus(("but", but), ("then", then))
     return found.about((loop.label or loop.lockspace,), loop.lockspace)
 
 

@@ -374,7 +374,7 @@ class Ocfs2Report(_Report):
         journal_replays: those that run, and the last ones that have finished.
         damaged_volumes: what any node's kernel has reported, until the volume is checked or that is waived.
         volume_checks: the runs of `ocfs2_ctl fsck` on all nodes.
-        crash_loops: the volumes that this node keeps unmounted, until they are checked or that is waived.
+        crash_loops: the volumes that this node keeps unmounted, because they may have caused its last crashes.
         failing_corosync: the members whose corosync would exit at the next change of membership.
     """
 

@@ -98,19 +98,21 @@ class VolumeCheck(Part):
 
 
 class CrashLoop(Part):
-    """A volume with errors=panic that this node keeps unmounted, because its last boots have ended soon after a mount.
+    """A volume that this node keeps unmounted, because its last boots have ended soon after a mount.
 
     Attributes:
         lockspace: of the filesystem.
         label: empty if it has none.
         device: its path; empty if it is not known.
         crashes: how many boots in a row.
+        ends_in: seconds until the hold ends by itself; None for a mount with errors=panic, whose hold does not.
     """
 
     lockspace: Text
     label: Text = ""
     device: Text = ""
     crashes: int
+    ends_in: float | None = None
 
 
 class FailingCorosync(Part):

@@ -13,8 +13,8 @@ from typing import Final
 
 from libo2cb.config import ConfigError
 from libo2cb.daemon.notify import notify
-from libo2cb.status.human import some
-from libo2cb.status.schema import Ocfs2Report
+from libo2cb.status.human import some, until
+from libo2cb.status.schema import CrashLoop, Ocfs2Report
 from libo2cb.tools import common
 from libo2cb.volumes import pending, table
 from libo2cb.volumes.fstab import CLUSTER_UNIT, FstabLine
@@ -47,7 +47,9 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     attempts = systemd.attempts({*watched, *(need for watch in watched.values() for need in watch.needs)})
     attempts |= {unit: Attempt.ENDED for unit, it in watched.items() if it.role is Role.MOUNT and unit not in volumes}
     for unit, entry in volumes.items():
-        if attempts[unit] is Attempt.FAILED and _has_crashed(report, entry):
+        if (loop := _crash_loop(report, entry)) and loop.ends_in is not None:
+            held[unit] = f"it may have crashed the last boots, and is mounted in {until(loop.ends_in)}"
+        elif loop and attempts[unit] is Attempt.FAILED:
             common.print_stderr(COMMAND, f"{entry.mount_point} has crashed the last boots; see ocfs2_ctl status")
             attempts[unit] = Attempt.ENDED
     # A unit whose job is still queued is started by systemd, whatever has been done to the others.
@@ -72,10 +74,14 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     return left
 
 
-def _has_crashed(report: Ocfs2Report | None, entry: FstabLine) -> bool:
-    """Whether the daemon keeps this volume unmounted until an administrator has acted."""
-    held = {table.device_of(it.device) for it in report.crash_loops} if report and entry.panics else set()
-    return table.device_of(entry.source) in held - {None}
+def _crash_loop(report: Ocfs2Report | None, entry: FstabLine) -> CrashLoop | None:
+    """The hold by which the daemon would refuse this entry's mount: for good with errors=panic, or else for a time."""
+    if report is None or not report.crash_loops or (device := table.device_of(entry.source)) is None:
+        return None
+    if "ro" in entry.options and not entry.panics:
+        return None
+    fitting = (it for it in report.crash_loops if (it.ends_in is None) == entry.panics)
+    return next((it for it in fitting if table.device_of(it.device) == device), None)
 
 
 def _unusable(volumes: Mapping[str, FstabLine]) -> dict[str, str]:

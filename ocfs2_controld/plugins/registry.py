@@ -90,7 +90,7 @@ PLUGINS: Final = (
         "mount_guard",
         "plugins.mount_guard.plugin:MountGuard",
         _real_dlm,
-        "a volume with errors=panic could reboot this node again and again",
+        "a volume's panics could reboot this node again and again",
     ),
     PluginSpec(
         "damage",

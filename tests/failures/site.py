@@ -13,6 +13,7 @@ import threading
 import time
 from typing import Final
 
+from ocfs2_controld.plugins.mount_guard.plugin import FILE as NOTES
 from tests.failures.busy_workload import BusyWorkload, packages
 from tests.failures.cluster import PATIENCE, Boot, Cluster
 from tests.failures.plan import Plan
@@ -148,7 +149,10 @@ class BusySite(Cluster):
         for path in range(1, self.plan.paths + 1):
             self.run(boot.number, f"tc qdisc replace dev eth{path} {limit}").check()
         self.begin(boot.number, "journalctl --follow --no-tail --output short-precise", "journal")
-        self.run(boot.number, f"until grep -q ' {POINT} ' /proc/mounts; do sleep 2; done", 3 * PATIENCE).check()
+        # Quick rounds look like panics, and an operator who knows better does not wait for half an hour.
+        waive = f"""grep -qs '"held_in": "[^"]' {NOTES} && ocfs2_ctl waive crash_loop {POINT}"""
+        mounted = f"until grep -q ' {POINT} ' /proc/mounts; do {waive}; sleep 2; done"
+        self.run(boot.number, mounted, 3 * PATIENCE).check()
         boot.jobs = self.workload.begin(boot.guest) if self.works else []
 
     def mount_volumes(self, number: int) -> None:

@@ -21,6 +21,7 @@ from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.mount_guard import kernel, notes
+from ocfs2_controld.plugins.mount_guard.kernel import Panics
 from ocfs2_controld.plugins.mount_guard.notes import Note
 from protocol.damage import Place
 from protocol.frozen import replace
@@ -46,13 +47,13 @@ class MountGuard(Plugin):
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         self.checks: list[tuple[str, Place]] = []
-        self._notes: dict[str, Note] = {}
-        self._saved: dict[str, Note] = {}
+        self._notes: dict[tuple[str, bool], Note] = {}
+        self._saved: dict[tuple[str, bool], Note] = {}
         self._saving: asyncio.Task[None] | None = None
         self._unsaved = ""
         self._join: tuple[str, float] | None = None
         self._mounts: object = None
-        self._ocfs2_panics = True
+        self._ocfs2_needs_notes = True
         self._has_state, self._loaded, self._mounts_changed = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def start(self) -> None:
@@ -80,19 +81,21 @@ class MountGuard(Plugin):
         if not self._notes:
             return report
         loops = tuple(_shown(note) for note in self._notes.values() if note.is_held)
-        unsaved = [f"{self._unsaved}; errors=panic could reboot this node again and again"] if self._unsaved else []
+        unsaved = (
+            [f"{self._unsaved}; a volume's panics could reboot this node again and again"] if self._unsaved else []
+        )
         return report.model_copy(update={"crash_loops": loops, "notes": (*report.notes, *unsaved)})
 
     def release(self, volume: Place) -> None:
         """Forget the crashes of a volume that has been checked, or for which the operator has waived that."""
-        for fs, note in self._notes.items():
+        for note in self._notes.values():
             if volume.may_be(note.volume, self._state.settings.same_disks):
-                self._set(fs, replace(note, crashes=()))
+                self._set(replace(note, crashes=()))
 
     def excuse(self, boot: str) -> None:
         """Do not count a boot that another node has fenced while it was running."""
-        for fs, note in self._notes.items():
-            self._set(fs, note.without(boot))
+        for note in self._notes.values():
+            self._set(note.without(boot))
 
     async def flush(self) -> str:
         """Wait briefly until the notes are on the disk. Return why they cannot be written; empty if they can."""
@@ -107,8 +110,8 @@ class MountGuard(Plugin):
     async def on_failure(self) -> None:
         """Stop holding joins up. Nobody will note the end of the present mounts, so they must not count."""
         self.context.post(ScreeningOffered(offered=False))
-        for fs, note in self._notes.items():
-            self._set(fs, replace(note, counts=False))
+        for note in self._notes.values():
+            self._set(replace(note, counts=False))
         await self.close()
 
     async def close(self) -> None:
@@ -119,41 +122,52 @@ class MountGuard(Plugin):
     # Joins.
 
     def _needs_a_look(self, fs: str) -> bool:
-        """Most mounts of OCFS2 need none. One that gets the option in another way is noted once it has succeeded."""
+        """A mount of OCFS2 that needs a note unexpectedly gets it once it has succeeded."""
         engine = self._state.engine
         if owner(fs) == "LVM" or any(it.lockspace == fs and on == engine.name(engine.local) for on, it in self.checks):
             return False  # the second is the join of ocfs2_ctl fsck itself
-        return owner(fs) != "OCFS2" or self._ocfs2_panics or fs in self._notes or bool(self.checks)
+        is_noted = any(it == fs for it, _ in self._notes)
+        return owner(fs) != "OCFS2" or self._ocfs2_needs_notes or is_noted or bool(self.checks)
 
     async def _screen(self, fs: str, asked_at: float) -> None:
         until = asyncio.get_running_loop().time() + JOIN_SHARE * self.context.config.timeouts.join
-        volume, panics = Place(fs, ""), None
+        volume, panics, reboots = Place(fs, ""), None, False
         with suppress(O2cbError, OSError):  # TimeoutError is one
             async with asyncio.timeout_at(until):
                 await self._loaded.wait()
+                reboots = await in_thread(kernel.reboots_after_a_panic, "mount guard")
                 volume, panics = await in_thread(partial(kernel.joining, fs), "mount guard")
         if self._join != (fs, asked_at):
             return
-        refusal = self._admit(fs, volume, panics=fs in self._notes if panics is None else panics)
+        refusal = self._admit(replace(volume, lockspace=fs), self._risk(fs, panics, reboots=reboots))
         if self._saving is not None:
             await asyncio.wait([self._saving], timeout=until - asyncio.get_running_loop().time())
         self.context.post(JoinScreened(fs, asked_at, *refusal) if refusal else JoinScreened(fs, asked_at))
 
-    def _admit(self, fs: str, volume: Place, *, panics: bool) -> tuple[int, str, str] | None:
+    def _risk(self, fs: str, found: Panics | None, *, reboots: bool) -> Panics:
+        """What a mount counts as. If its options are unknown, they are taken to be those of the last one."""
+        if found is None:
+            unknown = Panics.ON_ABORT if owner(fs) == "OCFS2" else Panics.NEVER
+            found = Panics.ON_ERROR if (fs, False) in self._notes else unknown
+        is_held = (timed := self._notes.get((fs, True))) is not None and timed.is_held
+        return Panics.NEVER if found == Panics.ON_ABORT and not (reboots or is_held) else found
+
+    def _admit(self, volume: Place, panics: Panics) -> tuple[int, str, str] | None:
         """Note a mount, or return the errno, the reason and the remedy of its refusal."""
         for node, checked in self.checks:
             if checked.may_be(volume, self._state.settings.same_disks):
                 return EBUSY, f"ocfs2_ctl fsck is checking the volume on {node}", "wait until that has ended"
-        note = self._notes.get(fs, Note(volume))
-        if panics:
-            note = replace(note, volume=volume) if volume.device else note  # a device can have a new name
-            self._set(fs, note if note.is_held else note.mounting(self._state.settings.boot, time.monotonic()))
-            if note.is_held:
-                reason = crash_loop_reason(_shown(note))
-                return EUCLEAN, reason.why, reason.do
-        elif not note.is_held:
-            self._notes.pop(fs, None)
-            self._save()
+        for kind, blank in ((Panics.ON_ERROR, Note(volume)), (Panics.ON_ABORT, Note(volume, timed=True))):
+            note = self._notes.get(blank.key, blank)
+            if panics == kind:
+                note = replace(note, volume=volume) if volume.device else note  # a device can have a new name
+                self._set(note if note.is_held else note.mounting(self._state.settings.boot, time.monotonic()))
+                if note.is_held:
+                    reason = crash_loop_reason(_shown(note))
+                    return EBUSY if note.timed else EUCLEAN, reason.why, reason.do
+            elif not note.is_held:
+                self._notes.pop(note.key, None)
+                self._save()
         return None
 
     # The notes.
@@ -170,7 +184,8 @@ class MountGuard(Plugin):
                 self._advance()
                 self._save()
                 await asyncio.sleep(PAUSE_SECONDS)
-                is_due = self._unsaved or any(it.until > time.monotonic() or it.counts for it in self._notes.values())
+                now = time.monotonic()
+                is_due = self._unsaved or any(it.until > now or it.counts or it.held_in for it in self._notes.values())
                 with suppress(TimeoutError):
                     async with asyncio.timeout(TICK_SECONDS if is_due else None):
                         await self._mounts_changed.wait()
@@ -182,33 +197,34 @@ class MountGuard(Plugin):
         except OSError as error:
             found = () if isinstance(error, FileNotFoundError) else None
         if found is None:
-            cause = f"{FILE} cannot be read, so crashes after a mount with errors=panic are counted anew"
+            cause = f"{FILE} cannot be read, so the crashes after a mount are counted anew"
             self.context.logger.write(log(Event.NOTE, "warning", cause=cause))
-        self._saved = {note.volume.lockspace: note for note in found or ()}
-        self._notes = {fs: note.found_in(self._state.settings.boot) for fs, note in self._saved.items()}
+        self._saved = {note.key: note for note in found or ()}
+        self._notes = {key: note.found_in(self._state.settings.boot) for key, note in self._saved.items()}
         self._advance()
         self._loaded.set()
         with suppress(OSError):
-            self._ocfs2_panics = await in_thread(kernel.any_entry_panics, "mount guard")
+            self._ocfs2_needs_notes = await in_thread(kernel.ocfs2_needs_notes, "mount guard")
 
     async def _find_mounts(self) -> None:
         if not self._state.locals:
             return
-        known = {fs for fs, note in self._notes.items() if note.mounted}
-        for volume in await in_thread(partial(kernel.mounted_with_panic, self._state.mounts, known), "mount guard"):
-            if self._state.local(fs := volume.lockspace).usage is Usage.USED:
-                note = self._notes.get(fs, Note(volume))
-                self._set(fs, note.seen_mounted(self._state.settings.boot, time.monotonic()))
+        known = {key for key, note in self._notes.items() if note.mounted}
+        for blank in await in_thread(partial(kernel.new_mounts, self._state.mounts, known), "mount guard"):
+            if self._state.local(blank.volume.lockspace).usage is Usage.USED:
+                note = self._notes.get(blank.key, blank)
+                self._set(note.seen_mounted(self._state.settings.boot, time.monotonic()))
 
     def _advance(self) -> None:
         state, now = self._state, time.monotonic()
-        for fs, note in self._notes.items():
+        for (fs, _), note in self._notes.items():
             in_use = state.local(fs).usage is Usage.USED or (self._join is not None and self._join[0] == fs)
-            self._set(fs, note.at(now, in_use=in_use, fenced=notes.expects_fence(state, fs)))
+            present = note.at(now, in_use=in_use, fenced=notes.expects_fence(state, fs))
+            self._set(present.waited(state.settings.boot, now))
 
-    def _set(self, fs: str, note: Note) -> None:
-        if note != self._notes.get(fs):
-            self._notes[fs] = note
+    def _set(self, note: Note) -> None:
+        if note != self._notes.get(note.key):
+            self._notes[note.key] = note
             self._mounts_changed.set()  # its trial may need the timer
             self._save()
 
@@ -229,5 +245,6 @@ class MountGuard(Plugin):
 
 
 def _shown(note: Note) -> CrashLoop:
-    it = note.volume
-    return CrashLoop(lockspace=it.lockspace, label=it.label, device=it.device, crashes=len(note.crashes))
+    it, crashes = note.volume, len(note.crashes)
+    ends_in = round(max(0.0, note.until - time.monotonic()), 1) if note.timed else None
+    return CrashLoop(lockspace=it.lockspace, label=it.label, device=it.device, crashes=crashes, ends_in=ends_in)

@@ -116,8 +116,8 @@ class Site(StockCluster):
         self.run(number, script).check()
 
     def save(self, number: int) -> None:
-        """Make its next boot find the files as they are now."""
-        self.run(number, f"cd /; tar -cf /out/kept.tar {KEPT}").check()
+        """Make its next boot find the files as they are now. The mounts' notes would make a shutdown a crash."""
+        self.run(number, f"cd /; tar --exclude=panic-mounts.json -cf /out/kept.tar {KEPT}").check()
         (self.lab.home / f"n{number}.tar").write_bytes((self.guests[number].out / "kept.tar").read_bytes())
 
     def discard(self, number: int) -> None:

@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import pytest
 
-from libo2cb.status.schema import RefusedJoin, Wait
-from libo2cb.volumes import boot
+from libo2cb.status.schema import CrashLoop, RefusedJoin, Wait
+from libo2cb.volumes import boot, fstab, table
 from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, without_backoff
 from tests.unit import samples
 
@@ -83,6 +83,23 @@ def test_what_holds_a_mount_back():
     assert cluster_obstacle(samples.dead().ocfs2)
     for field in ("up", "quorate"):
         assert cluster_obstacle(calm.model_copy(update={"engine": calm.engine.model_copy(update={field: False})}))
+
+
+@pytest.mark.parametrize(
+    ("options", "ends_in", "holds"),
+    [
+        ("rw", 60, True),
+        ("ro", 60, False),
+        ("errors=panic", 60, False),
+        ("rw", None, False),
+        ("errors=panic", None, True),
+    ],
+)
+def test_a_hold_after_crashes_concerns_only_the_mounts_that_the_daemon_refuses(monkeypatch, options, ends_in, holds):
+    monkeypatch.setattr(table, "device_of", str)
+    report = samples.ocfs2(crash_loops=(CrashLoop(lockspace="F", device="/dev/sdb", crashes=3, ends_in=ends_in),))
+    held, other = fstab.parse(f"/dev/sdb /srv/vm ocfs2 {options}\n/dev/sdc /srv/web ocfs2 {options}")
+    assert (bool(boot._crash_loop(report, held)), boot._crash_loop(report, other)) == (holds, None)
 
 
 def test_a_fenced_boot_gives_up(monkeypatch):

@@ -1,12 +1,16 @@
 """Which boots count towards keeping a volume unmounted. tests/real/vm/test_crash_loop.py has real panics."""
 
 import asyncio
+import json
+import re
 import threading
 from errno import EBUSY, EUCLEAN
 from uuid import uuid4
 
 import pytest
 
+from libo2cb.status import screens
+from libo2cb.status.facts import Facts
 from libo2cb.volumes import fstab, table
 from ocfs2_controld.core.events import JoinScreened, ScreeningOffered
 from ocfs2_controld.core.filesystem import Local, Usage
@@ -14,10 +18,12 @@ from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.dlm.state import DlmState, WaitingJoin
 from ocfs2_controld.plugins.mount_guard import kernel, notes, plugin
+from ocfs2_controld.plugins.mount_guard.kernel import Panics
 from ocfs2_controld.plugins.mount_guard.notes import Note
 from protocol.damage import Place
 from protocol.frozen import FrozenMap, replace
 from tests.cluster.dlm.checked import DlmCheckedCluster
+from tests.unit import samples
 from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
 
 WEB = Place("web", "web", "/dev/sdb", uuid="AB")
@@ -50,12 +56,35 @@ def test_three_early_crashes_in_a_row_hold_the_volume(boots, held):
     assert not note.without("0").is_held
 
 
+def test_a_timed_hold_outlasts_a_restart_of_the_daemon_and_one_more_crash_renews_it():
+    held = Note(WEB, ("a", "b", "c"), timed=True).waited("d", 100)
+    assert held.found_in("d").waited("d", 1899).is_held
+    assert held.found_in("e").waited("e", 5000).until == 6800
+    assert not (free := held.found_in("d").waited("d", 1900)).is_held
+    assert not free.found_in("e").is_held
+    assert ENDINGS["crash"](free.mounting("d", 0)).found_in("e").is_held
+    assert ENDINGS["late-crash"](free.mounting("d", 0)).found_in("e") == Note(WEB, timed=True)
+    assert held.without("a").waited("d", 200) == Note(WEB, ("b", "c"), timed=True)
+    assert Note(WEB, held.crashes).waited("d", 100).waited("d", 10**9).is_held
+
+
+def test_the_file_of_release_0_6_is_read_and_that_release_sees_no_timed_note():
+    volume = '{"lockspace": "web", "label": "web", "device": "/dev/sdb", "backings": [], "uuid": "AB"}'
+    note = f'{{"volume": {volume}, "crashes": ["a"], "boot": "b", "counts": true, "mounted": true, "until": 9.0}}'
+    [old] = notes.decode(f'{{"version": 1, "notes": [{note}]}}'.encode())
+    assert old == Note(WEB, ("a",), "b", counts=True, mounted=True, until=9.0)
+    both = (old, replace(old, timed=True))
+    assert notes.decode(notes.encode(both).encode()) == both
+    assert len(json.loads(notes.encode(both))["notes"]) == 1
+
+
 @pytest.fixture
 def boot(tmp_path, monkeypatch):
     """Runs the plugin up to its answer to a join, and then loses power. Returns the errno."""
     monkeypatch.setattr(plugin, "FILE", tmp_path / "state/notes")
 
-    async def run(before=lambda _: None, *, panics=True, fenced=False):
+    async def run(before=lambda _: None, *, panics=Panics.ON_ERROR, fenced=False, reboots=True):
+        monkeypatch.setattr(kernel, "reboots_after_a_panic", lambda: reboots)
         monkeypatch.setattr(kernel, "joining", lambda _: (WEB, panics))
         events = asyncio.Queue()
         spec = PluginSpec("guard", "plugins.mount_guard.plugin:MountGuard", bool, "")
@@ -80,14 +109,48 @@ def boot(tmp_path, monkeypatch):
 
 def test_the_note_is_stored_before_the_mount_and_the_hold_lasts_until_a_check(boot):
     assert [boot(), boot(fenced=True), boot(), boot(), boot()] == [0, 0, 0, 0, EUCLEAN]
-    assert [boot(panics=False), boot(panics=None)] == [0, EUCLEAN]
+    assert [boot(panics=Panics.NEVER), boot(panics=None)] == [0, EUCLEAN]
     assert boot(lambda guard: guard.release(Place("other", "", uuid="CD"))) == EUCLEAN
     assert boot(lambda guard: guard.release(Place("on-disk", "", uuid="AB"))) == 0
 
 
-def test_a_volume_without_the_option_gets_no_note(boot):
-    assert [boot(panics=False), boot(panics=None)] == [0, 0]
+def test_a_mount_that_cannot_reboot_the_node_gets_no_note(boot):
+    assert [boot(panics=Panics.NEVER), boot(panics=None), boot(panics=Panics.ON_ABORT, reboots=False)] == [0, 0, 0]
     assert not plugin.FILE.exists()
+
+
+def test_ocfs2_without_the_option_is_held_for_a_time_and_status_advises_no_check(boot, monkeypatch):
+    assert [boot(panics=Panics.ON_ABORT) for _ in range(4)] == [0, 0, 0, EBUSY]
+    shown = []
+    assert boot(lambda guard: shown.append(guard.extend_report(samples.ocfs2())), panics=Panics.NEVER) == 0
+    screen = "\n".join(screens.status(Facts(ocfs2=shown[0])))
+    assert re.search(r"(?s)\[crash_loop\].* again in (29|30) min.*array has free space.*waive crash_loop", screen)
+    assert "fsck" not in screen
+    assert boot(lambda guard: guard.release(WEB), panics=Panics.ON_ABORT) == 0
+    monkeypatch.setattr(notes, "HOLD_SECONDS", 0.0)
+    assert [boot(panics=Panics.ON_ABORT) for _ in range(4)] == [0] * 4
+
+
+def test_a_volume_that_has_lost_the_option_is_counted_anew_and_keeps_its_hold_with_it(boot):
+    assert [boot() for _ in range(4)] == [0, 0, 0, EUCLEAN]
+    assert [boot(panics=Panics.ON_ABORT) for _ in range(4)] == [0, 0, 0, EBUSY]
+    assert boot() == EUCLEAN
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "reboots"),
+    [
+        *(("sys/kernel/panic", seconds, seconds != "0") for seconds in ("0", "10", "-1")),
+        *(("kernel/kexec_crash_loaded", loaded, loaded == "1") for loaded in "01"),
+        *(("class/watchdog/watchdog0/state", state, state == "active") for state in ("active", "inactive")),
+    ],
+)
+def test_what_reboots_a_node_after_a_panic(monkeypatch, tmp_path, file, text, reboots):
+    monkeypatch.setattr(kernel, "PROC", tmp_path)
+    monkeypatch.setattr(kernel, "SYS", tmp_path)
+    (tmp_path / file).parent.mkdir(parents=True)
+    (tmp_path / file).write_text(f"{text}\n")
+    assert kernel.reboots_after_a_panic() == reboots
 
 
 def test_a_disk_that_refuses_or_hangs_fails_no_mount(boot, monkeypatch):
@@ -108,24 +171,28 @@ def test_a_damaged_file_is_replaced(boot):
 
 
 def test_a_volume_that_is_being_checked_is_refused_under_another_lock_table(boot):
-    assert boot(lambda guard: guard.checks.append(("n2", Place("on-disk", "", uuid="AB"))), panics=False) == EBUSY
+    check = "n2", Place("on-disk", "", uuid="AB")
+    assert boot(lambda guard: guard.checks.append(check), panics=Panics.NEVER) == EBUSY
 
 
 @pytest.mark.parametrize(
     ("command", "options", "expected"),
     [
-        ("/dev/sdb /srv -t gfs2 -o rw,errors=panic", "", True),
-        ("-oerrors=panic,errors=withdraw /srv", "errors=panic", False),
-        ("/dev/sdb /mnt", "errors=panic", False),
-        ("/srv", "errors=panic", True),
-        ("/dev/sdc /mnt -o errors=panic", "rw", False),
-        ("-a", "", None),
+        ("/dev/sdb /srv -t ocfs2 -o ro,errors=panic", "", Panics.ON_ERROR),
+        ("-oerrors=panic,errors=remount-ro /srv", "errors=panic", Panics.ON_ABORT),
+        ("/dev/sdb /mnt", "ro,errors=panic", Panics.ON_ABORT),
+        ("/srv", "errors=panic", Panics.ON_ERROR),
+        ("/dev/sdc /mnt -o errors=panic", "rw", Panics.ON_ABORT),
+        ("-r /srv", "rw", Panics.NEVER),
+        ("/dev/sdb /mnt/ro -o rw,noatime", "ro", Panics.ON_ABORT),
+        ("-a", "ro", Panics.NEVER),
     ],
 )
 def test_the_command_decides_before_fstab(monkeypatch, command, options, expected):
     monkeypatch.setattr(table, "device_of", str)
-    entries = fstab.parse(f"/dev/sdb /srv gfs2 {options}" if options else "")
-    assert kernel.asks_for_panic(["/dev/sdb"], [command.split()], entries) is expected
+    entries = fstab.parse(f"/dev/sdb /srv ocfs2 {options}" if options else "")
+    assert kernel._panics(kernel.options_for(["/dev/sdb"], [command.split()], entries), is_ocfs2=True) is expected
+    assert kernel.options_for(["/dev/sdd"], [command.split()], entries) is None
 
 
 @pytest.mark.parametrize("errno", [0, EUCLEAN])
