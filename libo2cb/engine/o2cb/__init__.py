@@ -1,4 +1,4 @@
-"""MembershipPort and ChannelPort on a classic O2CB cluster, without corosync.
+"""The engine `o2cb`: membership and ordered messages from a classic O2CB cluster, without corosync.
 
 O2CB's disk heartbeat says which nodes are alive, and its quorum code resets the losing side of a partition. It offers
 no ordered messages. Those come from a log on the control volume, a small classic OCFS2 volume that all nodes mount.

@@ -9,11 +9,11 @@ from typing import Final
 
 NAME: Final = "controld"
 MAX_FILE_BYTES: Final = 1 << 20
-"""More than any record needs. A longer file fails its checksum."""
+"""The most that is read of a record's file. No record needs that much, so a longer file fails its checksum."""
 
 
 class VolumeDirectory:
-    """A log.Directory.
+    """The log's directory on the control volume. It implements log.Directory.
 
     All calls start at a descriptor of the volume's root, so that no record can end up under the mount point. They look
     the directory up each time, so that every node notices when it is renamed.
@@ -32,7 +32,10 @@ class VolumeDirectory:
             raise
 
     def create(self, links: Mapping[str, str]) -> None:
-        """Fill a directory of another name and rename it, which fails if another node was first."""
+        """Create the directory with these links, unless another node was first.
+
+        It is filled under another name and then renamed, so that it appears in one step.
+        """
         draft = f"{NAME}.{os.urandom(8).hex()}"
         os.mkdir(draft, 0o700, dir_fd=self._root)
         try:
@@ -48,7 +51,7 @@ class VolumeDirectory:
                 raise
 
     def names(self) -> list[str]:
-        """List the entries."""
+        """List the directory's entries; none if it does not exist."""
         try:
             descriptor = self._open("", os.O_RDONLY | os.O_DIRECTORY)
         except FileNotFoundError:
@@ -59,7 +62,7 @@ class VolumeDirectory:
             os.close(descriptor)
 
     def read_link(self, name: str) -> str | None:
-        """Return a link's target."""
+        """Return a link's target; None if there is no such entry, and empty if it is not a link."""
         try:
             return os.readlink(f"{NAME}/{name}", dir_fd=self._root)
         except FileNotFoundError:
@@ -70,7 +73,7 @@ class VolumeDirectory:
             return ""
 
     def link(self, name: str, target: str) -> bool:
-        """Create a link."""
+        """Create a symbolic link. Return False if the name exists."""
         try:
             os.symlink(target, f"{NAME}/{name}", dir_fd=self._root)
         except FileExistsError:
@@ -78,7 +81,7 @@ class VolumeDirectory:
         return True
 
     def read_file(self, name: str) -> str | None:
-        """Return a file's content."""
+        """Return a file's content; None if there is no such file."""
         with suppress(FileNotFoundError), open(name, "rb", opener=self._open) as file:
             return file.read(MAX_FILE_BYTES).decode(errors="replace")
         return None
@@ -111,7 +114,7 @@ class VolumeDirectory:
             os.close(descriptor)
 
     def close(self) -> None:
-        """Release the volume."""
+        """Close the descriptor of the control volume, so that it can be unmounted."""
         os.close(self._root)
 
     def _open(self, name: str, flags: int) -> int:

@@ -1,4 +1,4 @@
-"""Translates records into the events of the two ports. Pure."""
+"""Translates the log's records into the events of MembershipPort and ChannelPort. Pure."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,10 @@ from protocol.identity import Ring
 
 
 def _ring(roster: Roster) -> Ring:
-    """The representative is constant: it only serves to tell concurrent rings apart, and one log has none."""
+    """Return a roster's ring id.
+
+    Its representative is constant: that only serves to tell concurrent rings apart, and one log has none.
+    """
     return Ring(roster.ring, 1)
 
 
@@ -21,7 +24,7 @@ def members_event(old: Roster, new: Roster) -> Members:
 
 
 def channel_events(old: Roster, record: Record, me: Client) -> Iterator[ChannelEvent]:
-    """Return what a record means to a client that is on its channel afterwards."""
+    """Yield the events that a record causes for a client which is on its channel after that record."""
     new = record.roster
     before, after = ({client for client in each.clients if client.channel == me.channel} for each in (old, new))
     if before != after:

@@ -19,17 +19,20 @@ from libo2cb.engine.port import ChannelDown, ChannelEvent, Configured, EngineDow
 from libo2cb.engine.votes import Votes
 
 KEEPER: Final = "o2cb_controld"
-"""The listener that makes its node join and leave."""
+"""The name of the daemon that makes its node join and leave the cluster."""
 VOTES: Final = Votes(single_partition=True)
 MAX_MESSAGE_BYTES: Final = 64 * 1024
-"""Also the limit on all messages of one record."""
+"""The limit on one message, and also on all messages of one record."""
 MAX_BATCH: Final = 256
 LIVE_INTERVAL: Final = 0.5
 SETUP_INTERVAL: Final = 3.0
 
 
 class Machine(Protocol):
-    """This process's view of its node. The methods may block, and may raise Unusable or OSError."""
+    """What a Follower needs to know of its node, and to do there.
+
+    The methods may block, and may raise Unusable or OSError.
+    """
 
     boot: str
     pid: int
@@ -39,7 +42,7 @@ class Machine(Protocol):
         """Return a monotonic time."""
 
     def new_id(self) -> str:
-        """Return a random word."""
+        """Return a random word, as the id of a log or a record."""
 
     def open(self) -> Directory:
         """Open the log's directory, having verified that it is on a classic cluster volume."""
@@ -51,19 +54,19 @@ class Machine(Protocol):
         """Return the nodes that have a heartbeat in one of the log's regions."""
 
     def witnesses(self) -> Mapping[str, Witness]:
-        """Return what this process has seen in each of those regions. It never blocks."""
+        """Return what this process has seen in each of the log's heartbeat regions. It never blocks."""
 
     def last_log(self) -> str | None:
         """Return the id of the log that this node last joined, in any boot; None if there was none."""
 
     def remember_log(self, log_id: str) -> None:
-        """Store that id durably."""
+        """Store the id of the log that this node joins, so that it outlasts a reboot."""
 
     def pin(self) -> None:
         """Keep the heartbeat running, even if all processes exit and the control volume is unmounted."""
 
     def unpin(self) -> None:
-        """Undo that."""
+        """Undo `pin`, so that the heartbeat can stop."""
 
     def dlm_in_use(self) -> bool:
         """Whether a lockspace exists or can be created."""
@@ -74,7 +77,7 @@ class Machine(Protocol):
 
 @dataclass(eq=False)
 class Subscription:
-    """One connection of a port, which needs a new one when this has ended.
+    """One connection of a port to the Follower. When it has ended, the port needs a new one.
 
     Attributes:
         name: the listener's, which is also the channel's.
@@ -100,7 +103,7 @@ class Subscription:
 
 
 class Follower:
-    """Follows the log for all ports of a process. Another thread may subscribe and evict while `step` runs.
+    """Reads and writes the log for all ports of a process. Another thread may subscribe and evict while `step` runs.
 
     Args:
         machine: the node.
@@ -129,7 +132,7 @@ class Follower:
 
     @property
     def connected(self) -> bool:
-        """Whether the last step has succeeded."""
+        """Whether the log is open, which it is unless the last step has failed."""
         return self._log is not None
 
     def subscribe(self, subscription: Subscription) -> None:
@@ -252,7 +255,10 @@ class Follower:
         return subscription.name == KEEPER and subscription.serial is None
 
     def _write(self, log: Log) -> bool:
-        """Rule 3: the append fails if the log has grown since it was read, so no outdated fact gets into it."""
+        """Append the change of the roster or the messages that are due. Return whether there were any.
+
+        The append fails if the log has grown since it was read, so no outdated fact gets into it (rule 3).
+        """
         now = self.machine.now()
         if now < self._live_due and not any(each.outbox or each.closing for each in self._subscriptions):
             return False
@@ -303,7 +309,10 @@ class Follower:
         )
 
     def _intent(self, setup: O2cbSetup) -> Intent:
-        """Rule 4. A daemon that exits under a lockspace leaves its node a member, armed and pinned."""
+        """Return whether this node should join, leave or do nothing, and prepare a join (rule 4).
+
+        A daemon that exits under a lockspace leaves its node a member, armed and pinned.
+        """
         keeper = next(filter(self._is_keeper, self._active()), None)
         if keeper is None:
             return Intent.NONE
@@ -323,7 +332,7 @@ class Follower:
         return Intent.JOIN
 
     def _settle(self, setup: O2cbSetup, intent: Intent) -> None:
-        """With the roster up to date, start the new subscriptions and end those that are closing."""
+        """Start the new subscriptions and end those that are closing. The roster must be up to date."""
         if intent is Intent.LEAVE:
             self.machine.unpin()
             self._pinned = False

@@ -1,4 +1,4 @@
-"""O2CB in the running kernel: its configuration, its live map, the slots of its regions, and the pin."""
+"""O2CB in the running kernel: its configuration, its live nodes, the slots of its regions, and the heartbeat's pin."""
 
 import mmap
 import os
@@ -77,7 +77,7 @@ def _text(attribute: Path) -> str:
 
 
 class Host:
-    """A follower.Machine.
+    """The real node on which a Follower runs. It implements follower.Machine.
 
     Args:
         root: the directory that contains sys, proc, dev and var.
@@ -107,13 +107,16 @@ class Host:
         return os.urandom(8).hex()
 
     def is_running(self, pid: int, started: int) -> bool:
-        """Whether this process still runs."""
+        """Whether the process with this pid and start time still runs."""
         return Process(pid, started).alive()
 
     # The control volume.
 
     def open(self) -> VolumeDirectory:
-        """Open the log's directory. On a local filesystem each node would have a cluster of its own."""
+        """Open the log's directory, which must be on a volume of the O2CB cluster.
+
+        On a local filesystem each node would have a cluster of its own.
+        """
         try:
             directory = VolumeDirectory(self._volume)
         except (FileNotFoundError, NotADirectoryError):
@@ -148,7 +151,7 @@ class Host:
             return ""
 
     def remember_log(self, log_id: str) -> None:
-        """Store that id, so that it outlasts a power loss."""
+        """Store the id of the log that this node joins, so that it outlasts a power loss."""
         try:
             store(self._last_log, f"{log_id}\n")
         except OSError as error:
@@ -160,7 +163,7 @@ class Host:
     # O2CB.
 
     def setup(self) -> O2cbSetup:
-        """Read configfs, and note which regions guard the control volume."""
+        """Read O2CB's configuration from configfs, and note which heartbeat regions guard the control volume."""
         if self._device is None:
             self.open().close()
         volume = (self._root / "sys/dev/block" / block.number_text(self._device or 0)).resolve()
@@ -185,7 +188,10 @@ class Host:
         )
 
     def _node_entries(self, cluster: Path | None) -> dict[int, Path]:
-        """A node that is being added shows number 0 until the end, and must not displace the real node 0."""
+        """Return the nodes' directories in configfs, by node number.
+
+        A node that is being added shows number 0 until the end, and must not displace the real node 0.
+        """
         known = set(self._entries.values())
         nodes = sorted(cluster.glob("node/*") if cluster else (), key=known.__contains__)
         return {int(_text(node / "num")) + 1: node for node in nodes if _text(node / "ipv4_address") != _NO_ADDRESS}
@@ -204,13 +210,16 @@ class Host:
                     yield region.name, Region(file, start * size, size, min(blocks, last_node))
 
     def _on_shared_lvm(self, device: Path) -> bool:
-        """A volume group is shared if it has a lockspace. Asking LVM would need that lockspace to be running."""
+        """Whether a device is on a shared logical volume.
+
+        A volume group is shared if it has a lockspace. Asking LVM would need that lockspace to be running.
+        """
         if group := block.volume_group(device):
             return (self._root / "sys/kernel/dlm" / f"lvm_{group}").exists()
         return any(self._on_shared_lvm(lower) for lower in device.glob("slaves/*"))
 
     def live(self) -> frozenset[int]:
-        """Return the union of the regions' live maps, and make sure that their slots are being read."""
+        """Return the nodes that o2hb considers alive in any region, and make sure that the slots are being read."""
         self._watch(self._regions)
         live: set[int] = set()
         for name in self._regions:
@@ -230,7 +239,7 @@ class Host:
         self._readers = {name: kept.get(name) or _Reader(region, self._local) for name, region in regions.items()}
 
     def witnesses(self) -> dict[str, Witness]:
-        """Return what has been seen in each region."""
+        """Return what this process has seen in each heartbeat region."""
         return {name: reader.witness for name, reader in self._readers.items()}
 
     def close(self) -> None:
@@ -240,7 +249,9 @@ class Host:
     # The pin.
 
     def pin(self) -> None:
-        """Join an o2dlm domain with a region's name, which pins that region, or with global heartbeat all of them.
+        """Keep the heartbeat from being stopped, by joining an o2dlm domain that has a region's name.
+
+        That pins the region, or with global heartbeat all of them.
 
         A directory in dlmfs needs no process. The mount is our own, because the o2cb service unmounts /dlm.
         """
@@ -250,7 +261,7 @@ class Host:
         (self._pin / min(self._regions)).mkdir(exist_ok=True)
 
     def unpin(self) -> None:
-        """Leave the domain, and let the o2cb service unload its modules."""
+        """Leave the domain that pins the heartbeat, and let the o2cb service unload its modules."""
         if self._pin.is_mount():
             for domain in self._pin.iterdir():
                 domain.rmdir()

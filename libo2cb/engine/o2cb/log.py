@@ -1,4 +1,4 @@
-"""One order of records for all nodes: record N is the symbolic link N in a shared directory.
+"""The log, which gives all nodes one order of records: record N is the symbolic link N in a shared directory.
 
 symlink(2) creates name and content at once, or fails with EEXIST. The filesystem's cluster lock picks the winner, and
 no process holds that lock between two calls, so a process that hangs blocks nobody. A link's target is
@@ -20,12 +20,12 @@ VERSION: Final = 1
 KEPT_RECORDS: Final = 512
 TRIM_INTERVAL: Final = 16
 MAX_INLINE_BYTES: Final = 3500
-"""With its header, a link's target must fit into 4 KiB."""
+"""The longest body that is stored in the link itself. With its header, a link's target must fit into 4 KiB."""
 _IN_FILE: Final = "@"
 
 
 class Directory(Protocol):
-    """The log's directory. Every call may block, or raise OSError."""
+    """The operations that the log needs on its directory. Every call may block, or raise OSError."""
 
     path: str
 
@@ -74,13 +74,13 @@ def _target(number: int, record_id: str, previous: str, body: str) -> str:
 
 
 def _number(name: str) -> int | None:
-    """Return the record that an entry belongs to; None for a foreign file."""
+    """Return the number of the record that a directory entry belongs to; None for a foreign file."""
     digits = name.partition(".")[0]
     return int(digits) if digits.isascii() and digits.isdigit() else None
 
 
 class Log:
-    """A position in the log, which is created if necessary. The first `read` returns the newest record.
+    """Reads and appends records, and creates the log if necessary. The first `read` returns the newest record.
 
     Args:
         directory: where the log is.

@@ -1,4 +1,7 @@
-"""Both ports. Those of a process share one Session, whose thread does all I/O: any call on the volume can block."""
+"""This engine's MembershipPort and ChannelPort.
+
+The ports of a process share one Session. Its thread does all I/O, because any call on the volume can block.
+"""
 
 import asyncio
 import itertools
@@ -19,7 +22,7 @@ MIN_POLL_SECONDS: Final = 0.01
 MAX_POLL_SECONDS: Final = 0.25
 RETRY_SECONDS: Final = 1.0
 SLOW_SECONDS: Final = 5.0
-"""After this long, status says that the control volume does not answer (invariant 17)."""
+"""The time after which status says that the control volume does not answer (invariant 17)."""
 CLOSE_SECONDS: Final = 15.0
 MAX_QUEUED_MESSAGES: Final = 20_000
 
@@ -34,7 +37,7 @@ _serials: Final = itertools.count(1)
 
 
 class Session:
-    """Runs a Follower for as long as a port is open.
+    """The thread that runs a process's Follower for as long as one of its ports is open.
 
     Args:
         release: called when the last port has closed.
@@ -51,12 +54,12 @@ class Session:
 
     @property
     def blocked_seconds(self) -> float:
-        """How long the present step has taken so far."""
+        """How long the Follower's present step has taken so far."""
         began = self._step_began
         return 0.0 if began is None else time.monotonic() - began
 
     def attach(self) -> None:
-        """Count a port, and start the thread for the first."""
+        """Note that a port has opened, and start the thread for the first."""
         with self._lock:
             self._ports += 1
             if not self._running:
@@ -64,7 +67,7 @@ class Session:
                 self._running = True
 
     def detach(self) -> None:
-        """Undo `attach`."""
+        """Note that a port has closed. The thread ends after the last."""
         with self._lock:
             self._ports -= 1
         self.wake.set()
@@ -126,7 +129,7 @@ def channel(config: Config, listener: str) -> "O2cbChannel":
 
 
 class _Port:
-    """What both ports have in common. It runs on the event loop, except for `_post`."""
+    """The base class of both ports. It runs on the event loop, except for `_post`."""
 
     def __init__(self, session: Session, listener: str) -> None:
         self._session = session
@@ -143,7 +146,7 @@ class _Port:
         self._watchdog = self._loop.create_task(self._watch(), name="control volume")
 
     async def close(self) -> None:
-        """Wait, within a limit, until what this port has to write is in the log."""
+        """Close the port, after waiting for a limited time until what it has to write is in the log."""
         subscription, self._subscription = self._subscription, None
         if subscription is None:
             return
@@ -199,7 +202,10 @@ class _Port:
             self._receive(subscription, EngineDown(reason) if subscription.serial is None else ChannelDown(reason))
 
     async def _watch(self) -> None:
-        """Report a frozen volume. That is before the grace time ends, so no node is blamed for it (rule 10)."""
+        """Report a control volume that is slow or frozen.
+
+        That happens before the grace time ends, so no node is blamed for it (rule 10).
+        """
         while True:
             await asyncio.sleep(SLOW_SECONDS / 5)
             blocked, setup = self._session.blocked_seconds, self._session.follower.setup
@@ -211,11 +217,11 @@ class _Port:
                 self._note_slowness(slow=blocked > SLOW_SECONDS)
 
     def _note_slowness(self, *, slow: bool) -> None:
-        """Only the membership port has a way to say it."""
+        """Tell the daemon whether the control volume is slow. Only the membership port has an event for that."""
 
 
 class O2cbMembership(_Port):
-    """A MembershipPort. That of o2cb_controld also makes the node join, and leave when it closes."""
+    """This engine's MembershipPort. That of o2cb_controld also makes the node join, and leave when it closes."""
 
     _configured: Configured | None = None
     _slow = False
@@ -247,7 +253,7 @@ class O2cbMembership(_Port):
 
 
 class O2cbChannel(_Port):
-    """A ChannelPort."""
+    """This engine's ChannelPort, whose messages go through the log."""
 
     def send(self, payload: bytes) -> None:
         """Queue a message for the log.

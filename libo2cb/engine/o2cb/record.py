@@ -12,7 +12,7 @@ from protocol.frozen import FrozenMap, frozen
 
 @frozen
 class Record:
-    """Either a change of the roster, or messages.
+    """One entry of the log: either a change of the roster, or messages.
 
     Attributes:
         roster: the state after this record.

@@ -6,7 +6,7 @@ from libo2cb.engine.port import ConfiguredNode
 from protocol.frozen import frozen
 
 RECOVERY_SECONDS: Final = 30.0
-"""Allowed for o2dlm's recovery of the control volume, and the replay of its journal."""
+"""The time that is allowed for o2dlm's recovery of the control volume, and the replay of its journal."""
 
 
 class Unusable(Exception):
@@ -45,7 +45,10 @@ class O2cbSetup:
 
 
 def problems(setup: O2cbSetup, port: int, grace: float) -> tuple[str, ...]:
-    """Return a sentence for each violation of rules 9, 10 and 12, given cluster.port and timeouts.grace."""
+    """Return a sentence for each way in which O2CB's setup does not fit this engine (rules 9, 10 and 12).
+
+    `port` is cluster.port, and `grace` is timeouts.grace.
+    """
     found = [
         f"{device} is on a shared logical volume, which cannot be activated at boot before these daemons are ready:"
         " move the control volume and the global heartbeat regions to plain disks"

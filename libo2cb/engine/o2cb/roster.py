@@ -13,7 +13,7 @@ STABLE_SECONDS: Final = 600.0
 
 
 class Entry(NamedTuple):
-    """A node that has joined at some time.
+    """The roster's entry for a node that has joined at some time.
 
     Attributes:
         boot: its boot id when it last joined.
@@ -38,7 +38,7 @@ class Client(NamedTuple):
 
 @frozen
 class Roster:
-    """The state after a record.
+    """The cluster's nodes and the clients of its channels, as of one record.
 
     Attributes:
         log_id: random, and the same in all records of a log.
@@ -54,7 +54,7 @@ class Roster:
 
     @property
     def members(self) -> tuple[int, ...]:
-        """The members' numbers, ascending. They always have quorum, since there is only one log."""
+        """The members' node numbers, ascending. They always have quorum, since there is only one log."""
         return tuple(sorted(number for number, entry in self.nodes.items() if entry.member))
 
     def has_member(self, number: int, boot: str) -> bool:
@@ -74,7 +74,9 @@ class Intent(Enum):
 
 @frozen
 class Facts:
-    """What a process knows besides the roster. All but `witnesses` must be newer than the roster (rule 3).
+    """What a process knows besides the roster when it decides on a change.
+
+    All but `witnesses` must be newer than the roster (rule 3).
 
     Attributes:
         local: this node's number.
@@ -118,7 +120,10 @@ def _remove_failed(roster: Roster, facts: Facts) -> Roster:
 
 
 def _judged(number: int, entry: Entry, facts: Facts) -> Entry:
-    """Remove a node that has failed. It stays armed until its reset is proved (rule 5)."""
+    """Return a node's entry, without its membership if it has failed or is evicted.
+
+    It stays armed until its reset is proved (rule 5).
+    """
     if number == facts.local:
         failed = entry.boot != facts.boot
     elif number in facts.live:
@@ -156,7 +161,7 @@ def is_disarmed(roster: Roster, node: int) -> bool:
 
 
 def why_no_fence(roster: Roster, witnesses: Mapping[str, Witness], node: int) -> str:
-    """Return why waiting will not disarm this node; empty if it will, or has."""
+    """Return why the heartbeat will never prove that this node has been reset; empty if it will, or has."""
     entry = roster.nodes.get(node)
     if entry is None:
         return "it has not joined through this control volume, and may be using another"
@@ -177,6 +182,6 @@ class Backoff:
     until: float = float("-inf")
 
     def after_removal(self, now: float) -> "Backoff":
-        """Double the pause, unless the last one was long ago."""
+        """Return the pause after another removal: twice as long, unless the last one was long ago."""
         seconds = min(2 * self.seconds, MAX_PAUSE_SECONDS) if now - self.until < STABLE_SECONDS else MIN_PAUSE_SECONDS
         return Backoff(seconds, now + seconds)

@@ -1,4 +1,4 @@
-"""When the writes of a node without a key have ended, so that its journal may be replayed. Pure.
+"""Decides when the writes of a node that has lost its key have ended, so that its journal may be replayed. Pure.
 
 The storage removes the key at once, and should answer PREEMPT AND ABORT only when the aborted writes are over. In case
 it still holds some, a read then has to get through each disk, behind what was queued there.
@@ -18,7 +18,10 @@ from libo2cb.fence.scsi.rules import Cluster, Preempt, Reading, Registration
 from protocol.frozen import frozen, replace
 
 UNSEEN_ABORT_SECONDS: Final = 30.0
-"""Linux's time-out for a SCSI or NVMe command. An array is built to end a write sooner."""
+"""The wait for an abort that no disk has confirmed.
+
+It is Linux's time-out for a SCSI or NVMe command. An array is built to end a write sooner.
+"""
 TURN_OFF: Final = (
     "on every node, add plain_preempt = true to the options of [[fencing.device]] in controld.toml,"
     " and run: ocfs2_ctl replace"

@@ -64,7 +64,7 @@ class Connection:
 
 @frozen
 class Disk:
-    """A shared disk.
+    """A shared disk, with the reservation commands for all its paths.
 
     Attributes:
         path: as it is configured.
@@ -101,7 +101,7 @@ class Disk:
 
     @property
     def hides_paths(self) -> bool:
-        """Whether it has several paths, of which the kernel chooses one for each command."""
+        """Whether the disk has several paths, of which the kernel chooses one for each command."""
         return self.tool is NVME_CLI and nvme.hides_paths(self.path)
 
     def why_no_abort(self) -> str:
@@ -114,7 +114,7 @@ class Disk:
         return "the storage is Linux's own target (LIO), on which PREEMPT AND ABORT is unsafe" if is_lio else ""
 
     def live_paths(self) -> list[str]:
-        """Its paths that are up. If none is, all: the kernel holds a command back while it reconnects."""
+        """The disk's paths that are up. If none is, all: the kernel holds a command back while it reconnects."""
         if self.tool is NVME_CLI:  # the states of a controller are not those of a SCSI device
             return self.all_paths
         return [path for each in (self.path, *self.further) for path in block.live_paths(each)] or self.all_paths
@@ -171,7 +171,7 @@ class Disk:
         return next((answer.text for answer in failed), "")
 
     def reserve(self, key: int) -> None:
-        """Reserve it, unless another node has been faster.
+        """Reserve the disk, unless another node has been faster.
 
         Raises:
             DeviceError: it failed.
@@ -231,7 +231,10 @@ class Disk:
         return answer
 
     def try_preempt(self, own: int, reading: Reading, *, abort: bool = True) -> Answer:
-        """Preempt a key that is not there. A disk that has the command answers with a conflict, and changes nothing."""
+        """Test whether the disk has the command, by preempting a key that is not there.
+
+        A disk that has it answers with a conflict, and changes nothing.
+        """
         answer = Answer(Outcome.FAILED, text=f"somebody has registered the key {NOBODYS_KEY:#x}")
         for each in reading.paths if NOBODYS_KEY not in reading.keys else ():
             answer = self.transport.preempt(each.disk, own or NOBODYS_KEY, NOBODYS_KEY, abort=abort)
@@ -278,7 +281,10 @@ def on_disks(work: Callable[[Disk], T], disks: Iterable[Disk]) -> list[T]:
 
 
 def _has_driver(path: str) -> bool:
-    """False for a file that only a program in sg_persist_path can make sense of. It has no queue to read through."""
+    """Whether a path is a device with a driver.
+
+    A file that only a program in sg_persist_path can make sense of has none, and no queue to read through.
+    """
     try:
         return bool(os.major(Path(path).stat().st_rdev))
     except OSError:

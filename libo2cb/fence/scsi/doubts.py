@@ -19,11 +19,11 @@ from libo2cb.fence.scsi.rules import Reading
 BY_PATH = Path("/dev/disk/by-path")
 _lock: Final = threading.Lock()
 _unsaved: Final[dict[Path, str]] = {}
-"""What a full run directory has not taken. The daemon must remember it all the same."""
+"""The contents of the files that could not be written because /run is full. The daemon must remember them."""
 
 
 def read(disk: Disk, run_dir: Path | None) -> Reading:
-    """Read all paths of a disk. It has an error while a path that has disagreed does not answer. Blocks."""
+    """Read all paths of a disk. The reading has an error while a path that has disagreed does not answer. Blocks."""
     if run_dir is None:
         return disk.read()
     file = _file(disk, run_dir)

@@ -1,4 +1,4 @@
-"""When a disk may be taken out of the fence disks, and when its reservation may be released. Pure."""
+"""Decides when a disk may be taken out of the fence disks, and when its reservation may be released. Pure."""
 
 from collections.abc import Collection
 
@@ -24,14 +24,17 @@ def why_not_drop(cluster: Cluster, kept: Collection[str]) -> str:
 
 
 def still_needed_by(cluster: Cluster, names: Collection[str]) -> list[str]:
-    """The nodes that may still have a disk with these names. One whose key went would take itself for fenced."""
+    """The nodes that may still have this fence disk. One whose key went would take itself for fenced."""
     heard = (node for node in cluster.nodes if cluster.quorate and node.member and node.announced)
     without = {node.number for node in heard if (node.disks | node.devices).isdisjoint(names)}
     return [node.name for node in cluster.nodes if node.number not in without]
 
 
 def forget_dropped(own: Registration, configured: Collection[str]) -> Registration:
-    """Keep only the configured disks. If one came back without our key, that would otherwise look like a fence."""
+    """Return the registration without the disks that are no longer configured.
+
+    If one came back without our key, that would otherwise look like a fence.
+    """
     if not (disks := own.disks.intersection(configured)):
         return own
     return replace(own, disks=disks, lost=own.lost & disks, blank=own.blank & disks)

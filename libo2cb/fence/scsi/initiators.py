@@ -36,7 +36,7 @@ def in_use_for(disks: Iterable[str]) -> tuple[str, ...]:
 
 
 def clash(ours: Collection[str], members: Mapping[str, Collection[str]], *, registered: bool) -> Blocked | None:
-    """Why this node and a member cannot be told apart. Pure.
+    """Why the storage cannot tell this node from a member; None if it can. Pure.
 
     Args:
         members: the names that each of the others has announced.

@@ -1,4 +1,4 @@
-"""A node's reservation key by the configuration. Where fence_scsi would derive one, this derives the same."""
+"""Derives a node's reservation key from the configuration. Where fence_scsi would derive one, this derives the same."""
 
 import hashlib
 import re
@@ -14,9 +14,12 @@ from libo2cb.fence.scsi.tools import MPATHPERSIST, NVME_CLI, SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError
 
 AGENT_KEY_FILE: Final = Path("/var/run/cluster.key")
-"""Where fence_scsi, which releases before 0.4 ran, has noted the key that it has registered."""
+"""The file in which fence_scsi, which releases before 0.4 ran, has noted the key that it has registered."""
 NOBODYS_KEY: Final = 0x6F63_6673_3274_6573
-"""For the test of PREEMPT AND ABORT. It is longer than a derived key, and is refused as an option."""
+"""A key that no node has, for the test of PREEMPT AND ABORT.
+
+It is longer than a derived key, and is refused as an option.
+"""
 _KEY: Final = re.compile(r"(0x)?0*[1-9a-f][0-9a-f]{0,15}", re.IGNORECASE)
 _CMAP_BYTES: Final = 1 << 20
 

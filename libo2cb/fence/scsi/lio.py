@@ -16,7 +16,7 @@ from libo2cb.kernel import block
 
 _VENDOR: Final = "LIO-ORG"
 _IDENTIFIERS: Final = ("naa.6001405", "naa.6e843b6", f"t10.{_VENDOR}")
-"""How its world-wide identifiers begin. 001405 is its default company id, and e843b6 is QNAP's."""
+"""The beginnings of LIO's world-wide identifiers. 001405 is its default company id, and e843b6 is QNAP's."""
 _LAYOUT: Final = re.compile(rb"\x01\x04\x05?\x06?\x08")
 """The types of the designators on its identification page, in the order of spc_emulate_evpd_83 in the kernel.
 
@@ -24,7 +24,7 @@ They are the vendor's id, the relative port, the port group, the logical unit gr
 be in either group. No setting changes the order, so it also shows on a NAS that has its own vendor and company id.
 """
 _HEADER_BYTES: Final = 4
-"""Of the page, and of each designator in it."""
+"""The size of the header of the identification page, and of each designator in it."""
 
 
 def serves(disk: str) -> bool | None:

@@ -1,4 +1,4 @@
-"""multipath's reservation_key. multipathd registers that key for each new path, and mpathpersist takes no other."""
+"""Reads multipath's reservation_key. multipathd registers it for each new path, and mpathpersist takes no other."""
 
 import re
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ _TOKEN: Final = re.compile(r'"(?P<string>[^"]*)"?|(?P<word>[{}]|[^\s"{}#!]+)|[#!
 
 
 class KeySetting(NamedTuple):
-    """A line with reservation_key.
+    """A line of multipath.conf that sets reservation_key.
 
     Attributes:
         wwid: of the device whose section it is in; empty for the default.
@@ -29,7 +29,7 @@ class KeySetting(NamedTuple):
 
     @property
     def key(self) -> int:
-        """The fixed key; 0 if it names none."""
+        """The key that this line sets; 0 if it names none."""
         return _key(self.value)
 
 

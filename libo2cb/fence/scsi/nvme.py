@@ -1,4 +1,4 @@
-"""NVMe: the commands of nvme-cli.
+"""The reservation commands for NVMe, which are sent with nvme-cli.
 
 A registration belongs to the host id, so it holds for all paths and outlasts a connection. With the kernel's native
 multipath a namespace has one device file, and the kernel chooses the path of each command.
@@ -18,9 +18,9 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 
 _ALL_REGISTRANTS: Final = 5
-"""The type "write exclusive, all registrants". It is also its bit in the capabilities."""
+"""The reservation type "write exclusive, all registrants". It is also the number of its bit in the capabilities."""
 _ENTRIES: Final = ("registrantext", "registrants", "regctlext", "regctls")
-"""The list of registrations in a report: its extended and its short form in nvme-cli 3, and the same in version 2."""
+"""The names of the list of registrations in a report: extended and short in nvme-cli 3, and the same in version 2."""
 _JSON: Final = " -o json"
 _NOT_UNDERSTOOD: Final = "the answer is incomplete or not understood"
 
@@ -32,7 +32,7 @@ def is_namespace(disk: str) -> bool:
 
 
 def lies_on_namespace(device: Path) -> bool:
-    """Like `is_namespace`, for a device's directory in sysfs."""
+    """Whether a device, given by its directory in sysfs, is an NVMe namespace or lies on one."""
     return any(leaf.name.startswith("nvme") for leaf in block.leaves(device))
 
 
@@ -93,7 +93,7 @@ def _document(output: str) -> dict[str, Any]:
 
 
 def parse(disk: str, output: str, own_hosts: Collection[str] = ()) -> Reading:
-    """The reading in a reservation report. Pure."""
+    """Parse a reservation report of nvme-cli. Pure."""
     report = _document(output)
     entries: object = next((report[name] for name in _ENTRIES if name in report), [])
     kind, count = report.get("rtype"), report.get("regstrnt", report.get("regctl"))
@@ -148,7 +148,7 @@ class Nvme(Transport):
         return parse(path, answer.output, host_ids(path)) if answer.ok else Reading(path, error=answer.text)
 
     def lack(self, path: str) -> str:
-        """Look for our type of reservation in the namespace's field rescap."""
+        """Why the namespace has no reservations that we can use, by its field rescap; empty if it has."""
         if not (capabilities := self._capabilities(path)):
             return "the storage offers none for it (Linux's own target needs version 6.13, and resv_enable)"
         return "" if capabilities >> _ALL_REGISTRANTS & 1 else 'it lacks the type "write exclusive, all registrants"'
@@ -170,7 +170,10 @@ class Nvme(Transport):
         return {path: self._run(path, command) for path in (block.device_node(each.name) for each in controllers)}
 
     def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
-        """Register the host id. Any key that it has is replaced: the rules have seen that it is not another node's."""
+        """Register the key for this node's host id.
+
+        Any key that it has is replaced: the rules have seen that it is not another node's.
+        """
         require_one_host_id(disk)
         arguments = NVME_CLI.register.format(key=key)
         if reading.host_key not in {None, key}:

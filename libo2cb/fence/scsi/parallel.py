@@ -19,15 +19,15 @@ T = TypeVar("T")
 Item = TypeVar("Item")
 
 MAX_COMMANDS: Final = 256
-"""The commands that one call of `on_all` waits for at a time. Those on dead paths come on top, one for each path."""
+"""The most commands that one call of `on_all` waits for at a time. Those on dead paths come on top, one for each."""
 MAX_DISKS: Final = 64
-"""The disks that it works on at a time."""
+"""The most disks that one call of `on_all` works on at a time."""
 _DESCRIPTORS: Final = 8
-"""The share of this process's limit of open files that is allowed for each command."""
+"""The open files that are allowed for each command, out of this process's limit."""
 SHORTAGE_SECONDS = 10.0
-"""For this long after a program could not be started, it is tried again, and no threads are started."""
+"""For how long a program that could not be started is tried again. No threads are started meanwhile."""
 LATE_SECONDS = 5.0
-"""A path counts as dead if it has not answered this long after another one has."""
+"""The time after another path's answer at which a path that has not answered counts as dead."""
 _hanging: Final[set[str]] = set()
 """The paths that were given up and have still not answered. They get no further command meanwhile."""
 

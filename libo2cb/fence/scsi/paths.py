@@ -1,4 +1,4 @@
-"""What the paths of a disk show together. Pure.
+"""Combines the answers of a disk's paths into one reading. Pure.
 
 Two gateways can serve one disk, and each keep keys of its own. A fence on one of them leaves the victim writing through
 the other. So every path that answers has to show the same, and a path that has once differed has to answer.
@@ -21,7 +21,7 @@ def _shown(answer: Reading) -> tuple[frozenset[int], bool, int]:
 
 
 def agree(answers: Sequence[Reading]) -> bool:
-    """Whether the paths that have answered show the same."""
+    """Whether the paths that have answered show the same keys and reservation."""
     return len({_shown(each) for each in answers if not each.error}) <= 1
 
 

@@ -1,4 +1,4 @@
-"""What ocfs2_controld knows of the reservations, in a file of the run directory. It lasts until the node reboots.
+"""The record of what ocfs2_controld knows of the reservations, in the run directory. It lasts until the node reboots.
 
 The disk cannot tell whether a missing key was ever registered in this boot, so the next daemon needs this record.
 Commands read it too. Only the daemon's plugin writes it. The file can be out of date, as on a read-only filesystem,
@@ -22,7 +22,7 @@ VERSION: Final = 1
 
 @frozen
 class Record:
-    """The file's content.
+    """The content of that record: this node's registration, and its view of the other nodes.
 
     Attributes:
         boot: the id of the boot that it belongs to.
@@ -40,7 +40,7 @@ class Record:
 
 
 def save(run_dir: Path, record: Record) -> None:
-    """Replace the file.
+    """Replace the record's file.
 
     Raises:
         OSError: it cannot be written. The previous record stays, unless there is room for the registration alone.
@@ -55,7 +55,7 @@ def save(run_dir: Path, record: Record) -> None:
 
 
 def unknown_cluster(local: int) -> Cluster:
-    """A view without nodes, on which no rule acts."""
+    """A view of the cluster without nodes, on which no rule acts."""
     return Cluster(local, (), quorate=False, has_quorum=False)
 
 
@@ -79,7 +79,7 @@ def _as_set(value: Any) -> Any:
 
 
 def load(run_dir: Path | None) -> Record | None:
-    """The record; None if there is no usable one."""
+    """Read the record; None if there is no usable one."""
     if run_dir is None:
         return None
     try:

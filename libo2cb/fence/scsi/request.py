@@ -9,13 +9,13 @@ from typing import Final
 from libo2cb.fence.secret_file import DeviceError
 
 SOCKET: Final = "unfence.sock"
-"""In the run directory. It exists only where this node is fenced by reservations."""
+"""The name of the socket in the run directory. It exists only where this node is fenced by reservations."""
 OPERATOR: Final = b"operator\n"
 """A request that carries an operator's consent."""
 
 
 def answer(why: str = "", do: str = "") -> bytes:
-    """The daemon's answer. Without a reason, this node is registered."""
+    """Encode the daemon's answer. Without a reason, it says that this node is registered."""
     return json.dumps({"why": why, "do": do}).encode() + b"\n"
 
 

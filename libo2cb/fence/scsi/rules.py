@@ -46,7 +46,7 @@ NEW_HOST_ID: Final = RebootHere(
 
 @frozen
 class Reading:
-    """What one disk has answered.
+    """A disk's keys and reservation, as it has answered at one time.
 
     Attributes:
         reserved: whether there is a reservation. Every type of it keeps unregistered nodes from writing.
@@ -78,7 +78,7 @@ class Reading:
 
     @property
     def split(self) -> bool:
-        """Whether its paths cannot be trusted to share their keys."""
+        """Whether the disk's paths cannot be trusted to share their keys."""
         return bool(self.remedy)
 
 
@@ -170,33 +170,33 @@ class Cluster:
         return any(node.mounted for node in self.nodes if node.number == self.local)
 
     def owners(self, keys: Iterable[int]) -> str:
-        """Whose keys these are, for a message."""
+        """Name the owners of these keys, for a message."""
         names = {node.key: node.name for node in self.nodes}
         return ", ".join(names.get(key, f"the unknown owner of key {key:#x}") for key in sorted(keys))
 
 
 @frozen
 class Done:
-    """Unfencing has registered this node and reserved every disk, or a fence has been proved."""
+    """The last step: this node is registered and every disk is reserved, or a fence has been proved."""
 
 
 @frozen
 class Register:
-    """Register our key with these disks, without reserving them. Then call `registered`."""
+    """The step that registers our key with these disks, without reserving them. Call `registered` afterwards."""
 
     disks: tuple[str, ...]
 
 
 @frozen
 class Reserve:
-    """Reserve these disks."""
+    """The step that reserves these disks."""
 
     disks: tuple[str, ...]
 
 
 @frozen
 class Preempt:
-    """Remove a key from a disk."""
+    """The step that removes a key from a disk."""
 
     disk: str
     key: int
@@ -204,14 +204,14 @@ class Preempt:
 
 @frozen
 class Fenced:
-    """This node has been fenced."""
+    """The result that this node has been fenced."""
 
     why: str
 
 
 @frozen
 class Blocked:
-    """Nothing may be done now.
+    """The result that nothing may be done now, with the reason.
 
     Attributes:
         do: what the operator can do; empty if the reason passes by itself.
@@ -228,7 +228,10 @@ FenceStep: TypeAlias = Done | Preempt | Fenced | Blocked
 
 
 def observe(own: Registration, readings: Sequence[Reading]) -> Registration:
-    """Note a lost key. The readings must have begun after `own` was registered."""
+    """Return the registration with the losses of our key that these readings show.
+
+    The readings must have begun after `own` was registered.
+    """
     gone = [each for each in readings if not each.error and each.disk in own.disks and own.key not in each.keys]
     # A key that went before the disk was reserved again was lost with the target, and not by a fence.
     kept = (each for each in readings if each.disk in own.disks and each.disk not in own.lost)
@@ -264,7 +267,7 @@ def is_cut_off(own: Registration, readings: Sequence[Reading]) -> bool | Blocked
 
 
 def registered(own: Registration, readings: Sequence[Reading]) -> Registration:
-    """Note our key on the disks that show it, after a Register of these disks."""
+    """Return the registration with the disks that show our key after a Register."""
     disks = {each.disk for each in readings if not each.error and own.key in each.keys}
     return replace(own, disks=own.disks | disks, lost=own.lost - disks, blank=own.blank - disks)
 
@@ -304,7 +307,7 @@ def unfence_step(
 def _register_anew(
     own: Registration, refused: Sequence[Reading], readings: Sequence[Reading], cluster: Cluster, *, operator: bool
 ) -> UnfenceStep:
-    """The disks list our key for another connection, as after a logout and login or the migration of a guest.
+    """The next step if the disks list our key for another connection, as after a new login or a guest's migration.
 
     A has read its key, and B then fences A and recovers its volume. If A registered now, it would write again.
     """
@@ -334,7 +337,7 @@ def _disk_problem(own: Registration, readings: Sequence[Reading]) -> Fenced | Bl
 
 
 def unreadable(readings: Sequence[Reading]) -> Blocked | None:
-    """Why these readings cannot be judged."""
+    """Why these readings cannot be judged; None if they can."""
     if not readings:
         return Blocked("no shared disk is known", "name the disks in the option devices in controld.toml")
     for each in readings:
@@ -352,7 +355,7 @@ def if_gone(disk: str) -> str:
 
 
 def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Fenced | Blocked | None:
-    """Why not even an operator may have the key registered."""
+    """Why not even an operator may have this node's key registered; None if nothing forbids that."""
     for each in missing:
         if cluster.mounted and each.reserved and each.disk in own.blank:
             why = f"{each.disk} lists this node's key again, but has not accepted it for this connection"
@@ -376,7 +379,7 @@ def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> 
 
 
 def _clash(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Blocked | None:
-    """Why the disks could not tell this node from another."""
+    """Why the disks could not tell this node from another; None if they could."""
     for node in (node for node in cluster.nodes if node.number != cluster.local):
         if node.key == own.key:
             do = STABLE_KEYS if cluster.shifted else "give each node its own option key in controld.toml"
@@ -404,7 +407,7 @@ def _needs_operator(own: Registration, readings: Sequence[Reading], cluster: Clu
 
 
 def _abandoned(former: Iterable[int], cluster: Cluster) -> frozenset[int]:
-    """Those of these former keys that cannot be another node's by now. Names can be swapped, and positions shift."""
+    """Return the former keys that no other node can have by now. Names can be swapped, and positions shift."""
     others = (node for node in cluster.nodes if node.number != cluster.local)
     if cluster.replaced or (cluster.positional and not all(node.announced for node in others)):
         return frozenset()
@@ -418,7 +421,10 @@ def leftovers(former: Iterable[int], readings: Sequence[Reading], cluster: Clust
 
 
 def _too_early(unreserved: Sequence[Reading], cluster: Cluster) -> Blocked | None:
-    """A reservation would make the writes of an unregistered node fail."""
+    """Why the disks must not be reserved yet; None if they may be.
+
+    A reservation would make the writes of an unregistered node fail.
+    """
     if not cluster.quorate:
         return Blocked(f"{unreserved[0].disk} is reserved once this node has quorum")
     for name in (node.name for node in cluster.nodes if node.undeclared):
@@ -484,7 +490,7 @@ def together(step: Preempt, readings: Sequence[Reading], sent: Iterable[Preempt]
 
 
 def _out_of_reach(victim: int, cluster: Cluster) -> Blocked | None:
-    """A disk that the victim could still write to after its key is gone from ours."""
+    """Why the victim could still write to some disk after its key is gone from ours; None if it could not."""
     if cluster.replaced and all(node.number != victim for node in cluster.nodes):
         why = f"the node id of {cluster.replaced} belongs to another machine now, so its key is not known"
         return Blocked(why, f"power it off, then: ocfs2_ctl fence ack {shlex.quote(cluster.replaced)}")
@@ -523,7 +529,7 @@ def _surviving_keys(
 
 
 def _keys_of_absent(victim: int, keys: frozenset[int], cluster: Cluster, *, unclear: bool) -> frozenset[int] | Blocked:
-    """Which of these keys belong to other absent nodes.
+    """Return those of these keys that belong to other absent nodes than the victim, and so have to stay.
 
     B's corosync restarts during the fence of C. If B does not come back, it gets a fence of its own.
     """

@@ -1,4 +1,4 @@
-"""SCSI: the commands of sg_persist, and the registration through mpathpersist. sg_io.py has a faster way for some.
+"""The reservation commands for SCSI, sent with sg_persist and mpathpersist. sg_io.py has a faster way for some.
 
 A registration belongs to one connection, and the list of keys does not say to which. So `renew` has to ask.
 """
@@ -27,7 +27,10 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
 
 SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
-"""Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
+"""The remedy for a LIO that registers a key, and then answers NOT READY.
+
+Debian's packages do not create the directory in which it saves its keys.
+"""
 _SECTOR_BYTES: Final = 512
 _SHARING_SECONDS: Final = 1.0
 _SENSE: Final = re.compile(r"Additional sense: (.+)")
@@ -35,7 +38,7 @@ _HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
 
 
 def parse(disk: str, reservation: str, keys: str) -> Reading:
-    """The reading in the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
+    """Parse the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
     holder = _HOLDER.search(reservation)
     found = [int(key, 16) for key in re.findall(r"^\s+0x([0-9a-f]+)\s*$", keys, re.MULTILINE)]
     count = re.search(r"(\d{1,9}) registered reservation key", keys)
@@ -92,7 +95,7 @@ class Scsi(Transport):
         return read(path, self._program, SG_PERSIST, self._timeout)
 
     def lack(self, path: str) -> str:
-        """Look for our type of reservation in the answer to REPORT CAPABILITIES."""
+        """Why the disk has no reservations that we can use, by its answer to REPORT CAPABILITIES; empty if it has."""
         lacks = "Write Exclusive, registrants only: 0" in self._send(path, f"{SG_PERSIST.read} -c")
         return 'it lacks the type "write exclusive, registrants only"' if lacks else ""
 
@@ -149,7 +152,7 @@ class Scsi(Transport):
         return renew
 
     def register(self, disk: str, key: int, reading: Reading) -> list[Answer]:
-        """REGISTER AND IGNORE EXISTING KEY, which also replaces the key that multipathd has stored."""
+        """Register with REGISTER AND IGNORE EXISTING KEY, which also replaces the key that multipathd has stored."""
         tool, paths = (MPATHPERSIST, [disk]) if self._is_multipath else (SG_PERSIST, block.paths(disk))
         alone = not self._is_multipath and len(paths) == 1
         moved = alone and key in reading.keys and self.renew(paths[0], key).outcome is Outcome.CONFLICT
@@ -161,7 +164,10 @@ class Scsi(Transport):
         return [answer for answer in answers if not answer.ok]
 
     def try_writes(self, disk: str) -> dict[str, Answer]:
-        """Send COMPARE AND WRITE. A WRITE of no blocks would prove nothing: LIO accepts that from a fenced node."""
+        """Try a write on each path, with COMPARE AND WRITE.
+
+        A WRITE of no blocks would prove nothing: LIO accepts that from a fenced node.
+        """
         live = block.live_paths(disk)
         answers = parallel.on_each(live, self._compare_and_write, lambda it: it.ok) if live else {}
         down = Answer(Outcome.FAILED, text="the path is down, or does not answer")

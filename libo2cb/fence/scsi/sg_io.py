@@ -32,7 +32,7 @@ _REGISTRANTS_ONLY: Final = 5
 
 
 class _Helper:
-    """The child process. It is started when it is first needed, and replaced after any trouble."""
+    """The child process that makes the ioctls. It is started when first needed, and replaced after any trouble."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -99,7 +99,7 @@ def _payload(data: bytes) -> bytes | None:
 
 
 def parse(path: str, reservation: bytes, keys: bytes) -> Reading | None:
-    """The reading in the data of READ RESERVATION and READ KEYS; None if anything about it is unusual. Pure."""
+    """Parse the data of READ RESERVATION and READ KEYS; None if anything about it is unusual. Pure."""
     held, packed = _payload(reservation), _payload(keys)
     if held is None or packed is None or len(packed) % 8 or len(held) not in {0, _RESERVATION.size}:
         return None

@@ -15,12 +15,12 @@ from contextlib import suppress
 from typing import Final
 
 REQUEST: Final = struct.Struct("10s24s")
-"""The command, and its parameter list if it is a PERSISTENT RESERVE OUT. The name of the device file follows."""
+"""A request: the command, and its parameter list if it is a PERSISTENT RESERVE OUT. The device file's name follows."""
 GOOD: Final = b"+"
 RESERVE_IN: Final = 0x5E
 RESERVE_OUT: Final = 0x5F
 DATA_BYTES: Final = 8192
-"""The most that a disk may return. This and the kernel's time-out are the same as with sg_persist."""
+"""The most bytes that a disk may return. This and the kernel's time-out are the same as with sg_persist."""
 _MILLISECONDS: Final = 60_000
 _SG_IO: Final = 0x2285
 _TO_DEVICE, _FROM_DEVICE = -2, -3

@@ -1,4 +1,4 @@
-"""Whether the nodes have the same disks. Pure.
+"""Checks whether all nodes have the same fence disks. Pure.
 
 If /dev/sdb is a local disk on each node, each reserves its own, everything looks well, and no fence can ever succeed.
 """

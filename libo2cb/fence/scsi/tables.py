@@ -11,7 +11,7 @@ from protocol.frozen import FrozenMap
 SCSI: Final = "fence_scsi"
 MULTIPATH: Final = "fence_mpath"
 NVME: Final = "nvme_reservations"
-"""No program has this name. Releases before 0.4 would run one, and take its exit code for a fence."""
+"""The name for NVMe, which no program has. Releases before 0.4 would run one, and take its exit code for a fence."""
 
 PLAIN_PREEMPT: Final = "plain_preempt"
 """The option with which a table's disks are treated like those of LIO; see lio.py."""
@@ -51,4 +51,4 @@ BUILT_IN: Final = {
     )
     for name, options in _DEFAULTS.items()
 }
-"""What an agent would say about itself, by the file name in the key `agent`."""
+"""The metadata that an agent would print for each of these tables, by the file name in the key `agent`."""

@@ -15,12 +15,12 @@ from libo2cb.programs import find_program
 from protocol.frozen import frozen
 
 MAX_ATTEMPTS: Final = 4
-"""Tries of one command. After a change by another node, a disk fails one command for each queued unit attention."""
+"""The most tries of one command. After another node's change, a disk fails one for each queued unit attention."""
 
 
 @frozen
 class Tool:
-    """A program, and its arguments for each command.
+    """A program that sends reservation commands, and its arguments for each.
 
     Attributes:
         option: the option of the table that names it.
@@ -56,8 +56,11 @@ SG_PERSIST: Final = Tool(
 MPATHPERSIST: Final = Tool(
     "mpathpersist_path", "multipath-tools", read="-i", register="-o --register-ignore --param-sark={key:x}"
 )
-"""It only registers, because multipathd then stores the key for paths that return. It reads the first path alone, gives
-a command 2 s, and removes the key from all paths after a conflict on one. Version 0.9.4 misreads the capabilities."""
+"""mpathpersist is used only to register, because multipathd then stores the key for paths that return.
+
+It reads the first path alone, gives a command 2 s, and removes the key from all paths after a conflict on one. Version
+0.9.4 misreads the capabilities.
+"""
 NVME_CLI: Final = Tool(
     "nvme_path",
     "nvme-cli",
@@ -67,10 +70,12 @@ NVME_CLI: Final = Tool(
     preempting="resv-acquire --racqa=2 --rtype=5 --crkey={key} --prkey={victim}",
     plain_preempting="resv-acquire --racqa=1 --rtype=5 --crkey={key} --prkey={victim}",
 )
-"""Type 5 is "all registrants" here. With "registrants only", Linux's target tells the holder that it has preempted a
-key, and leaves that key in place."""
+"""nvme-cli, for which type 5 is "all registrants".
+
+With "registrants only", Linux's target tells the holder that it has preempted a key, and leaves that key in place.
+"""
 SG_COMPARE_AND_WRITE: Final = Tool("sg_compare_and_write_path", "sg3-utils", read="", register="")
-"""It only tries whether a disk accepts a write."""
+"""sg_compare_and_write, which only tries whether a disk accepts a write."""
 
 
 def tool_of(agent: FenceAgent) -> Tool | None:

@@ -1,4 +1,4 @@
-"""Where reservations are relied on, and the shared LVM disks that they must then cover."""
+"""Finds out where a fence relies on reservations alone, and which disks of shared LVM they must then cover."""
 
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
@@ -15,7 +15,7 @@ _VGS_OUTPUT_BYTES: Final = 1 << 20
 
 
 def names_reservations(table: FenceDevice) -> bool:
-    """Whether a table is recognisably for reservations. For a wrapper of another name only its metadata tells."""
+    """Whether a fence device's name shows that it is for reservations. For a wrapper, only its metadata tells."""
     return any(agent in Path(table.agent).name for agent in BUILT_IN)
 
 
@@ -42,7 +42,10 @@ def shared_volumes(vgs: Sequence[str], timeout: float, groups: Collection[str] |
 
 
 def lvm_reservations(disks: Collection[str], timeout: float) -> Iterator[tuple[str, str]]:
-    """Why and what to do, for each group that has LVM's own reservations and is shared or on these disks. Blocks."""
+    """Yield a reason and a remedy for each volume group whose own reservations would conflict with ours. Blocks.
+
+    That is one which has LVM's reservations, and is shared or on these disks.
+    """
     try:
         rows = _volumes(("vgs",), timeout, "vg_name,vg_persist")
     except DeviceError:  # there is no LVM, or it is older than 2.03.34, which has added the column

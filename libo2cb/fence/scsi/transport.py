@@ -1,4 +1,4 @@
-"""What differs between SCSI and NVMe: the commands on a single path. disk.py combines the paths."""
+"""The interface to what differs between SCSI and NVMe: the commands on a single path. disk.py combines the paths."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -65,7 +65,7 @@ class Transport(ABC):
         """Replace our key by itself. Only a registered connection may, so this can never add a registration."""
 
     def renewal(self, key: int) -> Callable[[str], Answer]:
-        """`renew` as a function of the path, for one test of all paths of a disk at once."""
+        """Return `renew` as a function of the path, for one test of all paths of a disk at once."""
         return partial(self.renew, key=key)
 
     @abstractmethod

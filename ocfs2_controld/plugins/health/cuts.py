@@ -1,4 +1,4 @@
-"""Which peers have just come back from a cut of the network, so that DLM traffic to them may still wait. Pure.
+"""Finds the peers that have just come back from a cut of the network, to which DLM traffic may still wait. Pure.
 
 TCP doubles its pause after each retransmission. When a cut ends, the next one can therefore be as far away as the cut
 has lasted, and lock recovery waits for it. The kernel needs no help, and no node is at fault.
@@ -9,7 +9,7 @@ from typing import Final
 from ocfs2_controld.core.state import State
 
 MAX_SECONDS: Final = 150.0
-"""TCP's pause grows to two minutes at most, however long the cut was."""
+"""The longest time for which a cut excuses waiting traffic. TCP's pause grows to two minutes at most."""
 
 
 class Cuts:

@@ -23,9 +23,9 @@ from libo2cb.threads import in_thread
 from ocfs2_controld.plugins.health.problems import DiskProbe
 
 MAX_NEW_READS: Final = 32
-"""Test reads that are started after one sample. With more disks than that, they take turns."""
+"""The most test reads that are started after one sample. With more disks than that, they take turns."""
 HELPER_SECONDS: Final = 30.0
-"""A helper that does not even begin a read for this long is replaced."""
+"""The time after which a helper process that has not even begun a read is replaced."""
 _COMMAND: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("probe_helper.py")))
 DISK_ERRORS: Final = frozenset(
     {
@@ -81,7 +81,7 @@ class DiskProber:
                 disk.serial, disk.started, self._reading[serial] = serial, now, disk
 
     def close(self) -> None:
-        """Let the helper end. A read that hangs is left behind."""
+        """Let the helper process end. A read that hangs is left behind."""
         if self._socket:
             self._socket.close()
         for disk in self._reading.values():

@@ -9,13 +9,16 @@ from libo2cb.kernel.log_prefixes import DLM, GFS2_JOINED
 
 _MEMBERS: Final = re.compile(rf"{DLM}(?:remove member (?P<node>\d+)|(?:joining|leaving) the lockspace )")
 _NO_SLOT: Final = re.compile(rf"{GFS2_JOINED}recover_slot jid -2 ")
-"""Until it has mounted, GFS2 logs its name without a journal's number, and has no say in the replays."""
+"""GFS2's message about a failed node whose journal it does not know.
+
+Until it has mounted, GFS2 logs its name without a journal's number, and has no say in the replays.
+"""
 _READ_ONLY: Final = re.compile(rf"{GFS2_JOINED}jid=\d+: Can't replay: read-only ")
-"""GFS2 blames the block device, also if only the mount is read-only. It tries again every second."""
+"""The message that GFS2 repeats each second on a read-only mount. It blames the block device in any case."""
 
 
 class Gfs2Log:
-    """Follows the kernel's messages.
+    """Follows the kernel's log for the journals that GFS2 has skipped.
 
     Attributes:
         skipped: the lockspaces that have skipped a journal since they were joined.
@@ -29,7 +32,7 @@ class Gfs2Log:
         self._removed: dict[str, int] = {}
 
     def read(self, line: str) -> None:
-        """Take in one message."""
+        """Take in one message of the kernel's log."""
         if name := slots.lockspace_of(line):
             self._slots[name] = slots.logged(self._slots.get(name, Slots()), line)
         if found := _MEMBERS.match(line):

@@ -1,4 +1,4 @@
-"""How a lockspace is shown that some node keeps stopped (libo2cb/kernel/dlm/slots.py).
+"""Shows in status a GFS2 volume that some node keeps stopped to protect a journal (libo2cb/kernel/dlm/slots.py).
 
 Its group goes on as if it ran, so that nobody is expelled. But no member's kernel finishes its recovery.
 """
@@ -14,22 +14,25 @@ from protocol.handshake import release_number
 from protocol.health import Kind, Problem
 
 FIRST_RELEASE: Final = (0, 3)
-"""The first that holds lockspaces. An older one that is reset last starts alone, and skips the journals."""
+"""The first release that keeps such a volume stopped. An older one that is reset last would skip the journals."""
 _CONSEQUENCES: Final = frozenset({Kind.RECOVERY_STUCK, Kind.REPLAY_STUCK, Kind.MOUNT_STUCK})
 
 
 def held_lockspaces(problems: Iterable[Problem]) -> set[str]:
-    """The lockspaces that these problems report as held."""
+    """The lockspaces that, by these problems, some node keeps stopped."""
     return {name for problem in problems if problem.kind is Kind.SLOT_LOST for name in problem.lockspaces}
 
 
 def follows_from(problem: Problem, held: set[str]) -> bool:
-    """Whether a problem is only the result of a hold. Its own advice would give the wrong order of resets."""
+    """Whether a problem only follows from a GFS2 volume that is kept stopped.
+
+    Its own advice would give the wrong order of resets.
+    """
     return problem.kind in _CONSEQUENCES and held.issuperset(problem.lockspaces)
 
 
 def reset_order(state: State, lockspace: str) -> str:
-    """Name the nodes to reset, to follow the word "reset"."""
+    """Name the nodes that have to be reset to free a stopped volume, in their order, to follow the word "reset"."""
     older: list[str] = []
     newer: list[str] = []
     for life in sorted(state.group(lockspace).members):
@@ -42,7 +45,7 @@ def reset_order(state: State, lockspace: str) -> str:
 
 
 def as_stopped(group: Group, problems: Iterable[KernelProblem]) -> Group:
-    """Return a group of the report, as stopped if one of these problems holds it."""
+    """Return a group of the report, shown as stopped if one of these problems says that a node keeps it so."""
     holds = [x for x in problems if x.kind == Kind.SLOT_LOST and group.fs in x.lockspaces]
     if not holds:
         return group

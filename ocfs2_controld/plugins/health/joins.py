@@ -59,7 +59,7 @@ class JoinTester:
         self._own: tuple[str, asyncio.Future[set[int]]] | None = None
 
     def announced(self, node: int, lockspace: str) -> None:
-        """A Joining was delivered."""
+        """Note that a node has announced its join. If that is this node, its test learns who came before it."""
         now = asyncio.get_running_loop().time()
         if node != self._state().engine.local:
             self._announced[node] = lockspace, now + ANNOUNCED_SECONDS
@@ -82,7 +82,9 @@ class JoinTester:
         return True
 
     async def test(self, lockspace: str, endpoints: Endpoints, answering: set[int]) -> tuple[str, str]:
-        """Why the join would hang, and what to do; both empty if it would not. The caller limits the time.
+        """Probe the port, and return why the join would hang and what to do.
+
+        Both are empty if it would not. The caller limits the time.
 
         Args:
             lockspace: the one to join.

@@ -9,13 +9,13 @@ from ocfs2_controld.core.cluster import Engine
 from protocol.health import Kind, Problem
 
 SILENCE_SECONDS: Final = 60.0
-"""A silent node should have been removed within this time, or within twice corosync's time to detect a failure."""
+"""The time within which a silent node should have been removed, unless twice corosync's time to detect it is longer."""
 
 
 def describe(
     problem: Problem, node: int, engine: Engine, to_reset: str = "its members", *, has_device: bool = True
 ) -> tuple[str, Reason]:
-    """What is wrong, without the names of the volumes; and the evidence with the remedy.
+    """Return what is wrong, without the names of the volumes, and a Reason with the evidence and the remedy.
 
     Args:
         node: the node that has found it.

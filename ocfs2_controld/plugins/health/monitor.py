@@ -1,4 +1,4 @@
-"""Takes samples and runs the probes of this node, and keeps the judgement of them up to date."""
+"""Samples this node's kernel, probes its disks and its peers' ports, and finds the problems in the results."""
 
 import asyncio
 import time
@@ -33,14 +33,17 @@ INTERVAL: Final = 2.0
 REPLAY_INTERVAL: Final = 0.25
 """Seconds between two samples: normally, and while a journal replay is timed."""
 MAX_DELAY: Final = 1.0
-"""For how long a sample waits for a change of the lockspaces. With INTERVAL, this must not exceed problems.MAX_STEP."""
+"""The longest that a sample waits for a change of the lockspaces.
+
+Together with INTERVAL, it must not exceed problems.MAX_STEP.
+"""
 PROBE_INTERVAL: Final = 3.0
 ANSWER_SECONDS: Final = 1.0
-"""Once a probe has had no answer for this long, the previous one no longer shows that the port is open."""
+"""The time without an answer to a probe after which the previous one no longer shows that the port is open."""
 
 
 class Monitor:
-    """Watches this node.
+    """The loop that samples this node's kernel, and schedules the probes.
 
     Args:
         reader: reads the kernel.
@@ -98,7 +101,7 @@ class Monitor:
             self._changed.set()
 
     async def run(self) -> None:
-        """Sample for ever; but not at all while there is nothing to watch."""
+        """Take samples until cancelled, but none while there is nothing to watch."""
         replayed: tuple[tuple[str, int], ...] = ()
         while True:
             await self._give_way()
@@ -162,7 +165,10 @@ class Monitor:
             await asyncio.sleep(PROBE_INTERVAL)
 
     def _port_states(self, now: float) -> dict[int, PortProbe]:
-        """A probe into a partition takes many seconds. Meanwhile it must not pass for a dead connection."""
+        """Return the last probe of each peer's port, or UNDECIDED if it was open and the next one has no answer yet.
+
+        A probe into a partition takes many seconds. Meanwhile it must not pass for a dead connection.
+        """
         states = dict(self._port_probes)
         for peer, since in self._unanswered_since.items():
             if now - since >= ANSWER_SECONDS and (peer not in states or states[peer].reach is Reach.OPEN):

@@ -16,12 +16,14 @@ from libo2cb.status.lockspaces import is_volume
 from ocfs2_controld.plugins.health.sample import Filesystem
 
 _GFS2_IN_SERVICE: Final = frozenset({"Journal Live", "Mounted RO", "Spectator", "FS Frozen"})
-"""In its file `status`. A mount sets the first of these flags last, and an unmount clears it. The others explain why
-a mounted filesystem lacks it."""
+"""The flags in GFS2's file `status` of which one is set while it is fully mounted.
+
+A mount sets the first of them last, and an unmount clears it. The others explain why a mounted filesystem lacks it.
+"""
 
 
 class MountFinder:
-    """Follows the filesystems from one sample to the next.
+    """Finds the devices of the filesystems, and remembers them from one sample to the next.
 
     Args:
         root: the directory that has /sys and /proc.
@@ -73,7 +75,10 @@ class MountFinder:
         return self._table
 
     def _is_tool(self, lockspace: str) -> bool:
-        """fsck.ocfs2 and tunefs.ocfs2 join a volume's lockspace through libdlm, which gives it a device node."""
+        """Whether a tool has this lockspace, and not a mount.
+
+        fsck.ocfs2 and tunefs.ocfs2 join a volume's lockspace through libdlm, which gives it a device node.
+        """
         return (self._root / f"sys/class/misc/dlm_{lockspace}").exists()
 
     def _ocfs2_in_service(self) -> set[str]:

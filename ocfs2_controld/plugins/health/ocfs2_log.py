@@ -23,7 +23,7 @@ _REPLAY_ERROR: Final = re.compile(
     r"\(ocfs2rec[-0-9A-F]*,\d+,\d+\):\w+:\d+ ERROR: Error -(\d+) recovering node (\d+) on device \((\d+),(\d+)\)!"
 )
 _GIVEN_UP: Final = re.compile(r"\(ocfs2rec-([0-9A-F]+),\d+,\d+\):ocfs2_super_lock:\d+ ERROR")
-"""The recovery thread exits after this error, without a replay. Its name has the start of the volume's UUID."""
+"""The error after which the recovery thread exits without a replay. Its name has the start of the volume's UUID."""
 _JOIN: Final = re.compile(rf"{DLM}joining the lockspace ")
 
 
@@ -34,7 +34,10 @@ def corrupt_device(line: str) -> str:
 
 
 class Ocfs2Log:
-    """Follows the kernel's messages. Some name a device as "MAJOR:MINOR", and others as, for example, "dm-0"."""
+    """Follows the kernel's log for aborted journals, errors and replays of OCFS2.
+
+    Some messages name a device as "MAJOR:MINOR", and others as, for example, "dm-0".
+    """
 
     def __init__(self) -> None:
         self._lines = 0
@@ -47,7 +50,7 @@ class Ocfs2Log:
         self._given_up: set[str] = set()
 
     def read(self, line: str) -> None:
-        """Take in one message."""
+        """Take in one message of the kernel's log."""
         self._lines += 1
         if found := _JOURNAL_ABORT.match(line):
             self._aborted[found[1]] = self._lines

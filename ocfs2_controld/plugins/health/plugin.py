@@ -32,7 +32,7 @@ MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
 """The part of timeouts.join that the port test may take."""
 _OF_THE_VOLUME: Final = frozenset({Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY})
-"""These also concern a node that has yet to mount it."""
+"""The kinds of problems that also concern a node which has yet to mount the volume."""
 
 
 class KernelHealth(Plugin):
@@ -58,7 +58,7 @@ class KernelHealth(Plugin):
         self._answering: dict[int, asyncio.Task[None]] = {}
 
     async def start(self) -> None:
-        """Open the kernel's log, and offer the port test."""
+        """Open the kernel's log, and make the controller's joins wait for the test of the port."""
         self._reader.open()
         self.context.post(PortTestsOffered(offered=True))
 
@@ -79,7 +79,7 @@ class KernelHealth(Plugin):
             self._testing = self.context.spawn(self._test(join[0])) if join else None
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Add the problems and the replays, and show held lockspaces as stopped."""
+        """Add the problems and the replays, and show the GFS2 volumes that a node keeps stopped as stopped."""
         if not self._seen:
             return report
         now, replays = time.monotonic(), self._monitor.replays
@@ -97,7 +97,7 @@ class KernelHealth(Plugin):
         self._monitor.listener = listener
 
     async def on_failure(self) -> None:
-        """Let joins go ahead untested."""
+        """Stop, and let joins go ahead without the test of the port."""
         self.context.post(PortTestsOffered(offered=False))
         await self.close()
 
@@ -192,7 +192,7 @@ class KernelHealth(Plugin):
         return holds.held_lockspaces(chain(own, *(problems for _, problems in self._remote.values())))
 
     def _log_holds(self, node: int, problems: tuple[Problem, ...]) -> None:
-        """This node may have logged a START that another one keeps from finishing."""
+        """Log that another node keeps a GFS2 volume stopped. This node may have logged a START that cannot finish."""
         known = self._held(self._own[1])
         for problem in problems:
             fs = problem.lockspaces[0]

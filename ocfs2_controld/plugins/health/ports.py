@@ -21,12 +21,12 @@ from ocfs2_controld.plugins.health.sample import Endpoints
 from protocol.health import Message, Ping, Probed, ProbeMe
 
 TRIES: Final = 4
-"""SYNs in each of the two rounds, half a second apart."""
+"""The SYNs in each of a probe's two rounds, half a second apart."""
 PING_SECONDS: Final = 4.0
 FRESH_SECONDS: Final = 4.0
 """For how long a probe that found a port open spares a join its own. This exceeds the monitor's interval."""
 _NO_WAY: Final = frozenset({EADDRNOTAVAIL, EHOSTUNREACH, ENETUNREACH})
-"""Other errors, such as a lack of descriptors, say nothing about the network."""
+"""The errors which show that this node cannot send to a peer. Others, such as a lack of descriptors, show nothing."""
 
 
 class PortTester:
@@ -53,19 +53,19 @@ class PortTester:
         return time.monotonic() < self._reached_by.get(peer, 0.0)
 
     def ping_delivered(self, serial: int) -> None:
-        """A Ping of this daemon has come back."""
+        """Note that corosync has delivered a Ping of this daemon."""
         if serial in self._pings:
             self._pings[serial].set()
 
     def answered(self, node: int, answer: Probed) -> None:
-        """Another node has probed this one."""
+        """Note the result of another node's probe of this one."""
         waiting = self._answers.get((answer.serial, node))
         if waiting and not waiting.done():
             waiting.set_result(answer.blocked)
             self._reached_by[node] = 0.0 if answer.blocked else time.monotonic() + FRESH_SECONDS
 
     def members_left(self, members: Collection[ChannelMember]) -> None:
-        """These daemons will not answer any more."""
+        """Stop waiting for answers from daemons that have left, and forget the probes to and from their nodes."""
         for serial, node in self._answers:
             if any(member.node == node for member in members):
                 self.answered(node, Probed(0, serial, blocked=False))

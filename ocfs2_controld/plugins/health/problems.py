@@ -17,7 +17,10 @@ from protocol.health import Kind, Problem
 
 STALL_SECONDS: Final = 8.0
 READ_SECONDS: Final = 6.0
-"""For how long something must make no progress. With the probes' intervals, status says so within 15 s."""
+"""For how long a test read, or with STALL_SECONDS anything else, must make no progress to count as stalled.
+
+With the probes' intervals, status then says so within 15 s.
+"""
 ERROR_SECONDS: Final = 3.0
 """For how long a disk must fail reads. A single error may be a path failover or a unit attention."""
 MAX_STEP: Final = 3.0
@@ -25,11 +28,17 @@ MAX_STEP: Final = 3.0
 starved, and whatever we wait for has had no chance either."""
 MIN_RETRANSMITS: Final = 3
 RETRY_SECONDS: Final = 60.0
-"""OCFS2 repeats a failed replay at once, and may not log its success. This long without an error counts as that."""
+"""The time without a further error after which a failed replay counts as done.
+
+OCFS2 repeats a failed replay at once, and may not log its success.
+"""
 READ_ONLY_SECONDS: Final = 8.0
 """For how long a read-only GFS2 must keep finding a dirty journal. A member that writes would have taken it by then."""
 REPLAY_SECONDS: Final = 300.0
-"""No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked."""
+"""The time after which a replay counts as stuck.
+
+No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked.
+"""
 MOUNT_SECONDS: Final = 60.0
 """For how long a mount or an unmount may hold its lockspace without completing a write."""
 FREEZE_SECONDS: Final = 60.0
@@ -41,11 +50,11 @@ class Reach(Enum):
 
     OPEN = "open"
     BLOCKED = "blocked"
-    """Nothing is accepted there, although corosync reaches the node."""
+    """The port accepts nothing, although corosync reaches the node."""
     SILENT = "silent"
-    """corosync does not deliver messages either. The node has probably failed."""
+    """The port does not answer, and corosync delivers no messages either. The node has probably failed."""
     UNDECIDED = "undecided"
-    """It was open, but the probe that is running has no answer yet."""
+    """The port was open, but the probe that is running has no answer yet."""
 
 
 @frozen
@@ -75,7 +84,7 @@ class DiskProbe:
 
 @frozen
 class Observation:
-    """A sample and its judgement, for plugins/stuck.
+    """A sample with the problems that were found in it, for plugins/stuck.
 
     Attributes:
         at: by the controller's clock.
@@ -107,7 +116,7 @@ class Lockspace:
 
 @frozen
 class _Suspicion:
-    """A problem if it lasts for `after` seconds, during which `progress` does not change."""
+    """An observation that becomes a problem if it lasts for `after` seconds, without a change of `progress`."""
 
     problem: Problem
     after: float = 0.0
@@ -124,7 +133,7 @@ class _ReplayErrors:
 
 
 class ProblemFinder:
-    """Remembers for how long each suspicion has lasted."""
+    """Turns observations into problems once they have lasted long enough."""
 
     def __init__(self) -> None:
         self._lasted: dict[Hashable, float] = {}
@@ -142,7 +151,7 @@ class ProblemFinder:
         *,
         returned: frozenset[int] = frozenset(),
     ) -> tuple[Problem, ...]:
-        """The problems of this node. To be called at least every MAX_STEP seconds.
+        """Return the problems of this node. Call this at least every MAX_STEP seconds.
 
         Args:
             returned: the peers that have just come back from a cut (cuts.py).
@@ -163,7 +172,10 @@ class ProblemFinder:
         return tuple(found.values())
 
     def _of_replays(self, now: float, lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
-        """Errors in a single burst, as during a path failover, are no problem. Those that keep coming are."""
+        """Yield a suspicion for each replay that is running, or that keeps failing.
+
+        Errors in a single burst, as during a path failover, are no problem.
+        """
         before, self._replay_errors = self._replay_errors, {}
         read_only = set(self._refusing_replays(now, sample))
         for name, filesystem in sample.filesystems.items():

@@ -22,13 +22,13 @@ _REFUSALS: Final = (
 _NO_SPACE: Final = re.compile(r"critical space allocation error, dev (\S+), ")
 _POOL_MODE: Final = re.compile(r"device-mapper: thin: (\S+): switching pool to (out-of-data-space|write) ")
 _STILL: Final = 1 << 64
-"""In place of a message's number, while a thin pool on this node is full. It logs that only once."""
+"""The number that is stored for a message while a thin pool on this node is full, since it logs that only once."""
 _NVME_PATH: Final = re.compile(r"(?<=^nvme)(\d+)c\d+")
 _JOIN: Final = re.compile(rf"{DLM}joining the lockspace ")
 
 
 class Refusal(NamedTuple):
-    """A message: its number in the kernel's log, when it was read, and its text."""
+    """A message about a refused write: its number in the kernel's log, when it was read, and its text."""
 
     number: int
     at: float
@@ -37,7 +37,7 @@ class Refusal(NamedTuple):
 
 @dataclass(slots=True)
 class RefusalLog:
-    """Follows the kernel's messages. To read one again, as the next daemon does, changes nothing.
+    """Follows the kernel's log for refused writes. To read a message again, as the next daemon does, changes nothing.
 
     Attributes:
         refusals: the last one of each device, by its name or its "MAJOR:MINOR".
@@ -52,7 +52,7 @@ class RefusalLog:
     space_settled: dict[str, int] = field(default_factory=dict)
 
     def read(self, number: int, line: str, now: float) -> None:
-        """Take in one message."""
+        """Take in one message of the kernel's log."""
         if found := _NO_SPACE.match(line):
             self.no_space[_NVME_PATH.sub(r"\1", found[1])] = number
         elif (found := _POOL_MODE.match(line)) and (found[2] != "write" or found[1] in self.no_space):
@@ -66,7 +66,7 @@ class RefusalLog:
             _settle(self.space_settled, found["name"], number)
 
     def waive(self, lockspace: str, *, aborted: bool) -> None:
-        """Forget the refusals so far, for this volume only. `aborted` says whether its journal is."""
+        """Forget the refusals so far, for this volume only. `aborted` says whether its journal has been aborted."""
         _settle(self.settled, lockspace, max((it.number for it in self.refusals.values()), default=0))
         if not aborted:  # or else the waiver would get this node fenced
             _settle(self.space_settled, lockspace, max(set(self.no_space.values()) - {_STILL}, default=0))

@@ -1,4 +1,4 @@
-"""The finding writes_refused: matches refusal_log.py's devices to volumes, and keeps its state for the next daemon.
+"""Finds the volumes for the finding writes_refused, and keeps its state in a note for the next daemon.
 
 If that note is lost, a waived finding comes back for as long as the kernel's log has the message.
 """
@@ -64,7 +64,7 @@ class RefusedWrites:
                 )
 
     def full(self, filesystems: Mapping[str, Filesystem], aborted: frozenset[str]) -> frozenset[str]:
-        """Those of these volumes that have lacked space. `aborted` are the devices whose journal is."""
+        """Return those of these volumes that have lacked space. `aborted` has the devices with an aborted journal."""
         if not (self._log and self._log.no_space):
             return frozenset()
         self._aborted = {name for name, it in filesystems.items() if it.device in aborted}
@@ -83,7 +83,7 @@ class RefusedWrites:
 
 
 def _names(device: Path) -> Iterator[str]:
-    """What the log may call a device, and those that it is made of. Multipath retries none of these errors."""
+    """Yield the names that the log may use for a device and for those below it. Multipath retries no refused write."""
     yield from (device.name, block.attribute(device, "dev"))
     for lower in block.below(device):
         yield from _names(lower)

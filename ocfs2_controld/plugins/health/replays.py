@@ -46,7 +46,7 @@ class _Volume:
 
 
 class ReplayTracker:
-    """The replays that run, and the last ones that have finished."""
+    """Tracks the journal replays that are running, and the last ones that have finished."""
 
     def __init__(self) -> None:
         self.running: tuple[Replay, ...] = ()
@@ -59,7 +59,7 @@ class ReplayTracker:
         return any(volume.began is not None for volume in self._volumes.values())
 
     def note_failures(self, lockspaces: Mapping[str, Lockspace]) -> None:
-        """Remember who has failed. The controller may forget it again between two samples."""
+        """Remember which nodes have failed. The controller may forget that again between two samples."""
         for name, space in lockspaces.items():
             if name in self._volumes and space.start is None:
                 self._volumes[name].failed |= space.failed
@@ -94,7 +94,7 @@ class ReplayTracker:
 
 
 def _finished(name: str, volume: _Volume, began: float, now: float) -> list[Replay]:
-    """Which journal was whose is known only if there is one of each."""
+    """Return the replays that have ended. A journal is matched to its node only if just one node has failed."""
     if not volume.failed:
         return [Replay(name, 0, began, now, journal) for journal in sorted(volume.journals)]
     journal = min(volume.journals) if len(volume.failed) == len(volume.journals) == 1 else None

@@ -10,7 +10,7 @@ from protocol.frozen import EMPTY, frozen
 from protocol.health import Problem
 
 _DLM_RS_DONE: Final = 0x40
-"""In recover_status: this node has been through all steps of lock recovery."""
+"""The bit in recover_status which says that this node has been through all steps of lock recovery."""
 _TCP_ESTABLISHED, _TCP_SYN_SENT = "01", "02"
 _FREEZE_INITIATOR: Final = re.compile(r"^FS Freeze Initiator: *(\d)", re.MULTILINE)
 _FROZEN: Final = re.compile(r"^FS Frozen: *(\d)", re.MULTILINE)
@@ -98,7 +98,9 @@ class Disk:
 
 @frozen
 class Endpoints:
-    """What the DLM connects to, from configfs. An address stays there as long as a lockspace uses the node.
+    """The port and the addresses that the DLM connects to, from configfs.
+
+    An address stays there as long as a lockspace uses the node.
 
     Attributes:
         port: the TCP port; 0 if the DLM is not set up, or uses SCTP.
@@ -111,7 +113,7 @@ class Endpoints:
 
 @frozen
 class Sample:
-    """Everything that was read at one time.
+    """Everything that was read of the kernel's state at one time.
 
     Attributes:
         recoveries: by lockspace.
@@ -143,7 +145,7 @@ class Sample:
 
 
 def parse_recovery(status: str, nodeid: str) -> LockRecovery:
-    """From a lockspace's recover_status and recover_nodeid."""
+    """Parse a lockspace's files recover_status and recover_nodeid."""
     return LockRecovery(bool(int(status, 16) & _DLM_RS_DONE), int(nodeid))
 
 
@@ -157,12 +159,12 @@ def parse_frozen_here(status: str) -> bool:
 
 
 def parse_addr_list(text: str) -> str:
-    """From a node's addr_list in configfs: its first address, which is the one that TCP uses."""
+    """Return the first address in a node's addr_list in configfs, which is the one that TCP uses."""
     return str(ip_address(text.split()[1]))
 
 
 def parse_retransmits(table: str, port: int) -> dict[str, int]:
-    """From /proc/net/tcp or tcp6: the peers whose connection on this port is retransmitting, and how often."""
+    """Return the peers whose connection on this port is retransmitting, and how often, by /proc/net/tcp or tcp6."""
     found: dict[str, int] = {}
     suffix = f":{port:04X}"
     for line in table.splitlines():
@@ -175,14 +177,14 @@ def parse_retransmits(table: str, port: int) -> dict[str, int]:
 
 
 def parse_address(text: str) -> str:
-    """The kernel prints an address as 32-bit words in the machine's byte order."""
+    """Parse an address of /proc/net/tcp, which the kernel prints as 32-bit words in the machine's byte order."""
     words = (struct.pack("=I", int(text[at : at + 8], 16)) for at in range(0, len(text), 8))
     address = ip_address(b"".join(words))
     return str(address.ipv4_mapped or address if isinstance(address, IPv6Address) else address)
 
 
 def parse_replay_uevent(message: bytes) -> tuple[str, int] | None:
-    """Lockspace and journal, if a uevent says that GFS2 has replayed a journal.
+    """Return the lockspace and the journal, if a uevent says that GFS2 has replayed a journal.
 
     RECOVERY=Failed is no error: it is also sent when another node is already replaying that journal.
     """

@@ -60,7 +60,7 @@ class DeadlockWatch:
 
 
 def describe(state: State, cycle: tuple[Blocked, ...]) -> Reason:
-    """Who waits for whom, and what to do."""
+    """Return the reason that status shows for a deadlock: who waits for whom, and what to do."""
 
     def process(it: Blocked) -> str:
         return f"pid {it.pid} on {state.engine.name(it.node)}"

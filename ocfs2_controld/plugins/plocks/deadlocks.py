@@ -10,7 +10,7 @@ from ocfs2_controld.plugins.plocks.records import LocalRequest
 from ocfs2_controld.plugins.plocks.table import LockTable
 
 MAX_WAITERS: Final = 32
-"""That are followed for one request. Linux follows ten."""
+"""The most waiters that are followed for one request. Linux follows ten."""
 
 
 def may_close_cycle(table: LockTable, request: LocalRequest) -> bool:
@@ -42,7 +42,7 @@ def closes_cycle(table: LockTable, request: LocalRequest) -> Generator[ListLocks
 
 
 def _cycle(table: LockTable, request: LocalRequest) -> tuple[tuple[File, HeldLock], ...]:
-    """The locks along a chain of waiters that leads back to the request's owner."""
+    """Return the locks along a chain of waiters that leads back to the request's owner; empty if there is none."""
     chains: list[tuple[LocalRequest, tuple[tuple[File, HeldLock], ...]]] = [(request, ())]
     seen = {request.owner}
     for waiter, held in islice(chains, MAX_WAITERS):  # the list grows meanwhile

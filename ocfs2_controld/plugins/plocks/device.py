@@ -1,4 +1,4 @@
-"""/dev/dlm_plock and the journal: reads requests and writes replies such that the daemon may be killed anywhere.
+"""Reads requests from /dev/dlm_plock, and journals and writes the replies, so that the daemon may be killed anywhere.
 
 The journal always has room for the decisions of all open requests, and for a snapshot. With n the size of that
 snapshot, it grows to 4n slots. If it cannot, new locks are refused below 3n, so that unlocks and closes always fit.
@@ -21,15 +21,15 @@ from ocfs2_controld.plugins.plocks.table import LockTable
 
 DEVICE: Final = "/dev/dlm_plock"
 SPARE_SLOTS: Final = 8192
-"""The size of an empty journal."""
+"""The size of an empty journal, in entries."""
 MAX_READS: Final = 64
-"""Requests that are read between two checks of the journal's room."""
+"""The most requests that are read between two checks of the journal's room."""
 RETRY_SECONDS: Final = 1.0
-"""Between two attempts to grow the journal."""
+"""The time between two attempts to grow the journal."""
 CHECK_SECONDS: Final = 0.1
 """For how long a journal that was found intact, and the uid of a process, are trusted."""
 UNKNOWN_USER: Final = -1
-"""Shared by processes that have exited, and by NFS clients whose pid names no local process."""
+"""The uid that is charged for processes that have exited, and for NFS clients whose pid names no local process."""
 _SLOTS_PER_READ: Final = 5  # the request, its decision, and three entries of a snapshot
 
 
@@ -57,7 +57,7 @@ class _Users(dict[int, int]):
 
 
 class LockDevice:
-    """The device, with the table of what was read from it.
+    """The kernel's device for POSIX locks, with the table of the requests that were read from it.
 
     Args:
         file: the open device.
@@ -96,7 +96,7 @@ class LockDevice:
         yield from self._journal.create(SPARE_SLOTS)
 
     def take_over(self) -> Steps:
-        """Continue where the previous daemon ended.
+        """Rebuild the table from the previous daemon's journal, and write the replies that it may have left unwritten.
 
         Raises:
             JournalMissing, JournalDamaged, OSError: its journal cannot be used.
@@ -145,7 +145,7 @@ class LockDevice:
         return None
 
     def serve(self, manager: LockManager, now: float) -> Steps:
-        """Read requests and handle them, as many as are there and allowed."""
+        """Read and handle the kernel's requests, until there are none left or no more may be read."""
         self.drained = False
         while not self.drained and self.may_read():
             if raw := self.read_one(manager, now):
@@ -158,7 +158,7 @@ class LockDevice:
         return not self.reads_allowed or self.table.quota.total < self._shrink_below or bool(self.no_room)
 
     def flush(self) -> Steps:
-        """Store what was decided, and then tell the kernel."""
+        """Store the decisions in the journal, and then write their replies to the kernel."""
         table = self.table
         if table.entries:
             yield from self._journal.append(table.entries)
@@ -169,7 +169,7 @@ class LockDevice:
         table.writes.clear()
 
     def flush_grants(self) -> None:
-        """Like `flush`, for the few locks that one message has granted in lanes."""
+        """Store and reply like `flush`, without yielding, for the few locks that one message has granted in lanes."""
         table = self.table
         for entry in table.entries:
             self._journal.append_one(entry)

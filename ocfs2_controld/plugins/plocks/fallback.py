@@ -16,11 +16,13 @@ from ocfs2_controld.plugins.plocks.table import MAX_BATCH
 from protocol.plocks import LAST_BYTE, BadLockMessage, LockRecord, Verb, decode, encode
 
 MAX_READS: Final = 64
-"""Requests that are answered in one turn of the event loop."""
+"""The most requests that are answered in one turn of the event loop."""
 
 
 def refusal(request: LocalRequest) -> bytes:
-    """Return the reply to a request. It is never 0, so it grants nothing even if it reaches the wrong process.
+    """Return the reply that refuses a request.
+
+    It is never 0, so it grants nothing even if it reaches the wrong process.
 
     For an unlock the kernel turns ENOENT into success.
     """
@@ -35,7 +37,7 @@ def answer_ask(node: int, ask: LockRecord, *, may_hold: bool) -> LockRecord:
 
 
 class Fallback:
-    """Runs from `start` until `close`.
+    """Answers the kernel and the other nodes while there is no lock table, from `start` until `close`.
 
     Args:
         file: the open device. It stays open.
@@ -57,7 +59,7 @@ class Fallback:
         await self._channel.start(self._on_channel_event)
 
     async def close(self) -> None:
-        """Stop."""
+        """Stop reading the device, and leave the channel."""
         asyncio.get_running_loop().remove_reader(self._file.fileno())
         await self._channel.close()
 

@@ -15,17 +15,17 @@ from ocfs2_controld.plugins.plocks.spans import Spans
 from protocol.plocks import LAST_BYTE
 
 MAX_UNINDEXED: Final = 16
-"""Owners of a file from which on the interval tree pays off."""
+"""The number of a file's owners from which on the interval tree pays off."""
 MAX_INDEXED: Final = 128
-"""Ranges of one owner in the interval tree."""
+"""The most ranges that one owner has in the interval tree."""
 MAX_COMPARED: Final = 16
-"""Owners of a file that the search for a deadlock visits one by one."""
+"""The most owners of a file that the search for a deadlock visits one by one."""
 REMOTE: Final = -1
-"""Stands for any owner on another node."""
+"""The owner that stands for any owner on another node."""
 
 
 class HeldLock(NamedTuple):
-    """One lock. Its owner is the kernel's identifier of a process or of an open file."""
+    """A lock on one range of a file. Its owner is the kernel's identifier of a process or of an open file."""
 
     start: int
     end: int
@@ -35,7 +35,7 @@ class HeldLock(NamedTuple):
 
 
 class _Index(NamedTuple):
-    """The read and write locks of all owners except those in `unindexed`."""
+    """The interval trees of a file's read and write locks. They leave out the owners in `unindexed`."""
 
     reads: IntervalTree
     writes: IntervalTree

@@ -28,7 +28,9 @@ class Interruptions:
         self._table = table
 
     def cancel(self, file: LockedFile, r: LocalRequest) -> Steps:
-        """End a wait. The kernel turns a cancel that succeeds into EINTR, whatever the signal and its handler.
+        """Handle the kernel's request to cancel a wait.
+
+        The kernel turns a cancel that succeeds into EINTR, whatever the signal and its handler.
 
         So the waiter gets ERESTARTSYS, and the cancel fails as if it had come too late. That cannot be done for one of
         two threads with the same request, since the reply may reach the other. lockd would answer it by an unlock.

@@ -14,12 +14,12 @@ SLICE: Final = 0.001
 RECOVERY_PAUSE: Final = 0.009
 """Seconds between two slices during a recovery, which leaves it nine tenths of the time."""
 MAX_BACKLOG: Final = 1000
-"""Waiting jobs from which on there is no pause, so that the messages of other nodes cannot pile up."""
+"""The number of waiting jobs from which on there is no pause, so that the messages of other nodes cannot pile up."""
 _UNTIMED_STEPS: Final = 8  # on some machines a look at the clock costs as much as a request
 
 
 class JobQueue:
-    """Runs one job at a time.
+    """A queue of jobs, which it runs one at a time and in slices.
 
     Args:
         in_recovery: returns whether the daemon has more urgent work.
@@ -50,7 +50,7 @@ class JobQueue:
 
     @property
     def idle(self) -> bool:
-        """Whether work may be done outside the queue, in the caller's own step."""
+        """Whether the queue is open and empty, so that the caller may do work at once, outside the queue."""
         return not self._jobs and not self._closed
 
     @property
@@ -59,7 +59,7 @@ class JobQueue:
         return len(self._jobs) > 1
 
     def fail(self, error: Exception) -> None:
-        """Report an exception of such work."""
+        """Close the queue, and report the exception of a job or of work that was done outside the queue."""
         self.close()
         self._on_error(error)
 

@@ -30,7 +30,7 @@ from ocfs2_controld.plugins.plocks.table import Entry, EntryKind
 VERSION: Final = 2
 _ENTRY: Final = struct.Struct("=64sQB7x")
 SLOT: Final = _ENTRY.size
-"""Bytes of an entry, and of the header."""
+"""The size of an entry, and of the header, in bytes."""
 
 _MAGIC: Final = b"o2pj"
 _HEADER: Final = struct.Struct("=4sI64sQ")
@@ -53,7 +53,9 @@ class JournalDamaged(Exception):
 
 
 class Journal:
-    """One daemon's handle on the journal. Call `create`, or `load` and then `compact`, before anything is appended.
+    """One daemon's handle on the journal of POSIX locks.
+
+    Call `create`, or `load` and then `compact`, before anything is appended.
 
     Args:
         boot: this node's boot id. Locks end with their kernel, so the journal of another boot is void.
@@ -74,7 +76,7 @@ class Journal:
         self._never_written, self._damaged = path.with_suffix(".none"), path.with_suffix(".damaged")
 
     def load(self) -> Iterator[Entry]:
-        """Return what the previous daemon has left. The entries count only if the iteration ends without an error.
+        """Yield the entries that the previous daemon has left. They count only if the iteration ends without an error.
 
         Raises:
             JournalMissing, JournalDamaged, OSError.
@@ -199,7 +201,7 @@ class Journal:
         return status.st_nlink > 0 and status.st_size >= len(self._view)
 
     def max_slots(self) -> int:
-        """Return the slots that fill half of the file system. The other half is for everybody else."""
+        """Return the most slots that the journal may have: half of its file system. The rest is for others."""
         status = os.statvfs(self.path.parent)
         return (status.f_blocks * status.f_frsize or 1 << 40) // 2 // SLOT  # a tmpfs without a limit reports 0
 
@@ -225,7 +227,7 @@ class Journal:
             self.path.replace(self._damaged)
 
     def close(self) -> None:
-        """Close the file. It stays."""
+        """Close the file, without removing it."""
         if self._fd >= 0:
             os.close(self._fd)
         self._fd, self.slots, self.used = -1, 0, 0
@@ -237,7 +239,7 @@ class Journal:
         self.slots = len(self._view) // SLOT - 2
 
     def _switch(self, commit: int) -> None:
-        """Write the whole header in one system call, since its version may change too."""
+        """Store a new commit word. The whole header is written in one system call, since its version may change too."""
         os.pwrite(self._fd, _HEADER.pack(_MAGIC, VERSION, self._boot, commit), 0)
 
     def _copy(self, data: bytes | bytearray, to: int) -> Steps:

@@ -26,17 +26,19 @@ from protocol.plocks import LockRecord, Verb, pack_record
 CHECK_INTERVAL: Final = TURN / 2
 """Seconds between two calls of `has_stalled`, so that a lane delays nobody for longer than a turn would."""
 MAX_RANGES: Final = 8
-"""Loans of a lane, and remote waiters."""
+"""The most loans that a lane has, and the most remote waiters."""
 _ASK: Final = Verb.ASK.value
 _GIVE: Final = Verb.GIVE.value
 
 Range: TypeAlias = tuple[int, int]
 Ask: TypeAlias = tuple[int, int, int]
-"""The other node, the ASK's serial, and its Lamport time."""
+"""An ASK: the other node, the serial, and the Lamport time."""
 
 
 class Lane:
-    """The waiters of one file, all for write locks. It takes over the queue's, for which `fits` must be true.
+    """The waiters of one file on the fast path, all for write locks.
+
+    It takes them over from the file's queue, for which `fits` must be true.
 
     Attributes:
         key: the lockspace and the file's number. The table keeps the local waiter's request under it.
@@ -72,7 +74,7 @@ class Lane:
     # Requests from the kernel. Each method returns whether it has served the request.
 
     def lock(self, start: int, end: int) -> bool:
-        """Let a lock pass for which this node has the rights. The caller sets it."""
+        """Return whether a lock for which this node has the rights may be granted at once. The caller sets it."""
         return not self._asked and (not self.reserved or self.reserved.pop((start, end), None) is not None)
 
     def wait(self, raw: bytes, pid: int, start: int, end: int, missing: list[int]) -> bool:
@@ -118,7 +120,7 @@ class Lane:
     # Records of other nodes, likewise.
 
     def handle_ask(self, node: int, serial: int, start: int, end: int, time: int) -> bool:
-        """Handle the ASK of an F_SETLKW for writing."""
+        """Handle another node's ASK for an F_SETLKW that wants to write. Return whether the lane has served it."""
         asked = start, end
         if asked in self.owed or len(self.owed) >= MAX_RANGES:
             return False
@@ -152,13 +154,13 @@ class Lane:
         return True
 
     def handle_busy(self, node: int, serial: int) -> bool:
-        """Remember a BUSY for the queue."""
+        """Remember that a node has answered our ASK with BUSY. The queue needs to know that when the lane is closed."""
         if self._asked.get(serial) == node or any(loan[:2] == (node, serial) for loan in self._loans.values()):
             self._busy.add(serial)
         return True
 
     def handle_drop(self, node: int, serial: int) -> bool:
-        """Forget an ASK."""
+        """Forget an ASK that another node has withdrawn."""
         self.owed = {asked: ask for asked, ask in self.owed.items() if ask[:2] != (node, serial)}
         return True
 
@@ -186,7 +188,10 @@ class Lane:
             file.handle_record(node, LockRecord(_ASK, local_node, fsid, serial, number, start, end, True, True, time))
 
     def _give(self, node: int, serial: int, start: int, end: int, *, lend: bool) -> bool:
-        """Give exactly a free range, unless this node has asked for a part of it, or may be due a turn."""
+        """Give another node exactly one free range, and return whether that was done.
+
+        It is not if this node has asked for a part of the range, or may be due a turn.
+        """
         file, out, (fsid, number) = self.file, self._out, self.key
         for first, last in (file.last_range, *self._loans):
             if first <= end and start <= last:

@@ -11,7 +11,7 @@ from ocfs2_controld.plugins.plocks.records import LocalRequest, Steps
 from protocol.plocks import LockRecord, Verb
 
 MAX_LISTED: Final = 20_000
-"""Locks of a lockspace that one node lists: more than dlm_tool can show."""
+"""The most locks of a lockspace that one node lists. That is more than dlm_tool can show."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -66,7 +66,7 @@ def local_locks(manager: LockManager, fsid: int) -> Iterator[ListedLock]:
 
 
 def answer_list(manager: LockManager, node: int, question: LockRecord) -> Steps:
-    """Answer another node's LIST."""
+    """Answer another node's LIST with this node's locks and waiters."""
     head, count = (node, question.fsid, question.serial), 0
     for x in local_locks(manager, question.fsid):
         manager.out.add(

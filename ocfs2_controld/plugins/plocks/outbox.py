@@ -5,11 +5,11 @@ from typing import Final
 from protocol.plocks import LockRecord, Verb, pack_record, unpack_record
 
 MAX_DELAYED: Final = 64
-"""Records that may wait for a message to travel with."""
+"""The most records that may wait for a message to travel with."""
 
 
 class Outbox:
-    """Records in the order in which they are to be sent.
+    """The records for other nodes, in the order in which they are to be sent.
 
     Args:
         serial: where this daemon's serials begin: far from those of any predecessor, whose answers may still arrive.
@@ -27,7 +27,7 @@ class Outbox:
         self._serial = serial
 
     def next_serial(self) -> int:
-        """Return a new identifier for a question."""
+        """Return a new identifier for an ASK, a WHICH or a LIST."""
         self._serial += 1
         return self._serial
 
@@ -37,7 +37,7 @@ class Outbox:
         self.due = self.due or urgent or len(self.records) > MAX_DELAYED
 
     def add_packed(self, record: bytes) -> None:
-        """Queue an urgent record."""
+        """Queue an urgent record that is packed already."""
         self.records.append(record)
         self.due = True
 

@@ -74,7 +74,7 @@ class Peers:
         self._uses.pop(node, None)
 
     def is_exempt(self, node: int, number: int) -> bool:
-        """Return whether a node need not be asked for a file."""
+        """Return whether a node need not be asked for a file: its daemon is down, and it does not use that file."""
         uses = self._uses.get(node)
         return uses is not None and uses.daemon_down and uses.complete and number not in uses.numbers
 
@@ -84,7 +84,7 @@ class Peers:
             self._uses[node].numbers.add(number)
 
     def handle_record(self, node: int, record: LockRecord, files: Collection[int]) -> Steps:
-        """Handle WHICH, USES, USES_END or UNUSED."""
+        """Handle another node's WHICH, USES, USES_END or UNUSED, which tell who uses which files."""
         uses = self._uses.get(node)
         if record.verb == Verb.WHICH:
             self._unanswered[node] = record.serial
@@ -104,7 +104,10 @@ class Peers:
             uses.complete = uses.reported == record.value
 
     def _report_files(self, node: int, files: Collection[int]) -> Steps:
-        """Answer a WHICH, but only a member's: any other node would not learn of the files that we take later."""
+        """Tell a node that has sent WHICH which files this node uses.
+
+        Only a member gets that answer: any other node would not learn of the files that we take later.
+        """
         if node in self._unanswered and node in (self.nodes or ()):
             serial = self._unanswered.pop(node)
             for number in files:

@@ -41,11 +41,11 @@ NAME: Final = "plocks"
 CHANNEL: Final = "ocfs2_controld.plocks"
 JOURNAL: Final = "plocks.journal"
 POLL_SECONDS: Final = 1.0
-"""Between two checks of what waits for a daemon, for room, or for an unmount."""
+"""The time between two checks of what waits for a daemon, for room, or for an unmount."""
 QUIET_SECONDS: Final = 60.0
-"""Between two log lines about limits."""
+"""The least time between two log lines about limits."""
 MAX_SEARCHED: Final = 16
-"""Volumes whose locks one search for a deadlock lists. Those on which this node has locks come first."""
+"""The most volumes whose locks one search for a deadlock lists. Those on which this node has locks come first."""
 
 _REFUSED: Final = "new POSIX locks fail with ENOLCK on this node"
 _ALL_REFUSED: Final = f"{_REFUSED}, and other nodes get no new ones on its filesystems"
@@ -153,7 +153,7 @@ class PlockPlugin(Plugin):
         return report.model_copy(update={"posix_locks": tuple(filter(None, counts)), "waits": waits})
 
     async def on_failure(self) -> None:
-        """This class itself has failed, so the lockspaces are no longer followed: fall back for good."""
+        """Refuse all locks until the daemon is restarted. The plugin itself has failed, and follows no lockspace."""
         if self._opened and self._node_known.is_set():
             unanswered = _unanswered(self._service.device.table if self._service else LockTable())
             self._last_resort = self._fallback(may_hold=True)
@@ -161,7 +161,7 @@ class PlockPlugin(Plugin):
             await self._last_resort.start(unanswered)
 
     async def close(self) -> None:
-        """Stop. Locks stay, and requests wait for the next daemon."""
+        """Stop serving. Locks stay, and requests wait for the next daemon."""
         if self._poll_timer:
             self._poll_timer.cancel()
         if self._last_resort:
@@ -296,7 +296,7 @@ class PlockPlugin(Plugin):
     # What requests wait for.
 
     def _waits(self) -> Iterator[Wait]:
-        """Return what requests wait for, other than locks."""
+        """Yield for status what requests wait for, other than locks: a daemon, or room for the journal."""
         if not (service := self._service) or not service.manager:
             return
         now = monotonic()

@@ -11,7 +11,10 @@ from contextlib import suppress
 from typing import Final
 
 _NOT_INHERITED: Final = os.SCHED_RESET_ON_FORK
-"""By new threads. The flag stays set, because clearing it takes a capability that raising the priority may not."""
+"""The flag that keeps new threads from inheriting the priority.
+
+It stays set, because clearing it takes a capability that raising the priority may not.
+"""
 
 
 class RealTime:

@@ -14,17 +14,20 @@ from ocfs2_controld.plugins.plocks.questions import File, KernelLock, ListLocks
 from protocol.plocks import LAST_BYTE
 
 READ_SECONDS: Final = 3.0
-"""The kernel walks its list from the start for each page of /proc/locks, so very many locks take too long to read."""
+"""The time limit for reading the kernel's locks.
+
+The kernel walks its list from the start for each page of /proc/locks, so very many locks take too long to read.
+"""
 _FIRST_THAT_CANCELS: Final = (6, 6)
 _LOCK: Final = re.compile(rb"\d+: +(POSIX|OFDLCK) +\w+ +(READ|WRITE) +(-?\d+) +(\w+):(\w+):(\d+) +(\d+) +(\d+|EOF)")
 _PENDING: Final = re.compile(r"^(?:SigPnd|ShdPnd):\s*0*[1-9a-f]|^State:\s*[Tt]", re.MULTILINE)
 
 Volumes = Mapping[int, tuple[str, tuple[str, ...]]]
-"""By a lockspace's id, its name and the mount points of OCFS2."""
+"""By each lockspace's id: its name, and its mount points if it belongs to OCFS2."""
 
 
 def surely_cancels(release: str) -> bool:
-    """Whether a kernel is known by its version to cancel a wait. One with a backport shows it by its first cancel."""
+    """Whether a kernel of this version cancels a wait at a signal. One with a backport shows it by its first cancel."""
     return tuple(map(int, re.findall(r"\d+", release)[:2])) >= _FIRST_THAT_CANCELS
 
 

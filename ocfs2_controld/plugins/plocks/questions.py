@@ -1,4 +1,4 @@
-"""What the lock manager has to know beyond the device's records. No I/O.
+"""The questions by which the lock manager learns what the device's records do not tell it. No I/O.
 
 A step yields a question, and goes on once its `answer` is filled in (procfs.py). If that stays None, the kernel could
 not be asked, and the step does what the record alone suggests. Questions arise only in rare cases, because an answer
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
 File: TypeAlias = tuple[int, int]
-"""The lockspace's id, and the file's number."""
+"""A file: the id of its lockspace, and its number there."""
 
 
 class KernelLock(NamedTuple):
@@ -28,7 +28,10 @@ class KernelLock(NamedTuple):
 
 @dataclass(slots=True)
 class ListLocks:
-    """Which locks does the kernel list for these files? With `pids`, only theirs are needed, which is much quicker."""
+    """The question of which locks the kernel lists for some files.
+
+    With `pids`, only the locks of those processes are needed, which is much quicker.
+    """
 
     files: frozenset[File]
     pids: frozenset[int] = frozenset()
@@ -37,7 +40,7 @@ class ListLocks:
 
 @dataclass(slots=True)
 class IsSignalled:
-    """Is the wait of this pid cancelled by a signal, and not by lockd for an NFS client?"""
+    """The question of whether a signal has cancelled this pid's wait, and not lockd for an NFS client."""
 
     pid: int
     answer: bool | None = None

@@ -15,7 +15,7 @@ MAX_PER_NODE: Final = 300_000
 
 
 class Quota:
-    """The counts and limits of this node.
+    """The numbers of POSIX locks on this node, and their limits.
 
     Args:
         user_of: returns the uid of a process.
@@ -67,7 +67,7 @@ class Quota:
 
 @dataclass(slots=True)
 class Usage:
-    """The counts of one lockspace, for status.
+    """The numbers of POSIX locks in one lockspace, for status.
 
     Attributes:
         quota: the node's counts.

@@ -12,12 +12,12 @@ CLOSE: Final = 1
 """A flag of UNLOCK: the file was closed, or a waiter was killed. It gets no reply."""
 VERSION: Final = (1, 2, 0)
 ERESTARTSYS: Final = 512
-"""The kernel repeats a call that ends with this error, unless a signal handler without SA_RESTART has run."""
+"""The errno that makes the kernel repeat a call, unless a signal handler without SA_RESTART has run."""
 
 RECORD: Final = struct.Struct("=3IB??BIiiIQQQQ")
-"""version, operation, exclusive, wait, flags, pid, node, result, fsid, number, start, end, owner"""
+"""A whole record: version, operation, exclusive, wait, flags, pid, node, result, fsid, number, start, end, owner."""
 REQUEST: Final = struct.Struct("=12xB??BI8xIQQQQ")
-"""The same without version, node and result."""
+"""A record without its version, node and result."""
 RESULT: Final = struct.Struct("=24xi36x")
 OPERATION_AT, FLAGS_AT = 12, 15
 
@@ -60,7 +60,7 @@ class Waiter:
 
 
 class RemoteRequest(Waiter):
-    """Another node's ASK.
+    """Another node's request for a range, which has come as an ASK.
 
     Attributes:
         node: who asks.
@@ -116,7 +116,7 @@ class LocalRequest(Waiter):
 
     @property
     def lock(self) -> HeldLock:
-        """The lock that it is about."""
+        """The lock that this request wants to set, remove or test."""
         return HeldLock(self.start, self.end, self.exclusive, self.pid, self.owner)
 
     def result(self, code: int) -> bytes:

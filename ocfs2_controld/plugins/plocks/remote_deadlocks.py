@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from ocfs2_controld.plugins.plocks.listing import ListedLock
 
 MAX_PAIRS: Final = 50_000
-"""Of a waiter and a lock on its file, that one search compares."""
+"""The most pairs of a waiter and a lock on its file that one search compares."""
 MAX_CYCLES: Final = 8
-"""That one search looks at. It passes over those that are not between this node and another."""
+"""The most cycles that one search looks at. It passes over those that are not between this node and another."""
 
 
 class Blocked(NamedTuple):

@@ -7,7 +7,7 @@ from typing import TypeAlias
 from protocol.plocks import LAST_BYTE
 
 Spans: TypeAlias = list[int]
-"""Ascending: the first byte of a span, the first byte after it, the first byte of the next span, and so on."""
+"""A set of bytes, as an ascending list: the first byte of a span, the first byte after it, and so on for each span."""
 
 
 def add(spans: Spans, start: int, end: int) -> None:

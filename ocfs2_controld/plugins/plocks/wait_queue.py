@@ -101,12 +101,12 @@ class WaitQueue:
         return self._by_owner.get(owner, {})
 
     def is_follower(self, request: LocalRequest) -> bool:
-        """Return whether a request waits behind an older one of its crowd."""
+        """Return whether a request waits behind an older one for the same range and mode."""
         crowd = self._crowds.get((request.start, request.end, request.exclusive), ())
         return request in crowd and next(iter(crowd)) is not request
 
     def schedule(self, waiter: Waiter) -> None:
-        """Have a waiter examined."""
+        """Have a waiter examined in the next pass over the queue."""
         if not waiter.scheduled:
             waiter.scheduled = True
             heappush(self._ready, (waiter.place, waiter))
@@ -129,7 +129,7 @@ class WaitQueue:
         insort(self.parked.setdefault(key, []), waiter)
 
     def unpark(self, waiter: Waiter) -> int | None:
-        """Take a waiter off its byte. Return the key, which the caller must pass to `wake`."""
+        """End a waiter's sleep on a byte. Return that byte's key, which the caller must pass to `wake`."""
         key, waiter.parked_on = waiter.parked_on, None
         if key is not None:
             parked = self.parked[key]
