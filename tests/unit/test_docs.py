@@ -193,8 +193,9 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 # The design.
 
 
-def test_every_rule_of_fencing_names_a_function_that_exists():
-    text = section((DOCS / "internals/design.md").read_text(), "## The rules of fencing")
+def test_every_rule_of_fencing_and_every_step_names_a_function_that_exists():
+    text = section((DOCS / "internals/design-fencing.md").read_text(), "## The rules of fencing")
+    text += (DOCS / "internals/design.md").read_text().partition("## Packages")[0]
     named = re.findall(r"\[`(\w+)`\]\(([^)]+)\)", text)
     assert {"may_be_writing", "fence_obstacles", "start_obstacles"} < {name for name, _ in named}
     assert [name for name, path in named if f"def {name}(" not in (DOCS / "internals" / path).read_text()] == []
