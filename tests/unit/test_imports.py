@@ -417,3 +417,8 @@ def test_no_source_uses_wait_for_which_can_lose_a_cancellation() -> None:
     sources = [path for top in ("libo2cb", "o2cb_controld", "ocfs2_controld") for path in (ROOT / top).rglob("*.py")]
     assert sources
     assert [path for path in sources if "asyncio.wait_for(" in path.read_text()] == []
+
+
+def test_the_map_of_libo2cb_has_its_layers():
+    _, _, *layers = import_module("libo2cb").__doc__.split("\n\n")
+    assert tuple(" ".join(re.findall(r"(?m)^    (\w+)", layer)) for layer in layers) == LIBRARY_LAYERS
