@@ -9,6 +9,7 @@ import os
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Iterable
+from contextlib import suppress
 from typing import Final, Generic, TypeVar
 
 from libo2cb.daemon import signals
@@ -25,6 +26,8 @@ A = TypeVar("A")
 
 SLICE: Final = 0.02
 """Seconds of consecutive steps before yielding to other tasks. With 254 nodes there are many steps."""
+BURST_SECONDS: Final = 0.5
+"""For how long `next_change` lets changes add up."""
 
 
 class EventLoop(ABC, Generic[E, A]):
@@ -177,3 +180,15 @@ class EventLoop(ABC, Generic[E, A]):
         cause = str(error) if isinstance(error, ListenError) else f"cannot read the existing state: {error}"
         notify(f"STATUS=not ready: {cause}")
         self.logger.write(log(Event.EXITING, "error", cause=cause))
+
+
+async def next_change(changed: asyncio.Event, at_most: float | None) -> None:
+    """Wait until the event is set, or for `at_most` seconds, and clear it.
+
+    It always pauses first, so that a burst counts as one change: containers change the mount table many times in a row.
+    """
+    await asyncio.sleep(BURST_SECONDS)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(at_most):
+            await changed.wait()
+    changed.clear()

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from libo2cb.config import Config
+from libo2cb.daemon.event_loop import next_change
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel import block
@@ -18,8 +19,6 @@ from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.threads import in_thread
 
 REFRESH_SECONDS: Final = 30.0
-PAUSE_SECONDS: Final = 0.5
-"""Containers change the mount table many times in a row."""
 
 
 async def keep_dirty_limits(config: Config, write: Callable[[Log], None]) -> None:
@@ -30,7 +29,6 @@ async def keep_dirty_limits(config: Config, write: Callable[[Log], None]) -> Non
         with suppress(O2cbError):  # the refresh finds new mounts too
             table.watch(asyncio.get_running_loop(), changed.set)
         while True:
-            changed.clear()
             try:
                 failures = await in_thread(partial(_apply, limits, table), "dirty limit")
             except (O2cbError, OSError) as error:
@@ -39,10 +37,7 @@ async def keep_dirty_limits(config: Config, write: Callable[[Log], None]) -> Non
                 cause = f"dirty data cannot be limited, so a flush may wait long for other writers: {failure}"
                 write(log(Event.NOTE, "warning", cause=cause))
             logged = failures
-            await asyncio.sleep(PAUSE_SECONDS)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_SECONDS):
-                    await changed.wait()
+            await next_change(changed, REFRESH_SECONDS)
 
 
 def _apply(limits: DirtyLimits, table: KernelMounts) -> set[str]:

@@ -5,6 +5,7 @@ In both, paths are relative to /sys.
 
 from collections.abc import Callable, Sequence
 from ipaddress import IPv6Address
+from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from libo2cb.errors import KernelRefusal, Kind, NotThere
@@ -24,6 +25,11 @@ STACK: Final = ("fs", "ocfs2", "cluster_stack")
 
 T_co = TypeVar("T_co", covariant=True)
 R = TypeVar("R")
+
+
+def lockspaces_directory(root: Path = Path("/")) -> Path:
+    """Where sysfs lists the lockspaces, for those who only look at them and make no call through this module."""
+    return root.joinpath("sys", *LOCKSPACES)
 
 
 class StampedLine(str):

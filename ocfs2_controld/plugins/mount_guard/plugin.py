@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final
 
 from libo2cb.config import STATE_DIR
+from libo2cb.daemon.event_loop import next_change
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.files import store
@@ -30,8 +31,6 @@ FILE: Final = STATE_DIR / "panic-mounts.json"
 JOIN_SHARE: Final = 0.5
 """The part of timeouts.join for which a mount waits for its note. A slow local disk must not make it fail."""
 DISK_SECONDS: Final = 2.0
-PAUSE_SECONDS: Final = 0.5
-"""Containers change the mount table many times in a row."""
 TICK_SECONDS: Final = 5.0
 
 
@@ -178,17 +177,14 @@ class MountGuard(Plugin):
         with closing(KernelMounts()) as table:
             table.watch(asyncio.get_running_loop(), self._mounts_changed.set)
             while True:
-                self._mounts_changed.clear()
                 with suppress(OSError):
                     await self._find_mounts()
                 self._advance()
                 self._save()
-                await asyncio.sleep(PAUSE_SECONDS)
                 now = time.monotonic()
-                is_due = self._unsaved or any(it.until > now or it.counts or it.held_in for it in self._notes.values())
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(TICK_SECONDS if is_due else None):
-                        await self._mounts_changed.wait()
+                has_timer = any(it.until > now or it.counts or it.held_in for it in self._notes.values())
+                is_due = has_timer or self._notes != self._saved
+                await next_change(self._mounts_changed, TICK_SECONDS if is_due else None)
 
     async def _load(self) -> None:
         found: tuple[Note, ...] | None = None
