@@ -98,6 +98,7 @@ def tree() -> Iterator[Path]:
         skip = shutil.ignore_patterns("__pycache__")
         for package in PACKAGES:
             shutil.copytree(ROOT / package, copy / package, ignore=skip)
+        (copy / ".git").symlink_to(ROOT / ".git")  # some mutations show only beside an earlier release
         (copy / "tests").mkdir()
         shutil.copy(ROOT / "pyproject.toml", copy)
         shutil.copy(ROOT / "tests" / "__init__.py", copy / "tests")
@@ -163,9 +164,8 @@ def _run(copy: Path, trial: Trial, controller: str, hints: Sequence[str], *, eve
         command.append("--without-transcripts")
     if hints:
         command += ["--first", *hints]
-    # Without the copy's bytecode, each trial would spend most of its time compiling. And the copy has no history,
-    # so its tests beside earlier releases have to skip, which they do not in CI.
-    environ = {name: value for name, value in os.environ.items() if name not in {"PYTHONDONTWRITEBYTECODE", "CI"}}
+    # Without the copy's bytecode, each trial would spend most of its time compiling.
+    environ = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     try:
         done = subprocess.run(
             command, cwd=copy, env=environ, capture_output=True, text=True, timeout=limit * PATIENCE, check=False

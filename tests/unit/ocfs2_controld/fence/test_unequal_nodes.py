@@ -13,6 +13,7 @@ from tests.cluster.hosts import Method
 from tests.cluster.previous_release import WITHOUT_ELECTION, MixedReleases
 from tests.cluster.simulated import OCFS2, uuid
 from tests.simulation.administration import Administration
+from tests.simulation.older import NoHistory
 from tests.simulation.scheduler import begin
 from tests.support.reports import report
 
@@ -29,7 +30,10 @@ class Cluster(Administration):
         for host, method in zip(cluster.hosts.values(), methods, strict=True):
             host.method = method
         super().__init__(cluster, self.log.append)
-        begin(cluster)
+        try:
+            begin(cluster)
+        except NoHistory as why:
+            pytest.skip(f"needs the repository's history: {why}")
         for n in range(2, len(methods) + 1):
             self.on_mount(n, "F", hold=False)
             self.on_seconds(1)
