@@ -35,6 +35,7 @@ def time_to_reconnect(context: RoundContext) -> Iterator[None]:
     """Set the key for one round. The others would only take longer with it. Removing it also forgets its uses."""
     _restart_with(context, rf"s/^\[timeouts\]/&\nreconnect = {SECONDS}/")
     context.checker.await_writes(context.nodes)
+    context.forget_the_log()  # the first daemon that is back logs the others as lost
     yield
     _restart_with(context, "/^reconnect = /d")
 

@@ -39,7 +39,12 @@ class RoundContext:
         self.cluster, self.checker, self.chance, self.plan = cluster, checker, chance, cluster.plan
         self.nodes = [cluster.node(number) for number in chance.sample(sorted(cluster.members), len(cluster.members))]
         self.most: int | None = None
-        self._logged = {boot.number: len(cluster.lines(boot.number, OCFS2)) for boot in self.nodes}
+        self._logged: dict[int, int] = {}
+        self.forget_the_log()
+
+    def forget_the_log(self) -> None:
+        """Let `has_logged` see only what comes from now on."""
+        self._logged = {boot.number: len(self.cluster.lines(boot.number, OCFS2)) for boot in self.nodes}
 
     def add(self, boot: Boot) -> None:
         """Also follow a boot that this round has begun."""
