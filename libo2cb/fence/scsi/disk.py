@@ -143,7 +143,7 @@ class Disk:
         outcomes = {answer.outcome for answer in answers.values()}
         if refusing := [path for path, answer in answers.items() if answer.outcome is Outcome.CONFLICT]:
             is_only_new = has_further_key and set(refusing).isdisjoint(self.further)
-            return Connection(refused=True, new_path=refusing[0] if is_only_new else "")
+            return Connection(refused=True, new_path=os.path.realpath(refusing[0]) if is_only_new else "")
         if outcomes == {Outcome.NOT_READY}:
             return Connection(complaint=next(iter(answers.values())).text, accepted=frozenset(answers), unused=unused)
         failures = FrozenMap({path: answer.text for path, answer in answers.items() if not answer.ok})
