@@ -182,7 +182,7 @@ def _references(config: Config, fs: str) -> int | str:
 
 
 def document(facts: Facts, *, strict: bool = False) -> str:
-    """The status as one JSON object, whose keys docs/status.md describes. `strict` affects only "exit"."""
+    """The status as one JSON object, whose keys docs/programs.md lists. `strict` affects only "exit"."""
     found, reasons = findings(facts), degraded(facts)
     verdict = min((f.verdict for f in found), key=SEVERITY.index, default=Verdict.OK)
     return json.dumps(

@@ -112,7 +112,10 @@ def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | N
     assert not (home / "box" / "hub.json").exists(), "the sandbox is still running"
 
 
-NAMES = ("install", "operations", "migration", "dlm-users", "other-drivers", "o2cb", "fencing", "upgrading")
+NAMES = (
+    *("install", "operations", "migration", "dlm-users", "other-drivers"),
+    *("o2cb", "fencing", "upgrading", "second-link"),
+)
 PAGES = [DOCS / f"{name}.md" for name in NAMES]
 BLOCKS = [block for page in PAGES for block in blocks(page)]
 

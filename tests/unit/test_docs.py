@@ -135,7 +135,7 @@ def logged() -> dict[str, set[str]]:
 
 
 def listed() -> list[list[str]]:
-    text = section((DOCS / "status.md").read_text(), "## The log")
+    text = section((DOCS / "programs.md").read_text(), "## The log")
     return [cells for cells in rows(text) if len(cells) == 4 and cells[0].startswith("`")]
 
 
@@ -164,7 +164,7 @@ def test_every_status_code_of_the_code_is_documented() -> None:
                     used |= {name.name for name in names if name.name.isupper()}
                 case ast.Attribute(ast.Name("errno"), name) if name.isupper():
                     used.add(name)
-    text = section((DOCS / "status.md").read_text(), "## Answers to clients")
+    text = section((DOCS / "programs.md").read_text(), "## Answers to clients")
     table = {cells[1]: cells[0] for cells in rows(text) if len(cells) == 4}
     assert used
     assert used - set(table) == set()
@@ -250,6 +250,13 @@ def test_an_administrators_page_names_no_test_and_no_old_release(page: Path) -> 
 def test_the_index_lists_every_page() -> None:
     listed = set(re.findall(r"\]\(([^)]+)\)", (DOCS / "index.md").read_text()))
     assert {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - listed == {"index.md"}
+
+
+def test_the_guide_is_numbered_and_each_page_leads_to_the_next() -> None:
+    guide = re.findall(r"(?m)^(\d)\. \[(\w+)\]\((\S+)\)", (DOCS / "index.md").read_text())
+    texts = [(DOCS / name).read_text() for _, _, name in guide]
+    assert [text.partition("\n")[0] for text in texts] == [f"# {number}. {title}" for number, title, _ in guide]
+    assert [text.splitlines()[-1] for text in texts[:-1]] == ["Next: [{}. {}]({})".format(*it) for it in guide[1:]]
 
 
 def test_the_changelog_begins_with_this_release() -> None:

@@ -50,8 +50,9 @@ setsid multipathd -d >/out/multipathd.output 2>&1 </dev/null &
 
 
 def of_storage_page(name: str) -> str:
-    """A block of docs/storage.md, with the address and the name of the lab's target."""
-    block = re.search(rf"(?s)```text {name}\n(.*?) *```", (DOCS / "storage.md").read_text())[1]
+    """A block of docs/storage.md or docs/install.md, with the address and the name of the lab's target."""
+    pages = (DOCS / "storage.md").read_text() + (DOCS / "install.md").read_text()
+    block = re.search(rf"(?s)```text {name}\n(.*?) *```", pages)[1]
     return block.replace("ADDRESS", lio.PORTAL).replace("TARGET", TARGET)
 
 

@@ -126,7 +126,7 @@ def test_promtool_accepts_the_metrics_with_any_volume_label():
 
 def test_the_manual_lists_every_metric():
     names = {line.split()[2] for line in exposition(everything()).splitlines() if line.startswith("# TYPE")}
-    manual = (ROOT / "docs" / "operations.md").read_text()
+    manual = (ROOT / "docs" / "programs.md").read_text()
     assert [name for name in names if f"`{name.removeprefix('ocfs2_')}`" not in manual] == []
 
 

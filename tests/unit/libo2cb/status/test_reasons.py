@@ -100,6 +100,6 @@ def codes_in_the_source():
 
 
 def test_the_manual_has_a_row_for_each_code_and_for_no_other():
-    text = (ROOT / "docs" / "status.md").read_text().partition("\n## Codes\n")[2].partition("\n## The log")[0]
+    text = (ROOT / "docs" / "status.md").read_text().partition("\n## Codes\n")[2]
     rows = [code for cell in re.findall(r"(?m)^\| (`\w+`.*?) \|", text) for code in re.findall(r"`(\w+)`", cell)]
     assert sorted(rows) == sorted({*codes_in_the_source(), *Kind, UNKNOWN, NOT_READY})
