@@ -45,6 +45,8 @@ BASIC += perl
 DEBIAN := $(BASIC) qemu-system-x86 gcc-12 xz-utils
 # What a machine with systemd needs: a Debian for its disk, and files that hold what it writes there.
 DEBIAN += mmdebstrap qemu-utils
+# How Ansible reaches such a machine.
+DEBIAN += openssh-client
 
 help:
 	@sed -n 's/^# make /make /p' Makefile

@@ -38,8 +38,9 @@ def test_an_installation_from_the_wheel_has_every_program_that_a_unit_or_script_
 
 
 def test_every_file_has_a_destination():
+    """The Ansible role is for the control machine, which has the checkout."""
     listed = {file for directory, pattern, _, _ in FILES for file in (HERE / directory).glob(pattern)}
-    assert {file for file in HERE.glob("[a-z]*/**/*") if file.is_file()} <= listed
+    assert {file for file in HERE.glob("[a-z]*/**/*") if file.is_file()} <= listed | {*HERE.glob("ansible/**/*")}
 
 
 def test_a_second_installation_keeps_the_configuration(tmp_path):

@@ -14,9 +14,10 @@ import stat
 import subprocess
 import uuid
 import zlib
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -27,7 +28,7 @@ from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import conditions, disk, guard, locate, mkfs, outcome, proxmox, volume
+from libo2cb.ctl.setup import changes, conditions, disk, guard, locate, mkfs, outcome, proxmox, volume
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.kernel import block
 from libo2cb.kernel.superblock import Superblock, read_superblock
@@ -834,3 +835,15 @@ def test_a_failed_mount_names_the_lack_of_slots(machine):
     machine.make(*ocfs2())
     script(machine.home / "bin" / "systemctl", "[ $1 != start ]")
     assert "has 2 slots for 3 nodes" in machine.run("--yes")[1]
+
+
+@pytest.mark.parametrize("formats", [True, False])
+def test_only_format_waits_for_a_logical_volume_that_another_node_has_exclusively(tmp_path, monkeypatch, formats):
+    shared = tmp_path / "shared"
+    lvchange = f"test -e {shared} || {{ echo '  Failed to lock logical volume vg/vm.'; exit 5; }}"
+    monkeypatch.setattr(locate, "activation", lambda _: [changes.Command("Activate", ("sh", "-c", lvchange))])
+    monkeypatch.setattr(guard, "await_format", lambda _: False)
+    monkeypatch.setattr(setup_volume, "time", SimpleNamespace(monotonic=lambda: 1.0, sleep=lambda _: shared.touch()))
+    options = SimpleNamespace(yes=True, dry_run=False, format=formats)
+    with nullcontext() if formats else pytest.raises(changes.CommandFailed):
+        assert setup_volume._activate(options, None, SimpleNamespace(full_name="vg/vm"), [])

@@ -1,0 +1,40 @@
+---
+# The role surveys the hosts, takes the one step that filter_plugins/ocfs2.py chooses, and surveys them again. It keeps
+# no record of its own, so a run can be interrupted anywhere.
+- name: Read the inventory
+  ansible.builtin.set_fact:
+    ocfs2_wanted: >-
+      {{ {'package': ocfs2_package | default(''), 'disks': ocfs2_disks, 'volumes': ocfs2_volumes,
+          'diskless': ocfs2_diskless} | ocfs2_request(inventory_dir | default('.')) }}
+
+# A host that does not answer here is left out. The plan then does only what is safe without it.
+- name: Survey the hosts
+  ansible.builtin.import_tasks: survey.yml
+
+- name: Set up the hosts that have answered
+  any_errors_fatal: true
+  block:
+    - name: Plan
+      ansible.builtin.import_tasks: plan.yml
+
+    - name: Say what would come first
+      ansible.builtin.debug:
+        msg: "{{ ocfs2_plan.title }}. The rest of the plan follows from that."
+      changed_when: true
+      when: ansible_check_mode and inventory_hostname in ocfs2_plan.hosts
+
+    - name: Take the steps to a cluster with the package
+      ansible.builtin.include_tasks: step.yml
+      loop: "{{ range(ocfs2_plan.steps) | list }}"
+      loop_control:
+        loop_var: ocfs2_step
+      when: not ansible_check_mode
+
+    - name: Stop if those have not had their effect
+      ansible.builtin.fail:
+        msg: "This is still to do: {{ ocfs2_plan.title }}. See `ocfs2_ctl status` there, and run this again."
+      when: not ansible_check_mode and inventory_hostname in ocfs2_plan.hosts
+
+    - name: Set up fencing and the volumes
+      ansible.builtin.include_tasks: storage.yml
+      when: ocfs2_plan.action == 'none' and not ocfs2_wanted.diskless

@@ -1,0 +1,132 @@
+"""The playbook takes bare machines to a cluster, and through its later life. The tests share a boot, and run in order.
+
+tests/package/test_ansible.py has the role's refusals in full.
+"""
+
+import base64
+import re
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.package.chroot import next_version
+from tests.real.vm.lab import playbook
+from tests.real.vm.lab.pair import both, run
+from tests.real.vm.lab.playbook import DEBIANS, LUNS, NEWEST
+from tests.support.systemd_guests import POINT, stays_mounted, write
+
+pytestmark = pytest.mark.apart
+CONF, KEY = "/etc/corosync/corosync.conf", "/etc/corosync/authkey"
+FILES = f"sha256sum {CONF} {KEY} /etc/fstab 2>&1 || true"
+
+
+@pytest.fixture(scope="module")
+def site():
+    with playbook.site() as made:
+        yield made
+
+
+def everywhere(site, command):
+    return both(site.nodes.values(), lambda node: run(node, command))
+
+
+def changes(done):
+    return sum(map(int, re.findall(r" changed=(\d+) ", done.check())))
+
+
+def refuses(site, message, *options, version=NEWEST):
+    before = everywhere(site, FILES)
+    done = site.play(*options, version=version)
+    assert (done.code != 0, message in done.out) == (True, True), done.out
+    assert everywhere(site, FILES) == before
+
+
+def interrupt(site, *tasks, version=NEWEST):
+    """Each run is killed when the first host has finished one of these tasks, while the others may be within it."""
+    output = ""
+    for task in tasks:
+        done = site.play("-vvv" if "key" in task else "--diff", version=version, until=rf"^TASK .*{task}")
+        assert re.search(task, done.out.splitlines()[-1]), done.out
+        output += done.out
+    return output
+
+
+def assert_one_cluster(site, mounting):
+    assert len(set(everywhere(site, f"sha256sum {CONF} {KEY}"))) == 1
+    both(site.nodes.values(), lambda node: node.until("sleep 2; ocfs2_ctl status --strict", 120))
+    for number in mounting:
+        assert run(site.nodes[number], f"cat {POINT}/kept") == "kept\n"
+    assert f" {len(mounting)} registered" in run(site.nodes[2], f"sg_persist -k {LUNS[0]}")
+
+
+@contextmanager
+def writing(*nodes):
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.enter_context(stays_mounted(node))
+        yield
+        write(*nodes)
+
+
+def test_no_cluster_is_founded_unless_every_host_has_answered(site):
+    site.install(1, 2)
+    site.inventory(1, 2, 3)
+    refuses(site, "n3 did not take part", version=DEBIANS)
+    site.inventory(1, 2)
+    refuses(site, "n2 did not take part", "--limit", "n1")
+
+
+def test_runs_that_are_interrupted_at_each_stage_end_in_one_cluster_with_a_volume(site):
+    site.inventory(2, 1)
+    interrupt(site, "Run apt-get")
+    output = interrupt(site, "Make the key", "Store the key")
+    key = run(site.nodes[1], f"base64 -w0 {KEY}")
+    kept = b"".join(file.read_bytes() for file in site.home.rglob("*") if file.is_file())
+    assert (key[:40] in output, key[:40].encode() in kept, base64.b64decode(key) in kept) == (False, False, False)
+    interrupt(site, "Write corosync.conf:", "Start corosync", r"Set up fencing\]", "Validate", version=DEBIANS)
+    interrupt(site, "Set up the other volumes")
+    site.play(version=DEBIANS).check()
+    run(site.nodes[1], f"echo kept >{POINT}/kept; sync {POINT}/kept {POINT}")
+    assert_one_cluster(site, (1, 2))
+    assert everywhere(site, f"base64 -w0 {KEY}; systemctl start writer") == [key] * 2
+
+
+def test_an_inventory_that_lacks_members_changes_nothing(site):
+    site.install(3, 4, diskless=4)
+    site.inventory(3)
+    refuses(site, "another cluster may be using it")
+    site.inventory(3, 1)
+    refuses(site, "Removing a node", version=DEBIANS)
+    site.inventory(1, 2, 3)
+    refuses(site, "n2 did not take part", "--limit", "n1,n3")
+
+
+def test_a_third_node_and_one_without_the_disks_are_added_while_the_others_write(site):
+    site.inventory(4, 3, 2, 1, diskless=4)
+    with writing(site.nodes[1], site.nodes[2]):
+        interrupt(site, "Have all members reload")
+        site.play().check()
+    assert_one_cluster(site, (1, 2, 3))
+    assert "2Node" not in run(site.nodes[1], f"corosync-quorumtool -s; grep 'config_version: 3' {CONF}")
+
+
+def test_the_first_host_is_restored_the_package_updated_and_a_volume_added_in_one_run(site):
+    (site.home / "next.deb").write_bytes(next_version(site.package))
+    site.package = "next.d*"
+    site.nodes.pop(1).crash()
+    site.inventory(1, 2, 3, 4, volumes=2, diskless=4)
+    with writing(site.nodes[2]):
+        site.install(1)
+        site.nodes[2].until("sleep 3; ocfs2_ctl status | grep 'n1 .*offline'")
+        output = site.play(version=DEBIANS).check()
+    assert re.findall(r"Run apt-get: Update the package on (\w+)]", output) == ["n2", "n3", "n4"]
+    assert_one_cluster(site, (1, 2, 3))
+    assert run(site.nodes[1], "ocfs2_ctl status").count("+next") == 4
+    both(map(site.nodes.get, (1, 2, 3)), lambda node: run(node, "mountpoint /srv/more"))
+
+
+def test_a_second_run_changes_nothing_and_a_check_tells_the_truth(site):
+    assert changes(site.play()) == 0
+    run(site.nodes[2], "systemctl disable san-login")
+    assert changes(site.play("--check", version=DEBIANS)) == 1
+    assert site.nodes[2].run("systemctl is-enabled san-login").out == "disabled\n"
