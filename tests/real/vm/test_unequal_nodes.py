@@ -83,7 +83,7 @@ def reads_only(cluster):
     mount = f"mount -t gfs2 --mkdir {cluster.disks[1].device} /srv/web"
     for node in (2, 3):
         typed(cluster, node, f"modprobe gfs2; {mount}")
-    typed(cluster, 1, f"modprobe gfs2; {mount} -o ro; mount -i -o remount,ro /srv/vm")
+    typed(cluster, 1, f"modprobe gfs2; {mount} -o ro")
 
 
 def become_a_spectator(cluster):
