@@ -14,7 +14,7 @@ from libo2cb.check.copies import find_duplicates
 from libo2cb.check.entries import check_entries
 from libo2cb.drivers import traits
 from libo2cb.kernel import block
-from libo2cb.kernel.dlm.calls import lockspaces_directory
+from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import (
     MAX_SHORT_NODE_ID,
@@ -74,7 +74,7 @@ def identities(paths: Iterable[str]) -> dict[str, object]:
 
 def shared_volume_groups() -> list[str]:
     """The volume groups for which lvmlockd has a lockspace on this node."""
-    return [space.name.removeprefix("lvm_") for space in lockspaces_directory().glob("lvm_*")]
+    return [space.name.removeprefix("lvm_") for space in Path("/", LOCKSPACES_DIRECTORY).glob("lvm_*")]
 
 
 async def read_all(paths: Iterable[str]) -> Seen:

@@ -15,9 +15,9 @@ import psutil
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
-from libo2cb.kernel.dlm.calls import lockspaces_directory
+from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
 
-LOCKSPACES = lockspaces_directory()
+LOCKSPACES = Path("/", LOCKSPACES_DIRECTORY)
 ALTERNATIVES: Final = (
     "fence with a power device (a management controller, a power strip or the hypervisor) or through Pacemaker, or"
     " give sbd a small LUN of a storage that all nodes reach directly"

@@ -6,13 +6,14 @@ This only saves time. If the event never comes, the next mount renews the entrie
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel.dlm.calls import lockspaces_directory
+from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
 from o2cb_controld.events import LockspacesGone
 from o2cb_controld.state import State
 
-LOCKSPACES: Final = lockspaces_directory()
+LOCKSPACES: Final = Path("/", LOCKSPACES_DIRECTORY)
 POLL_SECONDS: Final = 0.1
 MAX_POLLS: Final = 100
 """The kernel's closing handshake takes up to 5 s for each peer that does not answer."""

@@ -1,15 +1,16 @@
 """Verifies what `setup volume` promises, from what is in force: the kernel's mounts and lockspaces, and the files."""
 
+from pathlib import Path
 from typing import Final
 
 from libo2cb.check import errors_panic
 from libo2cb.ctl.setup import boot_entry, fstab_edit
-from libo2cb.kernel.dlm.calls import lockspaces_directory
+from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
 from libo2cb.volumes import table
 
-LOCKSPACES: Final = lockspaces_directory()
+LOCKSPACES: Final = Path("/", LOCKSPACES_DIRECTORY)
 
 
 def verify(wanted: boot_entry.Wanted) -> None:

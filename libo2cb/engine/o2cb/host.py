@@ -18,7 +18,7 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.files import store
 from libo2cb.kernel import block
 from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
-from libo2cb.kernel.dlm.calls import COMMS, lockspaces_directory
+from libo2cb.kernel.dlm.calls import COMMS, LOCKSPACES_DIRECTORY
 from libo2cb.kernel.mounts import mountinfo_lines
 from libo2cb.kernel.processes import Process
 from libo2cb.programs import run_program
@@ -216,7 +216,7 @@ class Host:
         A volume group is shared if it has a lockspace. Asking LVM would need that lockspace to be running.
         """
         if group := block.volume_group(device):
-            return (lockspaces_directory(self._root) / f"lvm_{group}").exists()
+            return (self._root / LOCKSPACES_DIRECTORY / f"lvm_{group}").exists()
         return any(self._on_shared_lvm(lower) for lower in device.glob("slaves/*"))
 
     def live(self) -> frozenset[int]:
@@ -271,7 +271,7 @@ class Host:
     def dlm_in_use(self) -> bool:
         """Whether a lockspace exists, or the local node's entry without which none can be created."""
         local_entry = self._root.joinpath("sys", *COMMS, str(self._local))
-        return any(lockspaces_directory(self._root).glob("*")) or local_entry.exists()
+        return any((self._root / LOCKSPACES_DIRECTORY).glob("*")) or local_entry.exists()
 
 
 def _run(*command: str) -> None:

@@ -5,7 +5,6 @@ In both, paths are relative to /sys.
 
 from collections.abc import Callable, Sequence
 from ipaddress import IPv6Address
-from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from libo2cb.errors import KernelRefusal, Kind, NotThere
@@ -19,17 +18,14 @@ CLUSTER: Final = (*CLUSTERS, "cluster")
 COMMS: Final = (*CLUSTER, "comms")
 SPACES: Final = (*CLUSTER, "spaces")
 LOCKSPACES: Final = ("kernel", "dlm")
+LOCKSPACES_DIRECTORY: Final = "/".join(("sys", *LOCKSPACES))
+"""The same from the root directory, for those who only look at the lockspaces."""
 GFS2: Final = ("fs", "gfs2")
 """Has a directory CLUSTER:LOCKSPACE for each GFS2 volume."""
 STACK: Final = ("fs", "ocfs2", "cluster_stack")
 
 T_co = TypeVar("T_co", covariant=True)
 R = TypeVar("R")
-
-
-def lockspaces_directory(root: Path = Path("/")) -> Path:
-    """Where sysfs lists the lockspaces, for those who only look at them and make no call through this module."""
-    return root.joinpath("sys", *LOCKSPACES)
 
 
 class StampedLine(str):
