@@ -80,7 +80,6 @@ def test_a_node_with_a_further_path_is_fenced_and_fences_and_then_changes_to_mul
         typed(cluster, 2, "ocfs2_ctl ok-to-stop")
         storage.both.add(2)
         prose = {1: INSTALL_MULTIPATH, 3: lambda node: cluster.wait(node, "findmnt /srv/vm | grep /dev/mapper")}
-        prose[4] = "ocfs2_ctl check | grep -o 'multipathd setprkey .*' | sh -e"
         prose[5] = lambda node: cluster.wait(node, STRICT)
         assert "same identifier" not in follow(cluster, "From one path to multipath", prose, subject=2)
         survives_restarts(cluster, 2)
