@@ -356,6 +356,7 @@ def test_a_fence_spares_a_member_that_the_record_on_file_does_not_know(tmp_path)
             lab.power_off("n2")
             n1.group(volume, members=["n1", "n3"], lost=[])
             assert record.load(n1.home.run) == outdated
+            (n1.home.run / record.FILE).unlink()  # or the daemon would write to the next file with that descriptor
         assert storage.luns[0]["log"][-1] == "n1 preempt"
         assert storage.writers(lab.nodes) == [["n1", "n3"]]
 
