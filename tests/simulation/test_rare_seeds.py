@@ -25,8 +25,8 @@ def test_no_invariant_is_violated(kind, seed):
 
 
 def test_a_node_is_exempt_from_the_invariants_only_while_it_has_no_key():
-    """n2 registers again after a restart of the storage, and n1 loses its last gateway when the array is repaired."""
-    run, exempt = ArrayRun(9300064), []
+    """In this run an operator registers a node again that has lost its key without a fence."""
+    run, exempt = ArrayRun(9300000), []
     cluster, poll = run.cluster, run.cluster.poll
 
     def watch(number, *, operator=False):
