@@ -17,8 +17,8 @@ def _differs(state: State) -> bool:
 
 def engine_connected(state: State) -> None:
     """Note whether a move is due. After a mere reload of corosync.conf there is none to wait for."""
-    if _differs(state) != dlm_state(state).moves:
-        update(state, moves=_differs(state))
+    if (differs := _differs(state)) != dlm_state(state).moves:
+        update(state, moves=differs)
 
 
 def wait(state: State) -> Reason | None:

@@ -74,8 +74,8 @@ def survey(fencing: Fencing, state: State, run_dir: Path) -> Survey | None:
             keys[node.number] = derive.of(agents_of(fencing, node.name))
     named, volumes = disks_of(agents, fencing.timeout), list(_volumes(state, fencing.timeout))
     devices = targets(disk.path for disk in named)  # first, so that a move during the survey causes another
-    in_use = {leaf for _, device in volumes for leaf in block.leaves(device)}
-    disks = {disk.path: disk for disk in further_paths.find(named, in_use, run_dir)}
+    leaves = {leaf for _, device in volumes for leaf in block.leaves(device)}
+    disks = {disk.path: disk for disk in further_paths.find(named, leaves, run_dir)}
     noted = noted_by_agent() if any(disk.tool is SG_PERSIST for disk in disks.values()) else 0
     uncovered = ""
     # A disk that is missing would make its own volumes look uncovered. It is reported as unreadable.
@@ -83,7 +83,7 @@ def survey(fencing: Fencing, state: State, run_dir: Path) -> Survey | None:
         outside = ((name, block.uncovered(device, _names(disks))) for name, device in volumes)
         uncovered = next((f"{name} on {' '.join(below)}" for name, below in outside if below), "")
     plain = tuple(path for path, disk in disks.items() if disk.why_no_abort())
-    used = _in_use(disks, volumes)
+    used = _in_use(disks, volumes, leaves)
     return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered, used, plain, devices)
 
 
@@ -91,12 +91,11 @@ def _names(disks: dict[str, Disk]) -> list[str]:
     return [name for disk in disks.values() for name in (disk.path, *disk.further)]
 
 
-def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]]) -> tuple[str, ...]:
+def _in_use(disks: dict[str, Disk], volumes: list[tuple[str, Path]], leaves: set[Path]) -> tuple[str, ...]:
     """The fence disks that lie under a mounted volume.
 
     A disk that has gone leaves no trace there. So it counts if a volume is not wholly on the others.
     """
-    leaves = {leaf for _, device in volumes for leaf in block.leaves(device)}
     unexplained = any(block.uncovered(device, _names(disks)) for _, device in volumes)
     devices = ((disk, block.in_sysfs(disk.path)) for disk in disks.values())
     used = (
