@@ -306,19 +306,23 @@ def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
             await cluster.engine.do(3, "hang")
             assert left(Reason.NODEDOWN, 3)(await recorder.until(ring_of(1, 2)))
             assert (paused.events, lonely.events) == ([], [])
-            port.send(b"only local")
+            early = Delivered(me(3), b"sent during the pause")
+            port.send(early.payload)
             await cluster.engine.do(3, "resume")
             received = await lonely.until(members(*ALL))
             assert changes(received) == ({1, 2}, {1, 2})
             port.send(b"for all")
             reported = await paused.last(Delivered(me(3), b"for all"))
-            assert reported[0] == Delivered(me(3), b"only local"), (
-                "it should be delivered in the ring that the others have left"
-            )
+            # A corosync that resumes finds both the message and its expired token, and may begin with either.
+            assert reported.count(early) == 1
             assert left(Reason.NODEDOWN, 1)(reported)
+            before = reported[: reported.index(early)]
+            is_shared = any(isinstance(e, ChannelMembers) and (me(1), Reason.NODEUP) in e.joined for e in before)
             back = await recorder.last(Delivered(me(3), b"for all"))
             assert any(isinstance(e, ChannelMembers) and e.joined == ((me(3), Reason.NODEUP),) for e in back)
-            assert [e.payload for e in back if isinstance(e, Delivered)] == [b"for all"]
+            assert [e.payload for e in back if isinstance(e, Delivered)] == [early.payload] * is_shared + [
+                b"for all"
+            ], "another node should get it only if the sender had seen that node return"
 
     asyncio.run(run())
 
