@@ -10,6 +10,7 @@ from libo2cb.volumes import fstab, mount_wrapper
 from libo2cb.volumes.fstab import FstabLine, Mistake
 from libo2cb.volumes.index import Seen, Volume, VolumeIndex, type_of
 from libo2cb.volumes.mistakes import option_mistakes, ordering_mistakes, syntax_mistakes
+from libo2cb.volumes.table import with_dependents
 from protocol.frozen import EMPTY, replace
 
 
@@ -69,13 +70,8 @@ def check_nofail(table: Sequence[FstabLine]) -> Iterator[CheckLine]:
     There corosync follows pve-cluster, that follows rrdcached, and that follows remote-fs.target. A mount without
     nofail comes before that target, and must therefore not wait for the cluster, or for another mount that does.
     """
-    clustered: set[str] = set()
-    readable = [line for line in table if not line.garbled]
-    # In rounds, because a bind mount may stand before its source in the file.
-    while found := [it for it in readable if _waits_for_cluster(it) or not clustered.isdisjoint(it.needed_paths)]:
-        readable = [line for line in readable if line not in found]
-        clustered.update(fstab.normal_path(line.mount_point) for line in found)
-        for line in (it for it in found if it.automatic and "nofail" not in it.options):
+    for line in with_dependents(table, _waits_for_cluster):
+        if line.automatic and "nofail" not in line.options:
             what = "without nofail it makes an ordering cycle, so a boot may skip it, corosync or pve-cluster"
             do = f"add nofail to {'Options=' if line.unit else 'its options'}, then: systemctl daemon-reload"
             yield failed("fstab", f"{line.origin}: {what}", do)

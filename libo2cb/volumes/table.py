@@ -5,7 +5,7 @@ Nothing here touches a cluster filesystem or reads a disk, so it also answers wh
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -53,10 +53,9 @@ def expected_mounts(table: Iterable[FstabLine], mounts: Mapping[str, FstabLine])
     Those are its bind mounts, the images on it, and the mounts within it. systemd stops them with the volume, but does
     not start them with it.
     """
-    first = {entry.mount_point: entry for entry in reversed([*table])}  # systemd skips later lines for a mount point
+    first = _first_entries(table)
     volumes = {point for point, entry in first.items() if entry.is_cluster_volume}
-    remote = _remote(mounts)
-    sources = {point: _source_path(entry, remote) for point, entry in first.items()} if volumes else {}
+    sources = _source_paths(first, mounts) if volumes else {}
     watched, found = _with_dependents(volumes, first, sources), []
     for entry in (entry for entry in reversed(first.values()) if entry.mount_point in watched and _is_due(entry)):
         mount = mounts.get(entry.mount_point)
@@ -66,6 +65,24 @@ def expected_mounts(table: Iterable[FstabLine], mounts: Mapping[str, FstabLine])
             types = (*fstab.CLUSTER_TYPES, "autofs") if _origin(entry.mount_point, first, sources) in volumes else ()
             found.append((entry, mount is not None and (not types or mount.fstype in types)))
     return found
+
+
+def with_dependents(table: Iterable[FstabLine], is_chosen: Callable[[FstabLine], bool]) -> list[FstabLine]:
+    """The chosen entries, and those that systemd orders after one of them, in the order of the table."""
+    first = _first_entries(entry for entry in table if not entry.garbled)
+    chosen = {point for point, entry in first.items() if is_chosen(entry)}
+    found = _with_dependents(chosen, first, _source_paths(first, mounted()))
+    return [entry for point, entry in reversed(first.items()) if point in found]
+
+
+def _first_entries(table: Iterable[FstabLine]) -> dict[str, FstabLine]:
+    """By mount point, from the end of the table. systemd skips the later lines for a mount point."""
+    return {entry.mount_point: entry for entry in reversed([*table])}
+
+
+def _source_paths(entries: Mapping[str, FstabLine], mounts: Mapping[str, FstabLine]) -> dict[str, str]:
+    remote = _remote(mounts)
+    return {point: _source_path(entry, remote) for point, entry in entries.items()}
 
 
 def _remote(mounts: Mapping[str, FstabLine]) -> set[str]:

@@ -21,6 +21,8 @@ TABLES = {
     "ext4 on shared LVM": ("/dev/vg/lv /srv/db ext4 _netdev,x-systemd.requires=ocfs2-lvm@vg.service 0 0\n", [1]),
     "a bind mount": (f"/srv/vm/iso /srv/iso none bind,_netdev 0 0\n{GOOD}", [1]),
     "a mount inside": (f"{GOOD}host:/x /srv/vm/x nfs defaults 0 0\n", [2]),
+    "an image on it": (f"{GOOD}/srv/vm/a.iso /srv/iso iso9660 loop,_netdev 0 0\n", [2]),
+    "one that requires it": (f"{GOOD}host:/x /srv/x nfs x-systemd.requires-mounts-for=/srv/vm/a 0 0\n", [2]),
     "by hand": (f"/dev/sdb /srv/vm ocfs2 {CLUSTER},noauto 0 0\n", []),
     "others": (f"{GOOD}host:/x /srv/x nfs defaults 0 0\n", []),
 }
