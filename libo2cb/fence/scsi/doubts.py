@@ -12,14 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.fence.scsi import paths
+from libo2cb.fence.scsi import paths, run_files
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.rules import Reading
 
 BY_PATH = Path("/dev/disk/by-path")
 _lock: Final = threading.Lock()
-_unsaved: Final[dict[Path, str]] = {}
-"""The contents of the files that could not be written because /run is full. The daemon must remember them."""
 
 
 def read(disk: Disk, run_dir: Path | None) -> Reading:
@@ -27,10 +25,10 @@ def read(disk: Disk, run_dir: Path | None) -> Reading:
     if run_dir is None:
         return disk.read()
     file = _file(disk, run_dir)
-    before = _load(file)
+    before = run_files.load(file)
     reading = disk.read()
     with _lock:
-        note = _load(file)
+        note = run_files.load(file)
         if not note and not reading.split:
             return reading
         # Another reader's disagreement may be newer than these answers.
@@ -49,7 +47,7 @@ def forget_removed_paths(disk: Disk, run_dir: Path) -> None:
     """
     file = _file(disk, run_dir)
     with _lock:
-        if doubted := _doubted(_load(file)):
+        if doubted := _doubted(run_files.load(file)):
             _store(file, doubted.intersection(map(_lasting_name, disk.all_paths)))
 
 
@@ -65,12 +63,6 @@ def _file(disk: Disk, run_dir: Path) -> Path:
     return run_dir / f"split-paths.{hashlib.sha256(os.fsencode(disk.path)).hexdigest()[:16]}"
 
 
-def _load(file: Path) -> str:
-    with suppress(OSError):
-        return _unsaved.get(file) or file.read_text(errors="replace")
-    return ""
-
-
 def _doubted(note: str) -> frozenset[str]:
     with suppress(ValueError, LookupError, TypeError, RecursionError):
         return frozenset(map(str, json.loads(note)["paths"]))
@@ -78,14 +70,4 @@ def _doubted(note: str) -> frozenset[str]:
 
 
 def _store(file: Path, doubted: frozenset[str]) -> None:
-    _unsaved.pop(file, None)
-    if not doubted:
-        with suppress(OSError):
-            file.unlink()
-        return
-    note, new = json.dumps({"paths": sorted(doubted), "at": time.time()}), Path(f"{file}.{os.getpid()}")
-    try:
-        new.write_text(note)
-        new.replace(file)
-    except OSError:
-        _unsaved[file] = note
+    run_files.store(file, json.dumps({"paths": sorted(doubted), "at": time.time()}) if doubted else "")

@@ -14,9 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.fence.scsi import run_files
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.files import replace_file
 from libo2cb.kernel import block, identifiers
 from protocol.frozen import replace
 
@@ -25,8 +25,6 @@ PROOF_SECONDS: Final = 5.0
 """For each command. The device may be a stranger's that hangs, and the daemon does not watch its key meanwhile."""
 _Groups = Mapping[str, Mapping[str, str]]
 """By configured disk: the kernel's names for its paths, each with the number that tells it from later namesakes."""
-_unsaved: Final[dict[Path, _Groups]] = {}
-"""What a full run directory has not taken. The daemon's fences need it all the same."""
 
 
 def are_one_disk(before: Reading, other: Reading, after: Reading) -> bool:
@@ -72,7 +70,7 @@ def find(disks: Collection[Disk], in_use: Collection[Path], run_dir: Path) -> li
             groups[disk.path] = {each.name: _serial(each) for each in group}
         found.append(_with_paths(disk, group, in_use))
     if groups != before:
-        _store(run_dir, groups)
+        run_files.store(run_dir / FILE, json.dumps(groups))
     return found
 
 
@@ -113,18 +111,7 @@ def _present(disk: Disk, groups: _Groups) -> list[Path]:
 def _load(run_dir: Path | None) -> _Groups:
     if run_dir is None:
         return {}
-    if run_dir in _unsaved:
-        return _unsaved[run_dir]
-    with suppress(OSError, ValueError, AttributeError, RecursionError):
-        stored = json.loads((run_dir / FILE).read_bytes())
+    with suppress(ValueError, AttributeError, RecursionError):
+        stored = json.loads(run_files.load(run_dir / FILE))
         return {disk: {name: str(serial) for name, serial in paths.items()} for disk, paths in stored.items()}
     return {}
-
-
-def _store(run_dir: Path, groups: _Groups) -> None:
-    try:
-        replace_file(run_dir / FILE, json.dumps(groups))
-    except OSError:
-        _unsaved[run_dir] = groups
-    else:
-        _unsaved.pop(run_dir, None)
