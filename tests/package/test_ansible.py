@@ -246,6 +246,13 @@ def test_no_member_is_updated_while_another_is_missing():
     assert "misses n3" in site.refusal(["n3"])
 
 
+def test_nobody_is_told_to_remove_a_member_whose_daemons_are_merely_down():
+    site = Site(1, 2, 3).play()
+    site.version = "2"
+    site.hosts["n1"].overrides["status"] = {"states": {"n3": "no daemon"}, "unfenced": [], "changed_keys": []}
+    assert "n1 gets no answer from the daemons on n3: see `ocfs2_ctl status` there" in site.refusal()
+
+
 @pytest.mark.parametrize(("edit", "accepted"), [("config_version: 1", True), ("config_version: 1\ntoken: 9", False)])
 def test_a_file_without_its_checksum_is_taken_back_unless_a_setting_would_be_lost(edit, accepted):
     site = Site(1, 2).play()

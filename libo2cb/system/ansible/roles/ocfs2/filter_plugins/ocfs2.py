@@ -290,6 +290,9 @@ class Planner:
                 raise Stop(f"{purpose} has to wait, since the daemons on {host} do not answer: see `ocfs2_ctl status`")
             if due := set(status["unfenced"]) - set(new):
                 raise Stop(f"{purpose} has to wait for the fence of {_listed(due)}: see `ocfs2_ctl status` on {host}")
+            if idle := {name for name, state in status["states"].items() if state == "no daemon"} - set(new):
+                what = f"{host} gets no answer from the daemons on {_listed(idle)}"
+                raise Stop(f"{purpose} has to wait, since {what}: see `ocfs2_ctl status` there")
             if away := {name for name, state in status["states"].items() if state != "online"} - set(new):
                 do = f"bring it back, or {_recipe('Removing a node')}"
                 raise Stop(f"{purpose} has to wait, since {host} misses {_listed(away)}: {do}")
