@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from tests.conftest import FAILED
 from tests.package.chroot import next_version
 from tests.real.vm.lab import playbook
 from tests.real.vm.lab.pair import both, run
@@ -24,6 +25,13 @@ FILES = f"sha256sum {CONF} {KEY} /etc/fstab 2>&1 || true"
 def site():
     with playbook.site() as made:
         yield made
+
+
+@pytest.fixture(autouse=True)
+def journals(site, request):
+    yield
+    for node in site.nodes.values() if request.node.stash.get(FAILED, False) else ():
+        print(node.run("journalctl -o short-precise -n 150 -u corosync -u o2cb_controld -u ocfs2_controld").out)
 
 
 def everywhere(site, command):

@@ -38,7 +38,7 @@ def test_two_nodes_with_debian_12_write_to_a_shared_logical_volume(machines):
         for path in ("/root/writer.py", "/etc/systemd/system/writer.service"):
             run(node, f"cat >{path} <<'END'\n{pair.EQUIPMENT[path]}\nEND")
     lvm = "sed -i 's/# use_lvmlockd = 0/use_lvmlockd = 1/' /etc/lvm/lvm.conf", "systemctl enable writer"
-    install = *typed("corosync")[1:], *lvm, *typed("install"), f"echo '{pair.LONGER_GRACE}' >>/etc/ocfs2/controld.toml"
+    install = *typed("corosync")[1:], *lvm, *typed("install")
     for lines in (install, (*typed("fencing"), "systemctl start lvmlocks")):
         both(machines.nodes, lambda node, lines=lines: machines.type(node, *lines).check())
     both(machines.nodes, lambda node: node.until(HEALTHY))

@@ -83,7 +83,6 @@ class Site:
         files = {
             "/etc/network/interfaces": f"auto lo\niface lo inet loopback\n{cards}",
             "/etc/iscsi/initiatorname.iscsi": f"InitiatorName={IQN}:n{number}\n",
-            "/etc/ocfs2/controld.toml": (HERE / "config/controld.toml").read_text() + pair.LONGER_GRACE,
             "/root/.ssh/authorized_keys": (self.home / "id.pub").read_text(),
             **{path: text for path, text in pair.EQUIPMENT.items() if "writer" in path},
         }
