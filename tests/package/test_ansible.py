@@ -246,6 +246,13 @@ def test_no_member_is_updated_while_another_is_missing():
     assert "misses n3" in site.refusal(["n3"])
 
 
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_a_new_node_is_ready_only_once_its_daemons_have_moved_to_its_id(has_moved):
+    report = {"ready": True, "engine": {"quorate": True}}
+    status = {"ocfs2": report, "o2cb": report | {"ready": has_moved}, "node_states": {"n3": "online"}}
+    assert role.is_ready(json.dumps(status), ["n3"]) == has_moved
+
+
 def test_nobody_is_told_to_remove_a_member_whose_daemons_are_merely_down():
     site = Site(1, 2, 3).play()
     site.version = "2"

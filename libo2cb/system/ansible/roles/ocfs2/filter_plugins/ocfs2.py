@@ -498,8 +498,9 @@ def next_step(hosts: Sequence[str], hostvars: Mapping[str, Any], playing: Sequen
 def is_ready(output: str, names: Sequence[str]) -> bool:
     """Whether `ocfs2_ctl status --json` shows ready daemons, with quorum and these nodes."""
     status = json.loads(output or "{}")
-    report = status.get("ocfs2")
-    if not (report and status["o2cb"] and report["ready"] and report["engine"]["quorate"]):
+    # While a new node moves to its id, ocfs2_controld is ready, but o2cb_controld is about to restart it.
+    reports = (status.get("o2cb"), status.get("ocfs2"))
+    if not all(report and report["ready"] and report["engine"]["quorate"] for report in reports):
         return False
     return all(status["node_states"].get(name) == "online" for name in names)
 
