@@ -4,6 +4,8 @@ scsi/test_manual.py has systemd too, but takes many times as long.
 """
 
 import shlex
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -37,7 +39,8 @@ def test_of_two_nodes_only_one_formats_and_both_mount(cluster):
     formatting = first.with_name("formatting")
     cluster.until("n1 formats", lambda: formatting.exists() or (first.exists() and "ended with" in first.read_text()))
     assert formatting.exists(), first.read_text()
-    second = cluster.begin(2, f"bash -c '{SETUP} --format /dev/vdb /srv/vm; echo ended with $?'", "setup")
+    direct = SETUP.replace("ours ", f"{Path(sys.executable).parent}/")  # the manager prints nothing before the end
+    second = cluster.begin(2, f"bash -c '{direct} --format /dev/vdb /srv/vm; echo ended with $?'", "setup")
     cluster.until("n2 waits", lambda: second.exists() and "Waiting for n1" in second.read_text())
     typed(cluster, 1, "touch /run/go")
     cluster.until("n1 has ended", lambda: "ended with" in first.read_text())
