@@ -1,6 +1,8 @@
 """`setup volume` and ocfs2-lvm@ on a node that has other volumes, with the real systemd, udev, LVM and kernel."""
 
 import shlex
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -156,7 +158,8 @@ def test_mkfs_dies_with_the_setup_and_the_lock_lasts_for_as_long_as_anything_of_
     cluster.wait(1, "test -s /run/mkfs")
     mkfs, child = node("cat /run/mkfs; rm /usr/local/sbin/mkfs.ocfs2").split()
     cluster.wait(1, f"! test -e /proc/{mkfs}/exe")
-    second = cluster.begin(1, f"bash -c '{command}; echo ended with $?'", "second")
+    direct = f"{Path(sys.executable).parent}/{command}"  # the lab's ocfs2_ctl prints nothing before its end
+    second = cluster.begin(1, f"bash -c '{direct}; echo ended with $?'", "second")
     cluster.until("it waits", lambda: second.exists() and "Waiting for n1" in second.read_text())
     node(f"kill -KILL {child}")
     cluster.until("it has ended", lambda: "ended with" in second.read_text())

@@ -31,10 +31,9 @@ def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
 
     results = both(pair, lambda machine: machine.run(f"{with_format} --yes", PATIENCE))
     print(*(each.out for each in results))
-    assert sorted(each.code for each in results) == [0, 1]
-    [(second, refusal)] = [(machine, each.out) for machine, each in zip(pair, results, strict=True) if each.code]
-    assert "will not be formatted" in refusal
-    assert "fence now NODE" in run(second, f"{without_format} --yes")
+    assert sorted("Ran mkfs.ocfs2" in each.check() for each in results) == [False, True]
+    assert all("fence now NODE" in each.out for each in results)
+    assert "Nothing needs to change" in run(n1, f"{without_format} --yes")
     write(*pair)
     assert "/dev/disk/by-id/" in run(n1, f"grep {POINT} /etc/fstab")
     assert run(n1, "ls /sys/kernel/dlm").count("\n") == 1, "the lockspace of the formatting is gone"
