@@ -1,6 +1,7 @@
 """Loads corosync's client libraries, and calls them."""
 
 import socket
+import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -27,6 +28,10 @@ _FILES: Final = {
 }
 _PREFIXES: Final = {"cpg": "cpg_", "quorum": "quorum_", "cmap": "cmap_", "cfg": "corosync_cfg_"}
 """Each library's function prefix. It is needed because cffi lists every declared function for every library."""
+_connecting: Final = threading.Lock()
+"""libqb's qb_hdb_handle_create has no lock, so two threads can get the same slot, and the later one ruins the other's
+handle. That connection stays in its CPG group, but can be neither read nor closed. A hung corosync keeps this lock
+held, which delays only calls that would wait for it anyway."""
 
 
 class Libraries(NamedTuple):
@@ -126,10 +131,11 @@ def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
 
     def attempt() -> int:
         nonlocal errno
-        _need_descriptors()
-        error, errno = int(getattr(library, function)(number, *arguments)), FFI.errno
-        if error != OK:
-            finalize(number[0])  # on a closed handle this only returns an error
+        with _connecting:
+            _need_descriptors()
+            error, errno = int(getattr(library, function)(number, *arguments)), FFI.errno
+            if error != OK:
+                finalize(number[0])  # on a closed handle this only returns an error
         return error
 
     if (error := _retry(attempt)) != OK:
