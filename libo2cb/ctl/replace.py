@@ -16,7 +16,7 @@ from libo2cb.status.facts import NoAnswer
 from libo2cb.status.human import clean
 from libo2cb.status.schema import O2cbReport, Ocfs2Report
 from libo2cb.tools import common
-from libo2cb.tools.common import O2CB, OCFS2, Failure
+from libo2cb.tools.common import O2CB, Failure
 from libo2cb.tools.no_answer import explain
 from protocol import client
 
@@ -40,20 +40,18 @@ def replace(config: Config, named: str) -> int:
         raise Failure(f"kernel.driver is classic, where {named} is not needed: there is nothing to replace")
     daemons = needed if named == "both" else (named,)
     successor = choose_setup(config).successor
-    sockets = {O2CB: config.sockets.ordering, OCFS2: config.sockets.clients}
     failed, awaited = [], {}
-    runs = {daemon: _supervised_run(config, daemon) for daemon in daemons}
     for daemon in daemons:
         try:
-            answer = ask(daemon, sockets[daemon], server_uids(config), client.Replace())
+            supervised, answer = _ask_to_exit(config, daemon)
         except Unanswered as silence:
             silent = explain(config, silence)
             failed.append(f"{daemon} does not answer: {silent.why}; {silent.do}")
             continue
         if answer.code:
             failed.append(f"{daemon} will not be replaced: {answer.text}")
-        elif runs[daemon]:
-            awaited[daemon] = runs[daemon]
+        elif supervised:
+            awaited[daemon] = supervised
             common.print_result(f"{daemon} is exiting; mounts are kept. Waiting for its successor.")
         else:
             common.print_result(f"{daemon} is exiting; mounts are kept. {successor}")
@@ -61,6 +59,35 @@ def replace(config: Config, named: str) -> int:
     if failed:
         raise Failure("; ".join(failed))
     return 0
+
+
+def _ask_to_exit(config: Config, daemon: str) -> tuple[str, client.Status]:
+    """Return `_supervised_run` and the answer. After an unmount, a daemon may be restarting for its move to a new id.
+
+    Raises:
+        Unanswered: it is silent, and systemd is not about to bring it back.
+    """
+    socket = config.sockets.ordering if daemon == O2CB else config.sockets.clients
+    deadline = time.monotonic() + SUCCESSOR_SECONDS
+    while True:
+        supervised = _supervised_run(config, daemon)
+        try:
+            return supervised, ask(daemon, socket, server_uids(config), client.Replace())
+        except Unanswered:
+            if time.monotonic() >= deadline or not _is_restarting(config, daemon):
+                raise
+        time.sleep(POLL_SECONDS)
+
+
+def _is_restarting(config: Config, daemon: str) -> bool:
+    """Whether systemd is stopping or starting the daemon, and not because it has failed."""
+    if in_sandbox(config):
+        return False
+    with suppress(OSError):
+        shown = run_program(("systemctl", "show", "--property=ActiveState,Result", daemon), SUCCESSOR_SECONDS)
+        lines = shown.stdout.split()
+        return "Result=success" in lines and any(f"ActiveState={it}" in lines for it in ("activating", "deactivating"))
+    return False
 
 
 def _report(config: Config, daemon: str) -> O2cbReport | Ocfs2Report | NoAnswer:
