@@ -45,6 +45,7 @@ only from itself and from those below it, which tests/unit/test_imports.py enfor
     interpreter.py   refuses a Python that lacks a system call which fencing needs
     moved/           keeps the old names of modules and functions working
     programs.py      finds and runs system tools
+    systemd.py       runs systemd's commands, and reads the properties of units
     threads.py       runs calls that may block, outside the event loop
     wording.py       shows names and errnos in messages
 """

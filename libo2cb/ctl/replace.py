@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
+from libo2cb import systemd
 from libo2cb.choose import choose_setup, in_sandbox
 from libo2cb.client.report import Unanswered, ask, server_uids
 from libo2cb.config import Config
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
-from libo2cb.programs import run_program
 from libo2cb.status.facts import NoAnswer
 from libo2cb.status.human import clean
 from libo2cb.status.schema import O2cbReport, Ocfs2Report
@@ -84,9 +84,8 @@ def _is_restarting(config: Config, daemon: str) -> bool:
     if in_sandbox(config):
         return False
     with suppress(OSError):
-        shown = run_program(("systemctl", "show", "--property=ActiveState,Result", daemon), SUCCESSOR_SECONDS)
-        lines = shown.stdout.split()
-        return "Result=success" in lines and any(f"ActiveState={it}" in lines for it in ("activating", "deactivating"))
+        shown = systemd.show([daemon], "ActiveState", "Result")[daemon]
+        return shown["Result"] == "success" and shown["ActiveState"] in {"activating", "deactivating"}
     return False
 
 
@@ -104,8 +103,7 @@ def _supervised_run(config: Config, daemon: str) -> str:
     if in_sandbox(config) or isinstance(report := _report(config, daemon), NoAnswer) or not report.engine.up:
         return ""
     with suppress(OSError):
-        shown = run_program(("systemctl", "show", "--value", "--property=MainPID", daemon), SUCCESSOR_SECONDS)
-        return report.incarnation if shown.stdout.strip() == str(report.pid) else ""
+        return report.incarnation if systemd.unit_property(daemon, "MainPID") == str(report.pid) else ""
     return ""
 
 

@@ -12,12 +12,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from libo2cb.programs import run_program
+from libo2cb import systemd
 from libo2cb.volumes.dependencies import Unit, obstacle
 from libo2cb.volumes.fstab import CLUSTER_UNIT, LVM_UNIT, FstabLine
 from libo2cb.volumes.retry import Attempt, Role, Watch
 
-_SECONDS: Final = 120.0
 _ACTIVE_AT: Final = "ActiveEnterTimestampMonotonic"
 _BEGUN_AT: Final = "InactiveExitTimestampMonotonic"
 _COROSYNC, _QDEVICE = "corosync.service", "corosync-qdevice.service"
@@ -58,23 +57,25 @@ class SystemdMounts:
         roles = dict.fromkeys(required.keys() - volumes.keys(), Role.DEPENDENT)
         roles |= dict.fromkeys(jobs & _PREREQUISITES, Role.PREREQUISITE) | dict.fromkeys(mounts, Role.MOUNT)
         self.due = {unit: Watch(role, frozenset(required[unit] & roots)) for unit, role in sorted(roles.items())}
-        self._when_queued = _show(roots | roles.keys(), _ACTIVE_AT, _BEGUN_AT)
+        self._when_queued = systemd.show(roots | roles.keys(), _ACTIVE_AT, _BEGUN_AT)
         # A stop is not passed on through a unit that is inactive, so the markers of a unit's requirements count too.
         for unit in mounts:
             required[unit].update(_volume_groups(unit))
         self._markers = {unit: {*map(_marker, (unit, *required[unit]))} for unit in self._when_queued}
         self._links, self._masked = _enabling_links(), _masked()
         if self.due:  # before the slower search below, since a stop is noticed only from here on
-            _run("systemctl", "start", "--", *self._markers_of(self._markers))
+            systemd.run("systemctl", "start", "--", *self._markers_of(self._markers))
         self._wanted_by = _wanted_by([unit for unit, role in roles.items() if role is Role.DEPENDENT], jobs)
         related = {*_explore(roles, _STARTS, lambda it: _related(it, _STARTS)), *self._wanted_by}
         self._marked = {unit for unit in related if len(_marker(unit)) <= _MAX_UNIT_NAME}
         if further := {*map(_marker, self._marked)} - self._markers_of(self._markers):
-            _run("systemctl", "start", "--", *further)
+            systemd.run("systemctl", "start", "--", *further)
 
     def attempts(self, units: Collection[str]) -> dict[str, Attempt]:
         """For each of these units, whether it is starting, has failed, is active, or was stopped."""
-        shown = _show((*units, *self._markers_of(units)), "Job", "ActiveState", "LoadState", _ACTIVE_AT, _BEGUN_AT)
+        shown = systemd.show(
+            (*units, *self._markers_of(units)), "Job", "ActiveState", "LoadState", _ACTIVE_AT, _BEGUN_AT
+        )
         return {unit: self._attempt(unit, shown) for unit in units}
 
     def obstacles(self, names: Collection[str], unusable: Mapping[str, str]) -> dict[str, str]:
@@ -82,7 +83,7 @@ class SystemdMounts:
         state = ("Job", "ActiveState", "LoadState", "StopWhenUnneeded", *_STARTS, *_CONFLICTS)
         shown = _explore(names, state, lambda it: () if _is_active(it) else _related(it, _STARTS))
         others = {each for unit in shown.values() for each in _related(unit, _CONFLICTS)} | self._wanted_by.keys()
-        shown |= _show(others - shown.keys(), *state)
+        shown |= systemd.show(others - shown.keys(), *state)
         acts = self._acts(shown)
         units = {
             name: Unit(
@@ -103,7 +104,7 @@ class SystemdMounts:
         """What has been done to these units since the boot. The files are read, since systemd may not have done so."""
         loaded = {name: it for name, it in shown.items() if it["LoadState"] == "loaded"}
         idle = {name for name, it in loaded.items() if not _is_active(it) and it["StopWhenUnneeded"] != "yes"}
-        markers = _show([*map(_marker, idle & self._marked)], "Job", "ActiveState")
+        markers = systemd.show([*map(_marker, idle & self._marked)], "Job", "ActiveState")
         acts = dict.fromkeys(idle - self._marked, "was no part of the boot, and may have been stopped")
         acts |= {name: "has been stopped" for name in idle & self._marked if _has_ended(markers[_marker(name)])}
         acts |= {name: "has been disabled" for _, name in self._links - _enabling_links()}
@@ -112,9 +113,11 @@ class SystemdMounts:
     def start(self, units: Collection[str]) -> None:
         """Queue them in one transaction, so that they start in their order. No stop that is under way is cancelled."""
         if _ALL_MOUNTS in units:  # it also wants the mounts that have been stopped
-            _run("systemctl", "start", "--no-block", "--job-mode=ignore-requirements", _ALL_MOUNTS)
+            systemd.run("systemctl", "start", "--no-block", "--job-mode=ignore-requirements", _ALL_MOUNTS)
         if wants := [f"--property=Wants={_quoted(unit)}" for unit in units if unit != _ALL_MOUNTS]:
-            _run("systemd-run", "--no-block", "--collect", "--description=Repeat a part of the boot", *wants, "true")
+            systemd.run(
+                "systemd-run", "--no-block", "--collect", "--description=Repeat a part of the boot", *wants, "true"
+            )
 
     def _markers_of(self, units: Iterable[str]) -> set[str]:
         return {marker for unit in units for marker in self._markers[unit]}
@@ -134,7 +137,7 @@ class SystemdMounts:
 
 def started_since(times: Mapping[str, float], seconds: float) -> set[str]:
     """The units that have been started after their time of the monotonic clock. Raises OSError after `seconds`."""
-    shown = _show(times, _BEGUN_AT, seconds=seconds)
+    shown = systemd.show(times, _BEGUN_AT, seconds=seconds)
     return {unit for unit, at in times.items() if int(shown[unit][_BEGUN_AT]) > at * 1e6}
 
 
@@ -158,7 +161,7 @@ def _explore(
     shown: dict[str, dict[str, str]] = {}
     latest = set(first)
     while latest:
-        shown |= _show(latest, *names)
+        shown |= systemd.show(latest, *names)
         latest = {each for name in latest for each in following(shown[name])} - shown.keys()
     return shown
 
@@ -202,7 +205,7 @@ def _requirements(roots: set[str], among: set[str]) -> defaultdict[str, set[str]
 
 
 def _volume_groups(mount: str) -> Iterable[str]:
-    return filter(LVM_UNIT.fullmatch, _named(_show([mount], "Requires")[mount]))
+    return filter(LVM_UNIT.fullmatch, _named(systemd.show([mount], "Requires")[mount]))
 
 
 def _named(properties: Mapping[str, str]) -> set[str]:
@@ -215,29 +218,15 @@ def _quoted(unit: str) -> str:
 
 def _never_active() -> set[str]:
     """The prerequisites that the boot has asked for in vain. They can fail before this program has started."""
-    shown = _show(_PREREQUISITES, "UnitFileState", "ActiveState", _ACTIVE_AT)
+    shown = systemd.show(_PREREQUISITES, "UnitFileState", "ActiveState", _ACTIVE_AT)
     asked = (name for name, it in shown.items() if it["UnitFileState"] == "enabled" or it["ActiveState"] == "failed")
     return {name for name in asked if shown[name][_ACTIVE_AT] == "0"}
 
 
 def _is_booting() -> bool:
-    return _run("systemctl", "show", "--value", "--property=SystemState").strip() in {"initializing", "starting"}
+    return systemd.run("systemctl", "show", "--value", "--property=SystemState").strip() in {"initializing", "starting"}
 
 
 def _start_jobs() -> set[str]:
-    rows = map(str.split, _run("systemctl", "list-jobs", "--no-legend", "--full").splitlines())
+    rows = map(str.split, systemd.run("systemctl", "list-jobs", "--no-legend", "--full").splitlines())
     return {row[1] for row in rows if row[2:3] in (["start"], ["restart"])}
-
-
-def _show(units: Collection[str], *names: str, seconds: float = _SECONDS) -> dict[str, dict[str, str]]:
-    command = ("systemctl", "show", "--all", f"--property={','.join(names)}", "--", *units)
-    text = _run(*command, seconds=seconds) if units else ""
-    shown = (dict(line.split("=", 1) for line in block.splitlines()) for block in text.split("\n\n") if block)
-    return dict(zip(units, shown, strict=True))
-
-
-def _run(*command: str, seconds: float = _SECONDS) -> str:
-    done = run_program(command, seconds)
-    if done.code:
-        raise OSError(f"{command[0]}: {done.stderr.strip()}")
-    return done.stdout

@@ -71,7 +71,7 @@ def with_dependents(table: Iterable[FstabLine], is_chosen: Callable[[FstabLine],
     """The chosen entries, and those that systemd orders after one of them, in the order of the table."""
     first = _first_entries(entry for entry in table if not entry.garbled)
     chosen = {point for point, entry in first.items() if is_chosen(entry)}
-    found = _with_dependents(chosen, first, _source_paths(first, mounted()))
+    found = _with_dependents(chosen, first, _source_paths(first, mounted()) if chosen else {})
     return [entry for point, entry in reversed(first.items()) if point in found]
 
 

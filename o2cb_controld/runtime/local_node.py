@@ -13,6 +13,7 @@ import time
 from contextlib import suppress
 from typing import Final
 
+from libo2cb import systemd
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
 from libo2cb.daemon.running_stack import take_down, users_of
@@ -102,4 +103,4 @@ def _queue(job: str) -> None:
 
 
 def _property(unit: str, name: str) -> str:
-    return run_program(("systemctl", "show", "--value", f"--property={name}", unit), EXIT_SECONDS).stdout.strip()
+    return systemd.unit_property(unit, name, EXIT_SECONDS)

@@ -33,7 +33,7 @@ LIBRARY_LAYERS = (
     "engine",
     "config",
     "kernel",
-    "command_line drivers error_table errors events files interpreter moved programs threads wording",
+    "command_line drivers error_table errors events files interpreter moved programs systemd threads wording",
 )
 """The parts of libo2cb, from the top down."""
 

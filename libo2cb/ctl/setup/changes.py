@@ -11,6 +11,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from libo2cb import systemd
 from libo2cb.config import ConfigError, parse, system_files
 from libo2cb.config.reading import read_bytes
 from libo2cb.config.retyped import retyped_options
@@ -96,8 +97,9 @@ def require_programs(packages: Mapping[str, str]) -> None:
 
 def unit_property(unit: str, name: str) -> str:
     """A property of a systemd unit; empty without systemd."""
-    result = execute("systemctl", ("systemctl", "show", "--value", f"--property={name}", unit), COMMAND_SECONDS)
-    return result.output.strip() if result.ok else ""
+    with suppress(OSError):
+        return systemd.unit_property(unit, name)
+    return ""
 
 
 def edit_file(path: Path, edit: Callable[[str], str]) -> FileChange:
