@@ -73,6 +73,8 @@ class InvariantCluster(SimulatedCluster):
                 self._check_start(node, dict(entry.fields))
             case Event.GROUP_FINISHED:
                 self._check_finish(node, dict(entry.fields))
+            case Event.CHANGE_COMPLETE:
+                self._meets(node, lives(dict(entry.fields)["members"]))
             case _:
                 pass
 
@@ -101,6 +103,15 @@ class InvariantCluster(SimulatedCluster):
                     f"invariant 9: n{node.number} starts {fs} with {life}, which {by} has recovered"
                 )
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
+
+    def _meets(self, node: SimNode, members: list[Life]) -> None:
+        """A boot that has unmounted everything before it meets those that recovered it may mount anew.
+
+        Its next START is too late to see that: if it is the first to mount, its kernel already runs by then.
+        """
+        life, met = node.life, {x.node for x in members}
+        if life in self.falsely_fenced and self._has_unmounted(life):
+            self.recovered = {(x, fs, by) for x, fs, by in self.recovered if x != life or by.node not in met}
 
     def _has_unmounted(self, life: Life) -> bool:
         """Whether a running boot has unmounted everything before it learned of its fence. It has nothing stale."""

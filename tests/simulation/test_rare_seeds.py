@@ -18,6 +18,7 @@ from tests.simulation.scheduler import Run
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
         pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
+        pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

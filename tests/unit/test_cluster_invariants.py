@@ -218,3 +218,18 @@ def test_a_recovered_boot_may_not_return_while_it_has_another_filesystem_mounted
     cluster.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
     with pytest.raises(InvariantViolation, match="invariant 9"):
         starts(cluster, 1, LIVES, [])
+
+
+@pytest.mark.parametrize(("mounted", "members", "excused"), [(False, 3, True), (True, 3, False), (False, 1, False)])
+def test_a_recovered_boot_is_excused_only_if_it_meets_the_others_without_a_mount(mounted, members, excused):
+    cluster = CheckedCluster(3)
+    for number in cluster.nodes:
+        cluster.power_on(number)
+    cluster.settle()
+    if mounted:
+        cluster.client(3, "G")
+        cluster.settle()
+    cluster.falsely_fenced.add(Life(3, "boot1"))
+    cluster.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
+    add_log_line(cluster, 3, Event.CHANGE_COMPLETE, members=LIVES[-members:])
+    assert (not cluster.recovered) == excused
