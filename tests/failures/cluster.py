@@ -206,6 +206,9 @@ class Cluster(StockCluster):
         for volume in self.volumes.all:
             set_up_volume(self, number, volume.device, volume.point, "--format", "--type", volume.filesystem)
         self.volumes.follow_the_setup(self.run(number, "cat /etc/fstab").check())
+        if self.plan.write_through and self.plan.barriers is None:
+            kept = [it.point for it in self.volumes.all if it.filesystem == "gfs2" and it.barriers]
+            assert not kept, f"the setup has kept the barriers of {kept} on a disk without a cache"
         self.run(number, f"set -e; {self.volumes.unmount()}; : >/etc/fstab\n{self.volumes.adjust()}").check()
 
     def boot_up(self, numbers: Iterable[int], *, harmed: bool = False) -> list[Boot]:
@@ -307,6 +310,11 @@ class Cluster(StockCluster):
 
     def _hardware(self, number: int) -> Hardware:
         return replace(super()._hardware(number), kept=self._kept)
+
+    def _prepare(self, number: int) -> None:
+        super()._prepare(number)
+        if self.plan.write_through:  # the kernel then sends no flushes, as to a disk that says so itself
+            self.run(number, "echo write through | tee /sys/block/*/queue/write_cache").check()
 
     def _prepare_machine(self, number: int) -> None:
         super()._prepare_machine(number)

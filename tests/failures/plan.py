@@ -42,6 +42,7 @@ class Plan:
         agents: the release of Debian whose fence_scsi and fence_mpath run.
         panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
         barriers: whether GFS2 uses them; None for what `setup volume` chooses.
+        write_through: the disks report no volatile cache, like most arrays, so the setup turns GFS2's barriers off.
         unsafe_images: OCFS2 has the layout and options of release 0.3.0, and images have cache=none.
         without_hold: the daemons let a node mount GFS2 right after a replay. That tests the checks.
         token: of corosync, in milliseconds.
@@ -62,6 +63,7 @@ class Plan:
     tgt: bool = False
     panics: bool = False
     barriers: bool | None = None
+    write_through: bool = False
     unsafe_images: bool = False
     without_hold: bool = False
     token: int = TOKEN
@@ -112,16 +114,18 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
     if method == SITE:
         return Plan(seed, suite, min(size, SITE_NODES), method, ("ocfs2",), paths=2)
     paths = chance.choice((0, 1))
+    filesystems = tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 1, 2))))
     return Plan(
         seed,
         suite,
         size,
         method,
-        tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 1, 2)))),
+        filesystems,
         lvm=chance.random() < 0.3,
         paths={"scsi": 1, "mpath": 2}.get(method, paths),
         label=chance.choice(("pcmk", "cman")),
         agents=chance.choice((12, 13)),
         timeouts="stuck = 30",  # the shortest, which is the most likely to cost a healthy node
         panics=method in ("scsi", "mpath"),
+        write_through="gfs2" in filesystems,
     )
