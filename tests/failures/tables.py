@@ -21,15 +21,7 @@ MARGIN: Final = 10
 UNEXPLAINED: Final = "**Not explained yet.**"
 FAILED: Final = "The round failed; its cause is given below."
 SLOW_AGENT: Final = "The fence agent itself took that much longer."
-_ONE_FILE: Final = "The rest is about what one file can take under the site's load."
-FROM_THE_LOGS: Final = {
-    (60001, "write-held-in-the-target"): f"The fence took 38 s, and the journal was replayed after 47 s. {_ONE_FILE}",
-    (60002, "write-held-in-the-network"): f"The journal was replayed after 40 s. {_ONE_FILE}",
-    (60004, "partition"): (
-        "The fence took 32 s, the survivor's test of its own key 3 s, and the journal was replayed after 43 s."
-        " The other 11 s are probably the load: the files before and after took up to 9 s each."
-    ),
-}
+FROM_THE_LOGS: Final[dict[tuple[int, str], str]] = {}
 """Explanations of single pauses, by seed and kind of round. They excuse no other series."""
 _PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
 _AROUND: Final = "Start of a series, and its fsck"
