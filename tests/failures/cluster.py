@@ -206,9 +206,6 @@ class Cluster(StockCluster):
         for volume in self.volumes.all:
             set_up_volume(self, number, volume.device, volume.point, "--format", "--type", volume.filesystem)
         self.volumes.follow_the_setup(self.run(number, "cat /etc/fstab").check())
-        if self.plan.write_through and self.plan.barriers is None:
-            kept = [it.point for it in self.volumes.all if it.filesystem == "gfs2" and it.barriers]
-            assert not kept, f"the setup has kept the barriers of {kept} on a disk without a cache"
         self.run(number, f"set -e; {self.volumes.unmount()}; : >/etc/fstab\n{self.volumes.adjust()}").check()
 
     def boot_up(self, numbers: Iterable[int], *, harmed: bool = False) -> list[Boot]:

@@ -142,6 +142,12 @@ def test_gfs2_is_mounted_with_the_barriers_that_the_setup_has_written(chosen, wr
     assert (TURN_OFF not in volumes.mount()) == barriers
 
 
+def test_a_setup_that_keeps_the_barriers_of_a_disk_without_a_cache_is_noticed():
+    volumes = Volumes(Plan(0, "", 2, "scsi", ("gfs2",), write_through=True), ["/dev/sda"])
+    with pytest.raises(AssertionError, match="/mnt/0 has barriers"):
+        volumes.follow_the_setup("/dev/sda /mnt/0 gfs2 _netdev 0 0\n")
+
+
 def test_leaked_ocfs2_clusters_are_told_from_other_damage():
     def damage(*lines):
         return Volume("ocfs2", "/dev/vda", "/mnt/0").damage(0, "\n".join((*lines, "All passes succeeded.")))

@@ -128,7 +128,9 @@ class Volumes:
         options = {line.mount_point: line.options for line in parse(fstab)}
         for index, volume in enumerate(self.all):
             if volume.filesystem == "gfs2" and self._plan.barriers is None:
-                self.all[index] = replace(volume, barriers=barriers.TURN_OFF not in options[volume.point])
+                kept = barriers.TURN_OFF not in options[volume.point]
+                assert not (kept and self._plan.write_through), f"{volume.point} has barriers, but no cache to flush"
+                self.all[index] = replace(volume, barriers=kept)
 
     def make_devices(self) -> str:
         """Create the logical volumes, if the plan has any."""

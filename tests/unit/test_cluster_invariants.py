@@ -207,21 +207,8 @@ def test_action_that_violates_an_invariant_is_detected(
         breaks(cluster)
 
 
-def test_a_recovered_boot_may_not_return_while_it_has_another_filesystem_mounted():
-    cluster = CheckedCluster(3)
-    for number in cluster.nodes:
-        cluster.power_on(number)
-    cluster.settle()
-    cluster.client(3, "G")
-    cluster.settle()
-    cluster.falsely_fenced.add(Life(3, "boot1"))
-    cluster.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
-    with pytest.raises(InvariantViolation, match="invariant 9"):
-        starts(cluster, 1, LIVES, [])
-
-
-@pytest.mark.parametrize(("mounted", "members", "excused"), [(False, 3, True), (True, 3, False), (False, 1, False)])
-def test_a_recovered_boot_is_excused_only_if_it_meets_the_others_without_a_mount(mounted, members, excused):
+def with_a_recovered_boot(*, mounted):
+    """n2 has recovered n3 on F, although n3 still runs. It may have another filesystem mounted."""
     cluster = CheckedCluster(3)
     for number in cluster.nodes:
         cluster.power_on(number)
@@ -231,5 +218,17 @@ def test_a_recovered_boot_is_excused_only_if_it_meets_the_others_without_a_mount
         cluster.settle()
     cluster.falsely_fenced.add(Life(3, "boot1"))
     cluster.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
+    return cluster
+
+
+def test_a_recovered_boot_may_not_return_while_it_has_another_filesystem_mounted():
+    cluster = with_a_recovered_boot(mounted=True)
+    with pytest.raises(InvariantViolation, match="invariant 9"):
+        starts(cluster, 1, LIVES, [])
+
+
+@pytest.mark.parametrize(("mounted", "members", "excused"), [(False, 3, True), (True, 3, False), (False, 1, False)])
+def test_a_recovered_boot_is_excused_only_if_it_meets_the_others_without_a_mount(mounted, members, excused):
+    cluster = with_a_recovered_boot(mounted=mounted)
     add_log_line(cluster, 3, Event.CHANGE_COMPLETE, members=LIVES[-members:])
     assert (not cluster.recovered) == excused
