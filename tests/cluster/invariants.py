@@ -10,13 +10,14 @@ from functools import lru_cache
 from typing import Any
 
 from libo2cb.events import Event, Log
+from libo2cb.sandbox.engine.model import Key, Stream
 from o2cb_controld import actions as o2do
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call
 from protocol.group import NO_START, StartName
 from protocol.group.features import features_of
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
-from tests.cluster.simulated import SimNode, SimulatedCluster, uuid
+from tests.cluster.simulated import OCFS2, SimNode, SimulatedCluster, uuid
 from tests.invariants import predicates
 
 
@@ -259,7 +260,16 @@ class InvariantCluster(SimulatedCluster):
     def _lacks_quorum(self, node: SimNode) -> bool:
         """Whether a node lacks quorum in the ring that its daemon knows; it cannot know of a later ring yet."""
         engine, ring = self.engine.engines[node.number], node.ocfs2.channel.ring if node.ocfs2 is not None else None
-        return engine.ring == ring and not engine.quorate
+        return engine.ring == ring and not engine.quorate and not self._has_yet_to_read_the_loss(node)
+
+    def _has_yet_to_read_the_loss(self, node: SimNode) -> bool:
+        """A ring can lose its quorum: a quorum device takes its vote away, or a reload restores the expected votes.
+
+        That excuses only a daemon that was told of quorum in this very ring, and whose next event is still queued.
+        """
+        told = node.ocfs2.engine
+        had_quorum = told.quorate and told.ring == self.engine.engines[node.number].ring
+        return had_quorum and Key(node.number, OCFS2, Stream.MEMBERSHIP) in self.engine.pending()
 
     # State checks.
 

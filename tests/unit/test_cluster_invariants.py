@@ -1,6 +1,7 @@
 """Violates once each invariant that simulation, transcripts and search check at an action, with either driver."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -205,6 +206,27 @@ def test_action_that_violates_an_invariant_is_detected(
     cluster.check_invariants()
     with pytest.raises(InvariantViolation, match=BREAKS[breaks]):
         breaks(cluster)
+
+
+@pytest.mark.parametrize(
+    ("had_quorum", "has_read", "excused"), [(True, False, True), (True, True, False), (False, False, False)]
+)
+def test_a_start_without_quorum_is_excused_only_until_the_loss_is_read(had_quorum, has_read, excused):
+    cluster = CheckedCluster(3)
+    for number in cluster.nodes:
+        cluster.power_on(number)
+    cluster.settle()
+    cluster.power_off(2)
+    cluster.power_off(3)
+    cluster.settle()
+    cluster.lower_votes(1)
+    if had_quorum:
+        cluster.settle()
+    cluster.engine.configure(cluster.engine.nodes)
+    if has_read:
+        cluster.settle()
+    with nullcontext() if excused else pytest.raises(InvariantViolation, match="without quorum"):
+        starts(cluster, 1, LIVES[:1], LIVES[1:])
 
 
 def with_a_recovered_boot(*, mounted):
