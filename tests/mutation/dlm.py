@@ -127,6 +127,13 @@ OF_DLM = (
         "True",
     ),
     Mutation(
+        "a-cancelled-join-hides-a-withdraw",
+        "invariant 19, rule withdraw",
+        "ocfs2_controld/group/delivery.py",
+        " and _has_left(present.life, message.fs, table, s.state)",
+        "",
+    ),
+    Mutation(
         "an-entry-that-looks-right-is-forgotten",
         "invariant 19, rule anew",
         LIVES,

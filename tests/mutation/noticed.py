@@ -296,6 +296,7 @@ NOTICED: dict[str, str] = {
     "alone-despite-linked-nodes": "transcript dlm/rule_doomed",
     "keep-running-despite-missing-nodes": "transcript dlm/03_without_quorum",
     "a-withdraw-passes-for-an-unmount": "unit ocfs2_controld/drivers/dlm/test_withdraw",
+    "a-cancelled-join-hides-a-withdraw": "unit ocfs2_controld/drivers/dlm/test_withdraw",
     "a-delayed-start-has-no-timer": "transcript dlm/13_the_lowest_starts_last",
     "a-start-inherits-the-last-delay": "transcript dlm/13_the_lowest_starts_last",
     "a-node-id-proves-a-reboot": "unit ocfs2_controld/fence/test_administration",

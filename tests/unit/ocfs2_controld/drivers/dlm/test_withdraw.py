@@ -45,6 +45,22 @@ def test_every_member_replays_after_a_withdraw(lines):
     assert play(lines, withdrawing={3})[1:] == ({1, 2}, set())
 
 
+def test_a_cancelled_join_does_not_make_the_withdraw_before_it_clean():
+    """n3 mounts again at once, and gives up. n1 is slow, so that no kernel has removed n3 by then."""
+    lines = "hold n1 ocfs2.channel; umount silently n3 F; join n3 F; wait 11; release n1 ocfs2.channel"
+    assert play(lines, withdrawing={3})[1:] == ({1, 2}, set())
+
+
+def test_nobody_replays_for_a_joiner_that_gives_up_during_its_start():
+    lines = (
+        "umount silently n3 F; hold n3 ocfs2.channel; join n3 F;"
+        "step n3 ocfs2.channel until n1 ocfs2: start F; wait 10; release n3 ocfs2.channel"
+    )
+    cluster, replaying, _ = play(lines)
+    assert not cluster.nodes[3].writes(uuid("F"))
+    assert replaying == set()
+
+
 def test_nobody_replays_after_an_unmount():
     assert play("umount silently n3 F")[1:] == (set(), {1, 2})
 
