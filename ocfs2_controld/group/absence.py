@@ -4,13 +4,14 @@ B's daemon crashes a moment after each start. C fails, and A cannot recover with
 daemon counted as its return, B would never be fenced, and the volume would stay frozen.
 """
 
+from collections.abc import Iterable
 from typing import Final
 
 from ocfs2_controld.core.cluster import Comeback
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from protocol.frozen import replace
-from protocol.group import Phase
+from protocol.group import Phase, ViewMember
 
 STABLE_SECONDS: Final = 5.0
 """A daemon that has run this long after its Statement counts as back, even if an answer from it is outstanding."""
@@ -40,6 +41,16 @@ def statement_received(s: Step, node: int) -> None:
     comeback = s.state.comebacks.get(node)
     if comeback is not None and comeback.statement_at is None:
         s.state.comebacks = s.state.comebacks.put(node, replace(comeback, statement_at=s.now))
+
+
+def others_have_waited(s: Step, members: Iterable[ViewMember]) -> None:
+    """Count the daemons of a view as back, because one of them has waited the whole grace time for this one.
+
+    A's daemon hangs, and B's is restarted. When A wakes, it reads of B's start, Statement and next exit all at once.
+    That looks like a crash loop, and would get B fenced for the time that it has waited for A.
+    """
+    for member in members:
+        s.state.comebacks = s.state.comebacks.without(member.node)
 
 
 def node_left(s: Step, node: int) -> None:

@@ -8,6 +8,7 @@ from ocfs2_controld.core.events import BadMessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.fence import reconnect
+from ocfs2_controld.group import absence
 from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
 from ocfs2_controld.group.views import begin_exchange
 from protocol.frozen import replace
@@ -27,6 +28,8 @@ def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:
         # B runs a broken build and cannot decode the messages of A or C. If a newcomer could expel members that have a
         # table, B could reset the whole cluster.
         s.do(log(Event.MESSAGE_DROPPED, "warning", peer=s.state.engine.name(sender.node), change="expel"))
+        if message.member == s.state.member:
+            absence.others_have_waited(s, view.members)
         return
     s.do(log(Event.EXPELLED, "error", peer=s.state.engine.name(message.member.node), cause=message.cause))
     if message.member == s.state.member:

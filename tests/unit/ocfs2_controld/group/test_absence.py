@@ -9,9 +9,9 @@ BEFORE_ITS_STATEMENT = "hold n2 ocfs2.membership; start n2 ocfs2; kill n2 ocfs2;
 BEFORE_ITS_START = "hold n2 ocfs2 reads; start n2 ocfs2; kill n2 ocfs2; release n2 ocfs2 reads"
 
 
-def play(lines):
+def play(lines, cluster="running 3 F n1 n2 n3"):
     scenario = Interpreter()
-    for line in f"set driver dlm; set grace 30; running 3 F n1 n2 n3; {lines}".split(";"):
+    for line in f"set driver dlm; set grace 30; {cluster}; {lines}".split(";"):
         scenario.command(line)
     return scenario.cluster
 
@@ -30,3 +30,14 @@ def test_the_grace_time_counts_from_the_first_crash(crash, seconds, is_lost):
 @pytest.mark.parametrize("before", ["wait 1", "fail n3"], ids=["at rest", "while a fence is pending"])
 def test_restarts_in_a_row_cost_no_node(before):
     assert 2 not in lost(play(before + "; kill n2 ocfs2; wait 4; start n2 ocfs2" * 10))
+
+
+@pytest.mark.parametrize(("seconds", "is_lost"), [(29, False), (31, True)])
+def test_the_time_for_which_a_restarted_daemon_has_waited_for_this_one_is_not_its_absence(seconds, is_lost):
+    """n2's daemon gives up on n1's, and exits when that wakes. n1 reads of its whole run at once."""
+    dies_in_its_start = "hold n2 ocfs2.channel; join n2 F; step n2 ocfs2.channel until n1 ocfs2: start F; kill n2 ocfs2"
+    returns = "release n2 ocfs2.channel; pause n1 ocfs2; start n2 ocfs2; kill n2 ocfs2; start n2 ocfs2; wait 31"
+    wakes = "hold n1 ocfs2.channel; unpause n1 ocfs2; step n1 ocfs2.channel 1; release n1 ocfs2.channel"
+    cluster = play(f"{dies_in_its_start}; {returns}; {wakes}; wait {seconds}", "set two nodes; running 2 F n1")
+    assert cluster.nodes[2].ocfs2 is None
+    assert (2 in lost(cluster)) == is_lost
