@@ -5,7 +5,9 @@ import pytest
 from tests.simulation.administration import AdministrationRun
 from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
+from tests.simulation.o2cb import O2cbRun
 from tests.simulation.scheduler import Run
+from tests.simulation.validation import ValidationRun
 
 
 @pytest.mark.parametrize(
@@ -19,6 +21,9 @@ from tests.simulation.scheduler import Run
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
         pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
+        pytest.param(ValidationRun, 139944239, id="a node withdraws, asks to join again, and cancels that"),
+        pytest.param(O2cbRun, 139944224, id="a paused daemon reads at once that its peer's has come and gone"),
+        pytest.param(O2cbRun, 139944319, id="a paused daemon reads of its join's progress long after the deadline"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )

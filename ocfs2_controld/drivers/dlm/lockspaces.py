@@ -120,7 +120,8 @@ def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
     if join.ahead is None:
         join = replace(join, ahead=ahead)
     elif ahead < join.ahead:
-        join = replace(join, ahead=ahead, deadline=s.now + s.state.settings.join_seconds)
+        # A daemon that has stood still may read of progress long after the deadline, which must not excuse that wait.
+        join = replace(join, ahead=ahead, deadline=min(s.now, join.deadline) + s.state.settings.join_seconds)
     update(s.state, join=join)
     return join
 

@@ -1,5 +1,7 @@
 """Nodes that mount one volume at the same moment take turns. Each phase of a turn has `timeouts.join`, 10 s."""
 
+import pytest
+
 from tests.transcripts.cluster_commands import Interpreter
 
 
@@ -29,3 +31,9 @@ def test_a_turn_that_takes_too_long_fails():
     nodes = three_join_and_two_are_slow("wait 8", "start n1 o2cb", "wait 11")
     assert not nodes[2].mounts.get("F")
     assert not any(node.kernel.programs for node in nodes.values())
+
+
+@pytest.mark.parametrize(("pause", "waits"), [(11, True), (21, False)])
+def test_a_turn_that_is_read_late_adds_its_time_to_the_deadline(pause, waits):
+    nodes = three_join_and_two_are_slow("pause n2 ocfs2", "start n1 o2cb", f"wait {pause}", "unpause n2 ocfs2")
+    assert bool(nodes[2].kernel.programs) == waits
