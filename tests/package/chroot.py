@@ -103,7 +103,8 @@ def built(suite: str) -> Path:
             shutil.copytree(wheels(suite), builder.files / "wheels")
             install, build = typed("build")
             builder.run(f"apt-get update; {install}").check()
-            as_user = "chown -R nobody .; setpriv --reuid nobody --regid nogroup --clear-groups"
+            # A change of user cancels unshare's --kill-child, and an interrupted make would then spin for ever.
+            as_user = "chown -R nobody .; setpriv --pdeathsig keep --reuid nobody --regid nogroup --clear-groups"
             builder.run(f"{as_user} env HOME=/mnt PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/wheels {build}").check()
             shutil.copytree(builder.files / "dist", new, dirs_exist_ok=True)
 
