@@ -31,6 +31,9 @@ COMMAND_LINE: Final = (
 CLOCK: Final = {"kvm": "", "tcg": " clocksource=hpet nolapic_timer"}
 """On a busy host an emulated TSC is measured wrongly at boot: guests' clocks ran 3 and 16 times too fast. So may be the
 local APIC's timer. The HPET says its own frequency."""
+WITHOUT_CMPXCHG16B: Final = {"kvm": "", "tcg": " clearcpuid=cx16"}
+"""QEMU 7.2 can emulate that instruction so that it leaves a register's value in the flags. An interrupt at that moment
+is a double fault, which has been seen in kmalloc."""
 ACCELERATION: Final = {"kvm": "kvm", "tcg": "tcg,tb-size=256"}
 """Unless told otherwise TCG keeps up to a gigabyte of translated code."""
 PROCESSOR: Final = Path("/proc/cpuinfo")
@@ -90,7 +93,7 @@ class QemuMachine(Machine):
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
             *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
-            *("-append", f"{COMMAND_LINE}{CLOCK[accelerator()]} {boot.words}"),
+            *("-append", f"{COMMAND_LINE}{CLOCK[accelerator()]}{WITHOUT_CMPXCHG16B[accelerator()]} {boot.words}"),
             *boot.devices,
             *hardware.devices,
             *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
