@@ -269,7 +269,10 @@ class InvariantCluster(SimulatedCluster):
         """
         told = node.ocfs2.engine
         had_quorum = told.quorate and told.ring == self.engine.engines[node.number].ring
-        return had_quorum and Key(node.number, OCFS2, Stream.MEMBERSHIP) in self.engine.pending()
+        return had_quorum and self._has_unread_membership(node)
+
+    def _has_unread_membership(self, node: SimNode) -> bool:
+        return Key(node.number, OCFS2, Stream.MEMBERSHIP) in self.engine.pending()
 
     # State checks.
 

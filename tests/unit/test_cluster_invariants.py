@@ -208,14 +208,19 @@ def test_action_that_violates_an_invariant_is_detected(
         breaks(cluster)
 
 
-@pytest.mark.parametrize(
-    ("had_quorum", "has_read", "excused"), [(True, False, True), (True, True, False), (False, False, False)]
-)
-def test_a_start_without_quorum_is_excused_only_until_the_loss_is_read(had_quorum, has_read, excused):
+def three_nodes_up():
     cluster = CheckedCluster(3)
     for number in cluster.nodes:
         cluster.power_on(number)
     cluster.settle()
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("had_quorum", "has_read", "excused"), [(True, False, True), (True, True, False), (False, False, False)]
+)
+def test_a_start_without_quorum_is_excused_only_until_the_loss_is_read(had_quorum, has_read, excused):
+    cluster = three_nodes_up()
     cluster.power_off(2)
     cluster.power_off(3)
     cluster.settle()
@@ -231,10 +236,7 @@ def test_a_start_without_quorum_is_excused_only_until_the_loss_is_read(had_quoru
 
 def with_a_recovered_boot(*, mounted):
     """n2 has recovered n3 on F, although n3 still runs. It may have another filesystem mounted."""
-    cluster = CheckedCluster(3)
-    for number in cluster.nodes:
-        cluster.power_on(number)
-    cluster.settle()
+    cluster = three_nodes_up()
     if mounted:
         cluster.client(3, "G")
         cluster.settle()

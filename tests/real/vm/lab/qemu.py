@@ -28,12 +28,12 @@ COMMAND_LINE: Final = (
     "tsc=reliable norandmaps"
 )
 """An oops becomes a panic, a panic a reset, and a reset the end of QEMU: a guest never hangs in one."""
-CLOCK: Final = {"kvm": "", "tcg": " clocksource=hpet nolapic_timer"}
+KERNEL_OPTIONS: Final = {"kvm": "", "tcg": " clocksource=hpet nolapic_timer clearcpuid=cx16"}
 """On a busy host an emulated TSC is measured wrongly at boot: guests' clocks ran 3 and 16 times too fast. So may be the
-local APIC's timer. The HPET says its own frequency."""
-WITHOUT_CMPXCHG16B: Final = {"kvm": "", "tcg": " clearcpuid=cx16"}
-"""QEMU 7.2 can emulate that instruction so that it leaves a register's value in the flags. An interrupt at that moment
-is a double fault, which has been seen in kmalloc."""
+local APIC's timer. The HPET says its own frequency.
+
+QEMU 7.2 can emulate cmpxchg16b so that it leaves a register's value in the flags. An interrupt at that moment is a
+double fault, which has been seen in kmalloc."""
 ACCELERATION: Final = {"kvm": "kvm", "tcg": "tcg,tb-size=256"}
 """Unless told otherwise TCG keeps up to a gigabyte of translated code."""
 PROCESSOR: Final = Path("/proc/cpuinfo")
@@ -93,7 +93,7 @@ class QemuMachine(Machine):
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
             *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
-            *("-append", f"{COMMAND_LINE}{CLOCK[accelerator()]}{WITHOUT_CMPXCHG16B[accelerator()]} {boot.words}"),
+            *("-append", f"{COMMAND_LINE}{KERNEL_OPTIONS[accelerator()]} {boot.words}"),
             *boot.devices,
             *hardware.devices,
             *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
