@@ -9,6 +9,8 @@ from tests.simulation.many import everywhere
 from tests.simulation.shrink import failure_of
 from tests.simulation.validation import ValidationRun
 
+SEEDS = 1000
+
 
 @pytest.mark.long
 def test_no_seed_violates_an_invariant_and_turns_end_in_every_way():
@@ -29,10 +31,11 @@ def test_no_seed_violates_an_invariant_and_turns_end_in_every_way():
     ],
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, edit, invariant):
+    """The seeds that the product passes would have noticed it. Only about one in a hundred shows the second."""
     apply_mutations(monkeypatch, [edit])
-    assert any(invariant in str(failure_of(ValidationRun(seed))) for seed in range(100))
+    assert any(invariant in str(failure_of(ValidationRun(seed))) for seed in range(SEEDS))
 
 
 @pytest.mark.apart
 def test_a_thousand_seeds_violate_no_invariant():
-    assert list(everywhere(0, 1000, ValidationRun)) == []
+    assert list(everywhere(0, SEEDS, ValidationRun)) == []
