@@ -64,12 +64,16 @@ class ReconnectRun(AdministrationRun):
     def _short_cut(self):
         r = self.random
         self.fault("seconds", HOUR)
-        seconds = round(r.uniform(0.05, 0.98) * max(*self.cluster.reconnect.values(), 10.0), 1)
+        time = max(*self.cluster.reconnect.values(), 10.0)
+        seconds = round(r.uniform(0.05, 0.98) * time, 1)
         shares = sorted(round(r.random(), 2) for _ in range(r.choice((0, 1, 1, 2, 3))))
-        self.fault("short cut", self.target, seconds, tuple((share, self._meanwhile()) for share in shares))
+        meanwhile = tuple((share, self._meanwhile(round(0.99 * time - share * seconds, 2))) for share in shares)
+        self.fault("short cut", self.target, seconds, meanwhile)
         self.fault("repair")
 
-    def _meanwhile(self):
+    def _meanwhile(self, time_left):
+        """The others cannot see that the cut-off node restarts its corosync, so that too has to end in time."""
         r, n = self.random, self._some_node()
         replace = ("replace", n, r.choice(((OCFS2,), (O2CB, OCFS2))), self._pause())
-        return r.choice((replace, replace, ("power loss", n, False), ("restart corosync", n, self._pause())))
+        down = min(self._pause(), time_left) if n == self.target else self._pause()
+        return r.choice((replace, replace, ("power loss", n, False), ("restart corosync", n, down)))
