@@ -228,6 +228,13 @@ MUTATIONS: tuple[Mutation, ...] = (
         "            pass\n",
     ),
     _m(
+        "run-on-after-a-clean-stop",
+        "invariant 6",
+        MEMBERSHIP,
+        "in event.left if s.state.table",
+        "in () if s.state.table",
+    ),
+    _m(
         "run-on-without-quorum",
         "invariant 6",
         MEMBERSHIP,

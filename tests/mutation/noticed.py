@@ -68,6 +68,7 @@ NOTICED: dict[str, str] = {
     "no-hint": "transcript groups/54_all_daemons_restarted_but_one_node",
     "drop-what-an-earlier-run-left": "transcript groups/rule_fresh",
     "run-on-when-a-member-is-lost": "transcript groups/rule_expel_answer",
+    "run-on-after-a-clean-stop": "transcript groups/82_clean_stop_while_a_daemon_hangs",
     "run-on-without-quorum": "transcript groups/rule_own",
     "start-without-quorum": "transcript groups/rule_own",
     "start-without-fencing": "transcript groups/rule_expel_answer",
