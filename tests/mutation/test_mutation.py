@@ -87,16 +87,15 @@ def test_the_test_that_caught_a_mutation_last_time_still_catches_it(every: int) 
             assert (found.verdict, found.by.partition(": ")[0]) == (Verdict.CAUGHT, NOTICED[edit.name])
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("every", [16, pytest.param(1, marks=pytest.mark.apart)])
-def test_each_mutation_is_caught(every: int) -> None:
-    """CI tries a sample. For the full run with many seeds, use `python -m tests.mutation`."""
+@pytest.mark.apart
+def test_each_mutation_is_caught() -> None:
+    """CI has the sample above. For the full run with many seeds, use `python -m tests.mutation`."""
     trial = Trial(SHORT_SEEDS)
     with tree() as copy:
         clean = tried(copy, None, trial)
     assert clean.verdict is Verdict.MISSED, f"the unmodified tree fails: {clean.by}"
     excused = set(ARGUED)
-    kinds = {m.name: classify(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS[::every], trial, jobs=2)}
+    kinds = {m.name: classify(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS, trial, jobs=2)}
     assert {name: text for name, (kind, text) in kinds.items() if kind not in {"caught", "justified"}} == {}
 
 

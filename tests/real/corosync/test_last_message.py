@@ -15,7 +15,7 @@ def cuts_of(transport: str, count: int, seed: int = 1) -> list[Cut]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("transport", ["udpu", "knet"])
+@pytest.mark.parametrize("transport", [pytest.param("udpu", marks=pytest.mark.apart), "knet"])
 def test_nodes_that_stay_together_receive_the_same_messages(transport: str) -> None:
     assert all(cut.agreed for cut in cuts_of(transport, 20))
 

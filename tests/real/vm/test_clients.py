@@ -8,9 +8,12 @@ from tests.real.vm.lab import clients
 from tests.real.vm.lab.pool import Regions, VmLab
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
-    ("regions", "callbacks"), [(Regions.LINKING, "shown"), (Regions.LINKING, "hidden"), (Regions.STOCK, "shown")]
+    ("regions", "callbacks"),
+    [
+        *(pytest.param(Regions.LINKING, callbacks, marks=pytest.mark.apart) for callbacks in ("shown", "hidden")),
+        pytest.param(Regions.STOCK, "shown", marks=pytest.mark.long),
+    ],
 )
 def test_debians_mount_reaches_mount2_and_cleans_up_after_its_failure(
     vms: VmLab, regions: Regions, callbacks: str

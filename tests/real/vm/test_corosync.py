@@ -28,8 +28,8 @@ def _volume(directory: Path) -> tuple[str, str]:
     return uuid, str(image)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(("count", "dies"), [(2, "qemu"), pytest.param(3, "corosync", marks=pytest.mark.apart)])
+@pytest.mark.apart
+@pytest.mark.parametrize(("count", "dies"), [(2, "qemu"), (3, "corosync")])
 def test_dead_guest_is_fenced_and_returns_with_another_address(
     vms: VmLab, tmp_path: Path, count: int, dies: str
 ) -> None:

@@ -118,7 +118,7 @@ def test_notified_listeners_connect_and_disconnect_with_the_link(vms: VmLab) -> 
         print(*first.messages("o2"), "---", *second.messages("o2"), sep="\n")
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_a_guest_whose_peer_died_under_its_link_resets_itself(vms: VmLab) -> None:
     """n1 dies while it is linked on n2.
 

@@ -116,7 +116,7 @@ def test_a_volume_in_fstab_outlives_its_daemon_and_a_refused_stop(vms: VmLab) ->
         shuts_down(machine, MOUNT, O2CB)
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLab) -> None:
     with booted(vms, {**written(), **enabled()}) as machine:
         with stays_mounted(machine):

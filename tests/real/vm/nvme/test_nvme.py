@@ -8,7 +8,7 @@ from tests.real.vm.scsi.load import Load
 from tests.real.vm.validation.lab import settled, validate
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_a_node_that_is_cut_off_and_still_writes_is_fenced() -> None:
     with cluster_on_nvme() as cluster:
         cluster.mount_all()
