@@ -41,6 +41,11 @@ def stop_groups_of(s: Step, node: int, cause: str) -> None:
             stop_group(s, fs, cause)
 
 
+def stop_after_departure(s: Step, node: int) -> None:
+    """Stop the groups of a node that has left the cluster."""
+    stop_groups_of(s, node, f"{s.state.engine.name(node)} has left the cluster")
+
+
 def exit_daemon(s: Step, why: str) -> None:
     """Leave the CPG group and exit with an error."""
     s.state.shutdown = why

@@ -224,15 +224,15 @@ MUTATIONS: tuple[Mutation, ...] = (
         "run-on-when-a-member-is-lost",
         "invariant 6",
         VIEWS,
-        '            stop_groups_of(s, m.node, f"{state.engine.name(m.node)} has left the cluster")\n',
+        "            stop_after_departure(s, m.node)\n",
         "            pass\n",
     ),
     _m(
         "run-on-after-a-clean-stop",
         "invariant 6",
         MEMBERSHIP,
-        "in event.left if s.state.table",
-        "in () if s.state.table",
+        "stop.stop_after_departure(s, node)",
+        "pass",
     ),
     _m(
         "run-on-without-quorum",
