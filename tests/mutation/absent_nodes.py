@@ -189,4 +189,11 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
         " and not local.region and not local.links",
         "",
     ),
+    Mutation(
+        "a-first-lockspace-uses-old-locks",
+        "invariant 20",
+        LOCKSPACES,
+        "ended = _prevents_renewal(state, join.fs)",
+        'ended = ""',
+    ),
 )

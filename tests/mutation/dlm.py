@@ -85,7 +85,7 @@ OF_DLM = (
     Mutation("join-with-a-copy", "rule copies", COPIES, "if found := difference(", "if found := None and difference("),
     Mutation("members-send-no-disks", "rule copies", COPIES, "joiner, reading.backings)", "joiner)"),
     Mutation("disks-are-read-once", "rule copies", COPIES, "if len(needed) != len(readings):", "if False:"),
-    Mutation("inherit-a-comparison", "rule copies", LOCKSPACES, "elif _inherits_turn(state, join.fs) or", "elif"),
+    Mutation("inherit-a-comparison", "rule copies", LOCKSPACES, " _inherits_turn(state, join.fs) or", ""),
     Mutation("start-without-a-slot", "invariant 19, rule slots", SLOTS, "held=True) if skips", "held=False) if skips"),
     Mutation(
         "a-silent-log-is-good-news", "invariant 19, rule slots", SLOTS, "= slots.doubtful and", "= slots.erased and"

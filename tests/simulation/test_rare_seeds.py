@@ -16,6 +16,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(OperatorRun, 900196, id="an overdue answer to a START is the only wait"),
         pytest.param(OperatorRun, 190880955, id="a reload restores the expected votes just before a START"),
         pytest.param(DlmRun, 64, id="a grant crosses its CANCEL, and the node unmounts and mounts again"),
+        pytest.param(DlmRun, 267135137, id="the links of a failed START outlast the node's last lockspace"),
         pytest.param(Run, 37911714, id="a member's corosync stops, and is back before the state exchange ends"),
         pytest.param(Run, 900120, id="a daemon is killed while its LOCK is being granted"),
         pytest.param(Run, 951899, id="a node that was wrongly declared off unmounts while it is cut off, and rejoins"),

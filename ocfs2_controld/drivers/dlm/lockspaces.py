@@ -29,7 +29,7 @@ from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import check_limits
 from ocfs2_controld.mount.requests import set_usage
-from ocfs2_controld.status.reasons import engine_wait, fence_wait, mount_wait, unfenced
+from ocfs2_controld.status.reasons import engine_wait, fence_wait, leave_wait, mount_wait, title, unfenced
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Leave, Phase, Withdraw
@@ -78,9 +78,13 @@ def settle_join(s: Step) -> None:
     if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
         return
     join = _note_progress(s, join)
-    if hopeless := _reason_to_refuse(state, join, s.now):
+    ended = _prevents_renewal(state, join.fs)
+    if ended and join.deadline <= s.now:
+        reason = leave_wait(state, ended, s.now)
+        refuse(s, join.fs, EBUSY, f"{title(state, ended)} has to be removed first: {reason.why}", reason.do)
+    elif hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif _inherits_turn(state, join.fs) or (dlm_state(state).screens_joins and not join.screened):
+    elif ended or _inherits_turn(state, join.fs) or (dlm_state(state).screens_joins and not join.screened):
         return
     elif _is_cleared(state.local(join.fs)) and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
@@ -104,6 +108,17 @@ def _is_cleared(local: Local) -> bool:
     setting the new lockspace's id.
     """
     return local.usage is Usage.IDLE and not local.region and not local.links
+
+
+def _prevents_renewal(state: State, fs: str) -> str:
+    """Return an ended lockspace whose member entries hold up this node's first join; empty if there is none.
+
+    The end of the last lockspace can leave the kernel unable to send to a peer, until o2cb_controld has recreated that
+    peer's entry. It does so only when no node-entry lock is held, and member entries keep their locks.
+    """
+    if any(local.usage is Usage.USED for local in state.locals.values()):
+        return ""
+    return min((other for other, local in state.locals.items() if other != fs and local.links), default="")
 
 
 def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
