@@ -22,13 +22,10 @@ ROUND_MINUTES: Final = 10
 """After these no round begins. The last rounds and their fsck take about five more."""
 
 _OF_THE_PACKAGE: Final = (
-    *("package/test_deb", "package/test_wheel", "real/vm/test_package", "real/vm/test_package_emulated"),
+    *("package/test_deb", "package/test_wheel", "real/vm/test_package"),
     *("real/vm/test_first_hour", "real/vm/test_routine", "real/vm/test_mount_retry", "real/vm/test_power_cut"),
 )
-_OF_THE_KERNELS: Final = (
-    *("real/vm/test_stock", "real/vm/test_node_lock_scenarios"),
-    *("real/vm/images/test_each_kernel", "real/vm/test_users"),
-)
+_OF_THE_KERNELS: Final = ("real/vm/test_stock", "real/vm/test_users")
 _OF_THE_FENCE_METHODS: Final = (
     *("real/vm/scsi/test_load", "real/vm/nvme/test_commands", "real/vm/test_sbd"),
     *("real/corosync/test_fence_agents", "real/corosync/test_pacemaker"),

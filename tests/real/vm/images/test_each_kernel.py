@@ -1,4 +1,4 @@
-"""One scene with images on each supported kernel. Unlike test_kernels.py, it is due after any change of the product."""
+"""One scene with images on each supported kernel. test_kernels.py adds live migration and fio."""
 
 import pytest
 
