@@ -8,6 +8,7 @@ import json
 
 from libo2cb.engine.o2cb.roster import Client, Entry, Roster
 from protocol.frozen import FrozenMap, frozen
+from protocol.json_messages import MALFORMED
 
 
 @frozen
@@ -62,7 +63,7 @@ def decode(text: str) -> Record:
             _client(*fields["sender"]) if fields["sender"] else None,
             tuple(base64.b64decode(message, validate=True) for message in fields["messages"]),
         )
-    except (AttributeError, KeyError, OverflowError, RecursionError, TypeError) as error:
+    except MALFORMED as error:
         raise ValueError(f"a field is missing or malformed ({error!r})") from error
     if not {client.node for client in clients} <= set(record.roster.members):
         raise ValueError("it lists a process on a node that is not a member")
