@@ -1,10 +1,9 @@
 """Immutable values: frozen dataclasses, fast copies of them, and an immutable mapping."""
 
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields
+from dataclasses import dataclass, field, fields
 from functools import cache, wraps
-from operator import attrgetter
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, dataclass_transform, overload
+from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform, overload
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -14,55 +13,8 @@ T = TypeVar("T")
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def frozen(plain: type[T]) -> type[T]:
-    """Do what `@dataclass(frozen=True, slots=True)` does, in a third of the time.
-
-    `dataclass` compiles six methods per class, which takes a quarter of a daemon's startup time. This compiles one.
-
-    Raises:
-        TypeError: the class has a `default_factory` or a `__post_init__`, so it needs `dataclass` itself.
-    """
-    kind: Any = dataclass(init=False, repr=False, eq=False, slots=True)(plain)
-    if hasattr(kind, "__post_init__") or any(f.default_factory is not MISSING for f in fields(kind)):
-        raise TypeError(f"{kind.__name__} has a default_factory or a __post_init__: use @dataclass for it")
-    compared = [f.name for f in fields(kind) if f.compare]
-    key: Callable[[object], object] = attrgetter(*compared) if compared else lambda _: ()
-    kind.__init__ = _initializer(kind)
-    kind.__eq__ = lambda self, other: key(self) == key(other) if type(other) is type(self) else NotImplemented
-    kind.__hash__ = lambda self: hash(key(self))
-    kind.__setattr__ = kind.__delattr__ = _refuse
-    kind.__repr__, kind.__getstate__, kind.__setstate__ = _shown, _values, _restore
-    told = kind.__dataclass_params__
-    told.init = told.repr = told.eq = told.frozen = True
-    made: type[T] = kind
-    return made
-
-
-def _initializer(kind: Any) -> Callable[..., None]:
-    """Generate `def __init__(self, name, port=default_port): set_name(self, name); set_port(self, port)`."""
-    own = fields(kind)
-    parameters = [f.name if f.default is MISSING else f"{f.name}=default_{f.name}" for f in own]
-    lines = [f"set_{f.name}(self, {f.name})" for f in own] or ["pass"]
-    made = _compiled(kind, "__init__", ["self", *parameters], lines, {f"default_{f.name}": f.default for f in own})
-    made.__annotations__ = {f.name: f.type for f in own}
-    return made
-
-
-def _refuse(_value: object, name: str, *_: object) -> NoReturn:
-    raise FrozenInstanceError(f"cannot assign to field {name!r}")
-
-
-def _shown(value: Any) -> str:
-    pairs = ", ".join(f"{f.name}={getattr(value, f.name)!r}" for f in fields(value) if f.repr)
-    return f"{type(value).__qualname__}({pairs})"
-
-
-def _values(value: Any) -> list[object]:
-    return [getattr(value, f.name) for f in fields(value)]
-
-
-def _restore(value: Any, values: list[object]) -> None:
-    for f, each in zip(fields(value), values, strict=True):
-        object.__setattr__(value, f.name, each)
+    """Short for `@dataclass(frozen=True, slots=True)`."""
+    return dataclass(frozen=True, slots=True)(plain)
 
 
 if TYPE_CHECKING:  # under this name, the type checker verifies the fields of each call
@@ -108,18 +60,11 @@ def _copier(kind: Any) -> Callable[[Any], Any]:
     """
     line = "set_{0}(new, old.{0})" if kind.__dataclass_params__.frozen else "new.{0} = old.{0}"
     lines = ["new = make(kind)", *map(line.format, _setters(kind)), "return new"]
-    return _compiled(kind, "copy", ["old"], lines, {"make": kind.__new__, "kind": kind})
-
-
-def _compiled(
-    kind: Any, name: str, parameters: list[str], lines: list[str], names: dict[str, Any]
-) -> Callable[..., Any]:
-    """Compile a function whose globals are `names` and a `set_FIELD` for each field of the class."""
-    seen = names | {f"set_{each}": setter for each, setter in _setters(kind).items()}
-    exec("\n ".join([f"def {name}({', '.join(parameters)}):", *lines]), seen)  # noqa: S102 (our own field names)
-    function: Callable[..., Any] = seen[name]
-    function.__qualname__ = f"{kind.__qualname__}.{name}"
-    return function
+    names = {"make": kind.__new__, "kind": kind} | {f"set_{name}": setter for name, setter in _setters(kind).items()}
+    exec("\n ".join(["def copy(old):", *lines]), names)  # noqa: S102 (our own field names)
+    copy: Callable[[Any], Any] = names["copy"]
+    copy.__qualname__ = f"{kind.__qualname__}.copy"
+    return copy
 
 
 @cache

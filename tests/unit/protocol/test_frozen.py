@@ -1,14 +1,9 @@
 """Immutable values (`frozen`, `FrozenMap`, `replace`) and the transition tables of state machines."""
 
-import copy
-import dataclasses
-import inspect
-import pickle
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum, auto
 
 import pytest
-from pydantic import TypeAdapter
 
 from libo2cb.daemon.machine import Move, Table
 from protocol.frozen import EMPTY, FrozenMap, cached_for_last, frozen, replace
@@ -17,43 +12,7 @@ from protocol.frozen import EMPTY, FrozenMap, cached_for_last, frozen, replace
 @frozen
 class Ours:
     name: str
-    port: int = 7777
-    why: str = field(default="", compare=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Plain:
-    name: str
-    port: int = 7777
-    why: str = field(default="", compare=False)
-
-
-@pytest.mark.parametrize("kind", [Ours, Plain])
-def test_frozen_class_behaves_like_a_frozen_dataclass(kind):
-    @dataclass(frozen=True)
-    class Heir(kind):
-        more: int = 0
-
-    one = kind("n1", why="so")
-    assert repr(one) == f"{kind.__name__}(name='n1', port=7777, why='so')"
-    assert len({one, kind("n1"), kind("n1", 1), Heir("n1")}) == 3
-    assert one != Heir("n1")
-    assert one != ("n1", 7777)
-    assert dataclasses.astuple(dataclasses.replace(one, port=1)) == ("n1", 1, "so")
-    assert repr(pickle.loads(pickle.dumps(one))) == repr(copy.deepcopy(one)) == repr(one)  # noqa: S301
-    assert TypeAdapter(kind).validate_json(TypeAdapter(kind).dump_json(one)) == one
-    assert inspect.signature(kind).parameters == inspect.signature(Plain).parameters
-    assert kind.__match_args__ == kind.__slots__ == ("name", "port", "why")
-    with pytest.raises(dataclasses.FrozenInstanceError):
-        one.port = 1
-    with pytest.raises(dataclasses.FrozenInstanceError):
-        del one.port
-
-
-def test_frozen_refuses_unsupported_dataclass_features():
-    for body in ({"x": field(default_factory=list)}, {"__post_init__": print}):
-        with pytest.raises(TypeError, match="use @dataclass"):
-            frozen(type("Odd", (), {"__annotations__": {"x": list}, **body}))
+    port: int
 
 
 def test_map_operations_leave_the_original_unchanged() -> None:
