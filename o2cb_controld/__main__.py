@@ -37,13 +37,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the daemon and return its exit code."""
     options = cli.parse(NAME, "Keeps the kernel's node entries in step with the cluster membership.", arguments)
     try:
-        config, text = cli.configure_from_text(options)
+        config = cli.configure(options)
         set_program_name(NAME)
         with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastExit(config.sockets.run, NAME) as end:
             running_stack.take_over(config)
             if traits(config.kernel.driver).disk_heartbeat:
                 load_disk_heartbeat()
-            with dlm_claim.claimed(config), running_config.published(config, NAME, cli.overridden(options), text):
+            with dlm_claim.claimed(config), running_config.published(config, NAME, cli.overridden(options)):
                 return _serve(config, end)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())

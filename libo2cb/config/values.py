@@ -22,7 +22,7 @@ PASSWORD_LIKE: Final = re.compile(rf"{SECRET.pattern}|community|\w*_(?:secret|pa
 class ConfigTable(BaseModel):
     """A table of the file: frozen, and without keys that nobody knows."""
 
-    # A command that finds the file accepted by the daemon never builds the validator (daemon/running_config.py).
+    # Only the validator of the whole file is needed, and it includes those of the tables.
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True, defer_build=True)
 
 

@@ -71,18 +71,12 @@ def configure(options: Options) -> Config:
     Raises:
         ConfigError: it is missing or invalid.
     """
-    return configure_from_text(options)[0]
-
-
-def configure_from_text(options: Options) -> tuple[Config, str]:
-    """Like `configure`, and also return the file's text."""
     path = find_config(options.config, os.environ)
-    text = read_text(path)
-    config = model.parse(text, path).with_port(options.port)
+    config = model.parse(read_text(path), path).with_port(options.port)
     if options.debug:
         log = config.log.model_copy(update={"format": "human", "level": "debug"})
         config = config.model_copy(update={"log": log})
-    return config, text
+    return config
 
 
 def overridden(options: Options) -> list[str]:

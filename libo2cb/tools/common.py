@@ -12,8 +12,7 @@ from typing import Final, NoReturn, TypeVar
 
 from libo2cb import choose
 from libo2cb.client.report import TIMEOUT, Unanswered, ask_report, server_uids
-from libo2cb.config import Config, find_config
-from libo2cb.daemon import running_config
+from libo2cb.config import Config, find_config, load
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import NotThere, O2cbError
@@ -124,7 +123,7 @@ def configuration(option: str | None, environ: Mapping[str, str] = os.environ) -
     """
     if option is not None:
         require_nonempty(option, "FILE of --config")
-    return running_config.load(find_config(option, environ))
+    return load(find_config(option, environ))
 
 
 def uuid(text: str) -> str:

@@ -9,16 +9,18 @@ from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import changes, nvme, reservations, scsi
+from libo2cb.ctl.setup import changes, nvme, proxmox, reservations, scsi
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import hashed
 from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
+from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.status.schema import PeerDaemon
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
+from tests.process.lab import Lab
 from tests.real.fence.agents import device, script
 from tests.real.fence.storage import Lun, Storage
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
@@ -101,6 +103,15 @@ def test_all_shared_disks_get_one_table_with_stable_names_in_one_order(machine, 
     assert (table.agent, fencing.survivor_delay) == ("fence_scsi", 0)
     assert f"fence setup scsi {' '.join(names)}" in capsys.readouterr().out
     assert [lun["log"] for lun in luns] == [[], [], []]
+
+
+def test_the_first_setup_on_proxmox_writes_the_time_to_reconnect_while_the_daemons_run(machine, monkeypatch, capsys):
+    """The package starts the daemons. Their note has all keys, also those that the file leaves to their defaults."""
+    monkeypatch.setattr(proxmox, "PVESM", machine.config)
+    disk = machine.lun("sda", "1").path
+    with Lab.up(1, NodeSettings(driver="dlm", fencing="manual")) as lab:
+        assert main(["fence", "setup", "scsi", "--config", str(lab["n1"].home.config), "--dry-run", str(disk)]) == 0
+    assert "+ reconnect = 45" in capsys.readouterr().out
 
 
 def test_a_path_of_a_multipath_device_selects_that_device(machine, tmp_path):
