@@ -17,6 +17,7 @@ from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.images import check_images
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.keys import check_keys
+from libo2cb.check.layers import check_layers
 from libo2cb.check.mounts import check_mounts
 from libo2cb.check.panic import check_panic
 from libo2cb.check.paths import check_paths
@@ -201,6 +202,7 @@ def _check_volumes(config: Config, engine: EngineUp | None, facts: Facts) -> Ite
         classic_volumes=engine_kind(config.engine.kind).classic_volumes,
         largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )
+    yield from () if in_sandbox(config) else check_layers(seen, (*entries, *table.mounted().values()), count)
     yield from direct_writes.check_layouts(seen, name)
     damage = bool(facts.ocfs2 and facts.ocfs2.damaged_volumes)
     yield from () if in_sandbox(config) else check_mounts(entries, damage=damage)

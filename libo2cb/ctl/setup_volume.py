@@ -37,6 +37,7 @@ from libo2cb.engine.advice import IF_DISKLESS, IF_DISKLESS_HERE
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
+from libo2cb.fence import shared_disk
 from libo2cb.fence.scsi.advice import refusal
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.superblock import Superblock
@@ -123,12 +124,14 @@ def _unless_overtaken(config: Config, disk: Disk, found: Volume | None) -> Itera
         raise
 
 
-def _request(options: argparse.Namespace, config: Config, storage: locate.Storage) -> volume.Request:
+def _request(options: argparse.Namespace, config: Config, engine: EngineUp, storage: locate.Storage) -> volume.Request:
     disk, point = Disk.named(storage.path_of(options.device)), _mount_point(options.directory)
     if why := refusal(config.fencing, disk.path) or foreign_reservation(config.fencing, disk.path):
         raise Failure(why)
     if logical := storage.logical_volume(volume.portable_path(disk)):
         locate.require_shareable(logical)
+    if len(engine.nodes) > 1 and (why := shared_disk.why_unshareable(disk.sysfs)):
+        raise Failure(f"{disk.path} cannot be shared: {why}. Use {shared_disk.SHAREABLE}")
     shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
     new_type = (options.type or "ocfs2") if options.format else ""
     return volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
@@ -143,7 +146,7 @@ def _set_up(
     *,
     made: list[changes.Change],
 ) -> int:
-    request = _request(options, config, storage)
+    request = _request(options, config, engine, storage)
     disk, point = request.disk, request.mount_point
     node, found = _this_node(config, engine, storage), disk.volume()
     # mkfs writes the superblock before the journals. So a volume is complete only if nobody formats after it was read.

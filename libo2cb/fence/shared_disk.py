@@ -1,4 +1,4 @@
-"""Whether a block device can be a fence disk, by what sysfs shows of it and of the devices under it.
+"""Whether a block device can be a fence disk or hold a volume, by what the kernel shows of it and of those under it.
 
 In a partition all nodes must still read and write the same blocks. On DRBD, A writes "off" to its own copy of B's slot,
 B does the same for A, and each takes the other for fenced.
@@ -14,7 +14,7 @@ import psutil
 
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, identifiers
 from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
 
 LOCKSPACES = Path("/", LOCKSPACES_DIRECTORY)
@@ -22,9 +22,11 @@ ALTERNATIVES: Final = (
     "fence with a power device (a management controller, a power strip or the hypervisor) or through Pacemaker, or"
     " give sbd a small LUN of a storage that all nodes reach directly"
 )
+SHAREABLE: Final = "a LUN, a linear or striped logical volume, or an md mirror with --bitmap=clustered"
 _VGS_SECONDS: Final = 20.0
+_DRBD: Final = r"drbd\d+"
 _BY_NAME: Final = {
-    r"drbd\d+": "a DRBD device",
+    _DRBD: "a DRBD device",
     r"bcache\d+": "cached by bcache",
     r"zd\d+": "a ZFS volume",
     r"z?ram\d+": "a RAM disk",
@@ -34,6 +36,16 @@ _BY_LVM_SUFFIX: Final = {
     r"_w?corig": "part of a cached logical volume",
     r"_tdata": "part of a thin pool",
 }
+_BY_MAPPER_TARGET: Final = {
+    "thin": "a thin volume",
+    "cache|writecache": "a cached volume",
+    "mirror": "a mirrored volume",
+    "raid": "a RAID volume",
+    "snapshot": "a snapshot",
+    "snapshot-origin|snapshot-merge": "the origin of a snapshot",
+    "vdo": "a VDO volume",
+    "integrity": "a dm-integrity device",
+}
 _UNMIRRORED: Final = frozenset({"raid0", "linear"})
 
 
@@ -41,8 +53,17 @@ def divergence(device: Path) -> str:
     """Why the nodes can see different contents on a device; empty if nothing shows that."""
     for layer in _layers(device):
         if what := _keeps_own_copy(layer):
-            subject = "it is" if layer == device else f"it lies on {_name(layer)}, which is"
-            return f"{subject} {what}, so in a partition each node would write to a copy of its own"
+            return f"{_subject(device, layer)} {what}, so in a partition each node would write to a copy of its own"
+    return ""
+
+
+def why_unshareable(device: Path) -> str:
+    """Why two nodes must not mount a volume from a device, however they fence; empty if nothing shows that."""
+    for layer in _uncoordinated_layers(device):
+        if what := _keeps_own_copy(layer):
+            return (
+                f"{_subject(device, layer)} {what}. Each node manages that by itself, so two would destroy the volume"
+            )
     return ""
 
 
@@ -62,6 +83,20 @@ def _layers(device: Path) -> Iterator[Path]:
         yield from _layers(lower)
 
 
+def _uncoordinated_layers(device: Path) -> Iterator[Path]:
+    """All but those that the nodes keep alike: md-cluster, and DRBD with whatever each node has under it."""
+    if re.fullmatch(_DRBD, device.name):
+        return
+    if block.attribute(device, "md/bitmap/metadata") != "clustered":
+        yield device
+    for lower in block.below(device):
+        yield from _uncoordinated_layers(lower)
+
+
+def _subject(device: Path, layer: Path) -> str:
+    return "it is" if layer == device else f"it lies on {_name(layer)}, which is"
+
+
 def _name(device: Path) -> str:
     return block.attribute(device, "dm/name") or device.name
 
@@ -73,6 +108,9 @@ def _keeps_own_copy(device: Path) -> str:
     kinds = [what for name, what in _BY_NAME.items() if re.fullmatch(name, device.name)]
     if block.volume_group(device):
         kinds += [what for suffix, what in _BY_LVM_SUFFIX.items() if re.search(f"{suffix}$", _name(device))]
+    with suppress(OSError):  # the device may be gone
+        for target in sorted(identifiers.mapper_targets(device)):
+            kinds += [what for name, what in _BY_MAPPER_TARGET.items() if re.fullmatch(name, target)]
     return kinds[0] if kinds else ""
 
 

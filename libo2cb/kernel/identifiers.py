@@ -41,7 +41,7 @@ def stack_of(device: Path, partition: int = 0) -> Stack:
         return Stack([(device, partition)])
     if number := block.attribute(device, "partition"):
         return stack_of(lower[0], int(number))
-    targets, uuid = _targets(device), block.attribute(device, "dm/uuid")
+    targets, uuid = mapper_targets(device), block.attribute(device, "dm/uuid")
     if not targets or not targets <= _TRANSPARENT:
         return Stack([(None, 0)])
     if "multipath" in targets:
@@ -59,11 +59,12 @@ def of_first_disk(device: Path) -> tuple[str, ...]:
     return known_to_kernel(disk) if disk else ()
 
 
-def _targets(device: Path) -> set[str]:
+def mapper_targets(device: Path) -> set[str]:
     """The types in the table of a device-mapper device; none for any other device."""
     if not (device / "dm").exists():
         return set()
-    number, size = os.makedev(*map(int, block.attribute(device, "dev").split(":"))), 16 << 10
+    number = os.makedev(*map(int, (device / "dev").read_text().split(":")))
+    size = 16 << 10
     with open(MAPPER_CONTROL, "rb", buffering=0) as control:  # noqa: PTH123 (a constant)
         while True:
             buffer = bytearray(size)

@@ -6,6 +6,10 @@ changes and asks first, and can be repeated. Run it on every node, in any order
 or at once; for a new disk, add --format. With iSCSI or NVMe over TCP it enables
 san-login.service, unless that is masked.
 
+With more than one node, it refuses a device that each node manages by itself,
+or that lies on one: a thin pool, a cache, a snapshot, or RAID on the nodes.
+DRBD, md-cluster, LUKS, and linear or striped logical volumes are allowed.
+
 An existing line in fstab is made to wait for the cluster, and loses noauto. An
 existing mount unit is enabled, but never rewritten. One that would not work, or
 would break another mount, is refused before the format.
