@@ -141,13 +141,12 @@ def check_volumes(
         path: _why_unmountable(path, it, ocfs2_driver, stack, cluster, labels=labels) for path, it in volumes.items()
     }
     duplicates = find_duplicates(volumes, disks, named)
-    none_fits = all(misfits.values())
     for path, it in sorted(volumes.items()):
         title = f"{it.label or it.uuid[:8]} on {path}"
         yield from [duplicates[path]] if path in duplicates else ()
         if misfit := misfits[path]:
-            # An unused volume beside good ones may be a guest's disk, or belong to another cluster.
-            grade = failed if it in used or none_fits else note
+            # An unused volume may be a guest's disk, or belong to another cluster.
+            grade = failed if it in used else note
             yield grade("volumes", f"{title} {misfit[0]}", misfit[1])
         elif it.local:
             yield note("volumes", f"{title} is a local volume: mounting it on two nodes destroys it")

@@ -124,7 +124,7 @@ def test_volume_migrates_from_the_classic_stack_with_its_files():
             return cluster.run(1, command).check()
 
         run(f"rm -f /etc/fstab; printf %s {shlex.quote(CONF.replace('10.99.', '10.9.'))} >/etc/ocfs2/cluster.conf")
-        assert list(wrong(cluster)) == ["volumes: vol0 on /dev/vda has the cluster stack o2cb"]
+        assert "vol0 on /dev/vda has the cluster stack o2cb" in run("ours ocfs2_hb_ctl --check")
         cluster.hand_over("nobody")
         run("modprobe -a ocfs2_stack_o2cb ocfs2_dlmfs && echo o2cb >/sys/fs/ocfs2/cluster_stack")
         run(f"hostname n1 && o2cb register-cluster {NAME}")

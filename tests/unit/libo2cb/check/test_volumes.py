@@ -54,6 +54,12 @@ def test_large_node_ids_need_the_extended_slot_map(extended, top, grade):
     assert line.grade == grade
 
 
+@pytest.mark.parametrize("volume", [replace(VM, cluster="test"), replace(VM, stack="o2cb")])
+def test_another_clusters_volume_is_no_failure_even_if_it_is_the_only_one(volume):
+    (line,) = check_volumes({"/dev/a": volume}, (), (), driver="dlm", cluster="prod", nodes=3)
+    assert line.grade == "note"
+
+
 WEB = Gfs2Superblock("EF" * 16, "prod:web")
 GOOD = "_netdev,x-systemd.requires=ocfs2-cluster.service"
 ON_LVM = "_netdev,x-systemd.requires=ocfs2-lvm@my-vg.service"
