@@ -18,12 +18,21 @@ import pytest
 import yaml
 
 from libo2cb.check import corosync
+from libo2cb.kernel import identifiers
 from libo2cb.system.install import HERE
 from tests.support.manual import DOCS, blocks, snippets
+from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 ROLE = HERE / "ansible/roles/ocfs2"
-role = SimpleNamespace(**runpy.run_path(str(ROLE / "filter_plugins/ocfs2.py")))
+role, disks, results, survey = (
+    SimpleNamespace(**runpy.run_path(str(ROLE / f"{name}.py")))
+    for name in ("filter_plugins/ocfs2", "filter_plugins/ocfs2_disks", "filter_plugins/ocfs2_results", "files/survey")
+)
 DISK = "/dev/disk/by-id/wwn-0x5000"
+
+
+def disk(identifier="naa.5001", **found):
+    return {"kind": "scsi", "units": [identifier.split()], "fences": False, "keys": 0, "signatures": [], **found}
 
 
 class Host:
@@ -55,12 +64,17 @@ class Site:
             listed = map(int, re.findall(r"nodeid: (\d+)", host.loaded))
             states = {f"n{it}": "online" if it in members else "offline" for it in listed}
             states |= dict.fromkeys(self.unfenced, "unclean")
-            status = {"states": states, "unfenced": self.unfenced, "changed_keys": []}
+            status = {"states": states, "unfenced": self.unfenced, "changed_keys": [], "versions": [host.version]}
         diskless = self.inventory[name].get("ocfs2_diskless", False)
         return {
-            "wanted": {"version": self.version, "disks": [] if diskless else [DISK], "diskless": diskless},
+            "wanted": {
+                "cluster": self.inventory[name].get("ocfs2_cluster", self.name),
+                "version": self.version,
+                "disks": [] if diskless else [DISK],
+                "diskless": diskless,
+            },
             "hostname": name,
-            "addresses": [f"10.0.0.{host.number}"],
+            "addresses": [f"10.0.0.{host.number}", f"10.0.9.{host.number}"],
             "proxmox": False,
             "file": {
                 "owner": "role" if role.MARK in host.text else "other" if host.text else "nobody",
@@ -75,7 +89,10 @@ class Site:
             "newer": host.version > self.version,
             "fences": host.fences,
             "diskless": host.diskless,
-            "disks": {} if diskless else {DISK: self.disk},
+            "disks": {} if diskless else {DISK: disk(fences=host.fences, **self.disk)},
+            "volumes": {},
+            "same_disks": [],
+            "updating": False,
             "fence_disks": {} if diskless else {"scsi": [DISK]},
             "status": status,
             **host.overrides,
@@ -85,7 +102,10 @@ class Site:
         playing = [name for name in self.inventory if name not in silent]
         answers = {name: {"ocfs2_survey": {"rc": 0, "stdout": json.dumps(self.survey(name))}} for name in playing}
         hostvars = {name: given | answers.get(name, {}) for name, given in self.inventory.items()}
-        return role.next_step(list(self.inventory), hostvars, playing, self.name)
+        return role.next_step(list(self.inventory), hostvars, playing)
+
+    def objection(self):
+        return disks.Disks({name: self.survey(name) for name in self.inventory}).objection()
 
     def effects(self, silent=()):
         for _ in range(self.plan(silent).get("steps", 1)):
@@ -102,7 +122,7 @@ class Site:
             yield from self._corosync(plan) if plan["action"] == "corosync" else ()
         assert self.plan(silent)["action"] == "none"
         for host in (self.hosts[name] for name in self.inventory if name not in silent):
-            if not host.diskless:
+            if not host.diskless and not self.objection():
                 host.fences, host.lockspaces, self.disk = True, ["vm"], {"keys": 2, "signatures": ["ocfs2"]}
                 yield
 
@@ -183,12 +203,10 @@ def test_the_next_run_repairs_one_that_was_interrupted_anywhere(before, new, the
     [
         ({}, ["n2"], "n2 did not take part"),
         ({"keys": 1}, [], "has reservation keys"),
-        ({"signatures": ["LVM2_member"]}, [], "holds LVM2_member"),
         ({"keys": None}, [], "cannot read"),
-        ({"signatures": None}, [], "cannot read"),
     ],
 )
-def test_a_cluster_is_founded_only_with_all_hosts_and_on_unused_disks_also_after_an_interruption(disk, silent, message):
+def test_a_cluster_is_founded_only_with_all_hosts_and_without_keys_also_after_an_interruption(disk, silent, message):
     for count in (2, 4, 6):
         site = Site(1, 2)
         list(itertools.islice(site.effects(), count))
@@ -218,7 +236,8 @@ def test_a_cluster_is_founded_only_with_all_hosts_and_on_unused_disks_also_after
         (lambda it: it.hosts["n1"].overrides.update(lacking=["corosync"]), "restarts corosync"),
         (lambda it: it.hosts["n1"].overrides.update(status=None), "do not answer"),
         (lambda it: it.hosts["n3"].overrides.update(hostname="n1"), "host name of another node"),
-        (lambda it: it.hosts["n3"].overrides.update(disks={}), "does not see"),
+        (lambda it: it.inventory["n3"].update(ocfs2_cluster="test"), "differ in ocfs2_cluster"),
+        (lambda it: it.inventory["n3"].update(ocfs2_cluster=""), "n2: prod, n3: none"),
         (lambda it: it.hosts["n3"].overrides.update(proxmox=True), "use pvecm"),
     ],
 )
@@ -250,13 +269,18 @@ def test_no_member_is_updated_while_another_is_missing():
 def test_a_new_node_is_ready_only_once_its_daemons_have_moved_to_its_id(has_moved):
     report = {"ready": True, "engine": {"quorate": True}}
     status = {"ocfs2": report, "o2cb": report | {"ready": has_moved}, "node_states": {"n3": "online"}}
-    assert role.is_ready(json.dumps(status), ["n3"]) == has_moved
+    assert results.is_ready(json.dumps(status), ["n3"]) == has_moved
 
 
 def test_nobody_is_told_to_remove_a_member_whose_daemons_are_merely_down():
     site = Site(1, 2, 3).play()
     site.version = "2"
-    site.hosts["n1"].overrides["status"] = {"states": {"n3": "no daemon"}, "unfenced": [], "changed_keys": []}
+    site.hosts["n1"].overrides["status"] = {
+        "states": {"n3": "no daemon"},
+        "unfenced": [],
+        "changed_keys": [],
+        "versions": [],
+    }
     assert "n1 gets no answer from the daemons on n3: see `ocfs2_ctl status` there" in site.refusal()
 
 
@@ -281,10 +305,188 @@ def test_anothers_cluster_is_used_as_it_is():
     assert "also has n2" in site.refusal()
 
 
+def test_a_host_of_another_cluster_counts_even_if_it_is_silent():
+    site = Site(1, 2).play()
+    site.add(3)
+    site.inventory["n3"]["ocfs2_cluster"] = "test"
+    assert "-e ocfs2_group=GROUP" in site.refusal(["n3"])
+
+
+def false_start(name="prod", **of_n2):
+    """Both hosts run corosync with this mistake, which the inventory no longer has."""
+    site = Site(1, 2)
+    site.name = name
+    site.inventory["n2"] |= of_n2
+    next(None for _ in site.effects() if all(host.loaded for host in site.hosts.values()))
+    site.name = "prod"
+    site.inventory = Site(1, 2).inventory
+    return site
+
+
+@pytest.mark.parametrize(
+    "mistake", [{"ocfs2_addresses": "10.0.9.2"}, {"ocfs2_id": 7}, {"ocfs2_name": "b"}, {"name": "x"}]
+)
+def test_a_first_run_can_be_corrected_also_with_an_interruption(mistake):
+    for count in range(5):
+        site = false_start(**mistake)
+        list(itertools.islice(site.effects(), count))
+        assert site.play().the_file() == Site(1, 2).play().the_file()
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        (lambda it: vars(it.hosts["n1"]).update(fences=True), "readdresses no node"),
+        (lambda it: vars(it.hosts["n1"]).update(lockspaces=["vm"]), "readdresses no node"),
+        (lambda it: it.inventory.pop("n1"), "removes no node"),
+        (lambda it: it.disk.update(keys=1), "has reservation keys"),
+    ],
+)
+def test_a_cluster_that_may_be_in_use_is_not_founded_anew(change, message):
+    site = false_start(ocfs2_addresses="10.0.9.2")
+    assert "n1 did not take part" in site.refusal(["n1"])
+    change(site)
+    assert message in site.refusal()
+
+
+@pytest.mark.parametrize("sign", ["the mark", "old daemons", "no daemons"])
+def test_a_failed_update_is_repeated_before_any_other(sign):
+    site = Site(1, 2, 3).play()
+    old = site.survey("n2")["status"]
+    site.version = site.hosts["n2"].version = "2"
+    signs = {
+        "the mark": {"updating": True},
+        "old daemons": {"status": old},
+        "no daemons": {"updating": True, "status": None},
+    }
+    site.hosts["n2"].overrides = signs[sign]
+    assert site.plan()["title"] == "Update the package on n2"
+
+
+def test_the_daemons_need_not_report_the_build_of_their_package():
+    site = Site(1).play()
+    site.hosts["n1"].overrides["version"] = site.version = "1+20270101.debian12"
+    assert site.plan()["action"] == "none"
+
+
+@pytest.mark.parametrize(
+    ("found", "message"),
+    [
+        ({DISK: disk(signatures=["ext4"])}, "holds ext4"),
+        ({DISK: disk(keys=2)}, f"run `ocfs2_ctl fence setup scsi {DISK}` by hand on n1"),
+        ({DISK: disk(keys=None)}, "cannot read"),
+        ({DISK: disk(signatures=None)}, "cannot read"),
+        ({}, "n1 does not see"),
+    ],
+)
+@pytest.mark.parametrize("owner", ["role", "other"])
+def test_a_doubtful_disk_stops_the_setups_but_no_update(found, message, owner):
+    site = Site(1, 2).play()
+    site.version = "2"
+    for host in site.hosts.values():
+        host.overrides = {"disks": found, "file": {"owner": owner, "text": host.text}}
+    assert len(site.play().titles) == 2
+    assert message in site.objection()
+
+
+def test_one_setup_by_hand_adopts_a_used_disk():
+    site = Site(1, 2)
+    site.disk["signatures"] = ["LVM2_member"]
+    assert "holds LVM2_member" in site.play().objection()
+    site.hosts["n2"].fences = True
+    assert site.play().hosts["n1"].fences
+
+
+def test_a_fence_disk_is_known_by_its_identifier_before_its_name():
+    site = Site(1, 2).play()
+    site.hosts["n1"].overrides["disks"] = {DISK: disk("naa.5001", fences=True), "/dev/b": disk("naa.5002")}
+    site.hosts["n2"].overrides["disks"] = swapped = {DISK: disk("naa.5002"), "/dev/b": disk("naa.5001", keys=1)}
+    assert not site.objection()
+    swapped[DISK]["keys"] = 1
+    assert "has reservation keys" in site.objection()
+    del swapped["/dev/b"]
+    swapped[DISK] = disk("naa.5003")
+    assert "is naa.5001 on n1, but naa.5003 on n2" in site.objection()
+
+
+@pytest.mark.parametrize(
+    ("on_n3", "same_disks", "differs"),
+    [
+        ({"units": [["naa.5002"]]}, [], True),
+        ({"part": "partition 2"}, [], True),
+        ({"units": [["naa.5002"]]}, [["naa.5001", "naa.5002"]], False),
+        ({"units": [["eui.5002"]]}, [], False),
+        ({"units": [["naa.5001"], ["naa.5002"]]}, [], False),
+    ],
+)
+def test_one_mount_point_has_to_mean_one_disk(on_n3, same_disks, differs):
+    site = Site(1, 2, 3).play()
+    for host, found in zip(site.hosts.values(), ({"units": [[]]}, {}, on_n3), strict=True):
+        host.overrides["volumes"] = {"/srv/vm": {"units": [["naa.5001"]], "part": "partition 1", **found}}
+    site.hosts["n1"].overrides["same_disks"] = same_disks
+    assert ("/srv/vm would be on different disks" in site.objection()) == differs
+
+
+def test_the_survey_identifies_whole_disks_as_the_daemons_do(tmp_path, monkeypatch):
+    sysfs = Sysfs(tmp_path, monkeypatch)
+    sysfs.disk("sda")
+    sysfs.disk("sdb")
+    sysfs.partition("sda")
+    sysfs.mapped("dm-0", "mpath-1", "sda", "sdb")
+    sysfs.mapped("dm-1", "LVM-1", "dm-0")
+    sysfs.mapped("drbd0", "", "dm-1")
+    page = bytes.fromhex("00830020 01030004 5000000a 01130004 5000000b 01020004 0000000c 01030004 60000000")
+    (sysfs.sys / "sdb/device/vpd_pg83").write_bytes(page)
+    (sysfs.sys / "sda/device/wwid").write_text("t10.QEMU 1")
+    for name in ("sda/sda1", "sdb", "dm-0", "dm-1"):
+        assert survey.units_of(sysfs.sys / name) == [sysfs.sys / "dm-0"]
+    assert (
+        survey.identifiers(sysfs.sys / "dm-0")
+        == sorted(identifiers.parse_page(page))
+        == ["eui.0000000c", "naa.5000000a"]
+    )
+    assert list(map(survey.identifiers, survey.units_of(sysfs.sys / "drbd0"))) == [[]]
+
+
+def printed(*lines):
+    found = [{"grade": grade, "topic": topic, "what": topic, "do": "act"} for grade, topic in map(str.split, lines)]
+    return {"stdout": json.dumps({"lines": found})}
+
+
+def test_the_check_is_shown_as_sentences_and_fails_also_without_a_result():
+    outcome = results.check_outcome(printed("fine config", "note fstab", "wrong ports"), "")
+    assert outcome == {"notes": ["Note: fstab. Do: act."], "errors": ["Failed: ports. Do: act."]}
+    assert results.check_outcome({"stdout": "", "stderr": "only root"}, "")["errors"] == ["only root"]
+    assert "because of ext4" in results.check_outcome(printed(), "of ext4")["errors"][0]
+
+
+def test_a_setup_shows_each_warning_once_and_leaves_its_check_to_the_end():
+    notes = ["WARNING: keys", "Then on one node:      pvesm add ocfs2 vm"]
+    mounted = {"stdout": '{"exit": 2, "error": null}', "stderr": "\n".join(("cluster prod: n1", *notes))}
+    loop = {"results": [mounted, mounted, {"stdout": '{"exit": 1, "error": "not blank"}'}]}
+    assert results.setup_outcome(loop) == {"notes": notes, "errors": ["not blank."]}
+    assert results.setup_outcome(loop, shown=loop)["notes"] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "formats", "in_use", "stops"),
+    [
+        ("wrong check", False, True, False),
+        ("wrong check", False, False, True),
+        ("wrong check", True, True, True),
+        ("wrong storage", False, True, True),
+        ("skipped storage", True, True, False),
+        ("skipped nodes", True, True, True),
+    ],
+)
+def test_a_failed_check_within_the_validation_stops_no_repair(line, formats, in_use, stops):
+    assert bool(results.validation_outcome(printed(line), formats=formats, in_use=in_use)["errors"]) == stops
+
+
 @pytest.fixture
 def example(tmp_path):
     """What the manual's inventory wants of a host, with a package beside it."""
-    (text,) = (body for info, body in blocks(DOCS / "ansible.md") if info == "yaml")
+    text, _ = (body for info, body in blocks(DOCS / "ansible.md") if info == "yaml")
     given = {key.removeprefix("ocfs2_"): value for key, value in yaml.safe_load(text)["ocfs2"]["vars"].items()}
     for folder in ("tree/DEBIAN", "dist"):
         (tmp_path / folder).mkdir(parents=True, mode=0o755)

@@ -3,6 +3,7 @@
 # docs/ansible.md describes the inventory.
 - name: Set up an OCFS2 cluster
   hosts: "{{ ocfs2_group | default('ocfs2') }}"
+  strategy: linear
   become: true
   gather_facts: false
   vars:

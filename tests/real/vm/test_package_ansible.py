@@ -9,16 +9,18 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from libo2cb.check import direct_writes
 from tests.conftest import FAILED
 from tests.package.chroot import next_version
-from tests.real.vm.lab import playbook
+from tests.real.vm.lab import cache, playbook
 from tests.real.vm.lab.pair import both, run
 from tests.real.vm.lab.playbook import DEBIANS, LUNS, NEWEST
+from tests.support.manual import DOCS, blocks
 from tests.support.systemd_guests import POINT, stays_mounted, write
 
 pytestmark = pytest.mark.apart
 CONF, KEY = "/etc/corosync/corosync.conf", "/etc/corosync/authkey"
-FILES = f"sha256sum {CONF} {KEY} /etc/fstab 2>&1 || true"
+FILES = f"sha256sum {CONF} {KEY} /etc/fstab /etc/ocfs2/controld.toml 2>&1 || true"
 
 
 @pytest.fixture(scope="module")
@@ -84,14 +86,17 @@ def test_no_cluster_is_founded_unless_every_host_has_answered(site):
     refuses(site, "n2 did not take part", "--limit", "n1")
 
 
-def test_runs_that_are_interrupted_at_each_stage_end_in_one_cluster_with_a_volume(site):
-    site.inventory(2, 1)
+def test_a_wrong_address_and_runs_that_are_interrupted_at_each_stage_end_in_one_cluster_with_a_volume(site):
+    site.inventory(2, 1, n2={"ocfs2_addresses": ["10.8.1.2"], "ocfs2_id": 7})
     interrupt(site, "Run apt-get")
     output = interrupt(site, "Make the key", "Store the key")
     key = run(site.nodes[1], f"base64 -w0 {KEY}")
     kept = b"".join(file.read_bytes() for file in site.home.rglob("*") if file.is_file())
     assert (key[:40] in output, key[:40].encode() in kept, base64.b64decode(key) in kept) == (False, False, False)
-    interrupt(site, "Write corosync.conf:", "Start corosync", r"Set up fencing\]", "Validate", version=DEBIANS)
+    interrupt(site, "Write corosync.conf:", "Start corosync", version=DEBIANS)
+    site.nodes[2].until("sleep 2; corosync-cfgtool -s | grep 10.8.1.2")
+    site.inventory(2, 1)
+    interrupt(site, "Start corosync", r"Set up fencing\]", "Validate", version=DEBIANS)
     interrupt(site, "Set up the other volumes")
     site.play(version=DEBIANS).check()
     run(site.nodes[1], f"echo kept >{POINT}/kept; sync {POINT}/kept {POINT}")
@@ -99,10 +104,22 @@ def test_runs_that_are_interrupted_at_each_stage_end_in_one_cluster_with_a_volum
     assert everywhere(site, f"base64 -w0 {KEY}; systemctl start writer") == [key] * 2
 
 
-def test_an_inventory_that_lacks_members_changes_nothing(site):
+def test_a_mistyped_disk_is_neither_reserved_nor_formatted(site):
+    n1 = site.nodes[1]
+    run(n1, f"mkswap {LUNS[1]}")
+    site.inventory(1, 2, volumes=2)
+    refuses(site, f"{LUNS[1]} holds swap", version=DEBIANS)
+    run(n1, f"dd if=/dev/zero of={LUNS[1]} bs=1M count=1 oflag=direct")
+    site.inventory(1, 2, volumes=2, n2={"ocfs2_volumes": [{"device": LUNS[0], "path": "/srv/more/"}]})
+    refuses(site, "/srv/more would be on different disks")
+    assert "NO registered" in run(n1, f"sg_persist -k {LUNS[1]}")
+
+
+def test_an_inventory_that_lacks_members_changes_no_cluster(site):
     site.install(3, 4, diskless=4)
     site.inventory(3)
-    refuses(site, "another cluster may be using it")
+    assert "another cluster may be using it" in site.play().out
+    run(site.nodes[3], f"test ! -e {KEY}; grep 'cluster_name: debian' {CONF}")
     site.inventory(3, 1)
     refuses(site, "Removing a node", version=DEBIANS)
     site.inventory(1, 2, 3)
@@ -127,6 +144,7 @@ def test_the_first_host_is_restored_the_package_updated_and_a_volume_added_in_on
         site.install(1)
         site.nodes[2].until("sleep 3; ocfs2_ctl status | grep 'n1 .*offline'")
         output = site.play(version=DEBIANS).check()
+    assert f"Warning: {direct_writes.RISK}" in output
     assert re.findall(r"Run apt-get: Update the package on (\w+)]", output) == ["n2", "n3", "n4"]
     assert_one_cluster(site, (1, 2, 3))
     assert run(site.nodes[1], "ocfs2_ctl status").count("+next") == 4
@@ -138,3 +156,27 @@ def test_a_second_run_changes_nothing_and_a_check_tells_the_truth(site):
     run(site.nodes[2], "systemctl disable san-login")
     assert changes(site.play("--check", version=DEBIANS)) == 1
     assert site.nodes[2].run("systemctl is-enabled san-login").out == "disabled\n"
+
+
+def test_the_manuals_own_playbook_works_through_su_and_an_ini_file_and_fails_with_the_check(site):
+    everywhere(site, "useradd -m admin; cp -r .ssh ~admin; chown -R admin ~admin; echo root:lab | chpasswd")
+    run(site.nodes[3], "chmod 666 /dev/dlm-monitor")
+    _, own = (body for info, body in blocks(DOCS / "ansible.md") if info == "yaml")
+    (site.home / "own.yml").write_text(own)
+    through_su = "ansible_user=admin\nansible_become_method=su\nansible_become_password=lab"
+    (site.home / "hosts.ini").write_text(f"[storage]\nn[1:3]\nn4 ocfs2_diskless=true\n[storage:vars]\n{through_su}\n")
+    output = site.play("-i", "hosts.ini", version=DEBIANS, book=site.home / "own.yml").out
+    run(site.nodes[3], "chmod 600 /dev/dlm-monitor; journalctl -t su | grep admin")
+    assert re.findall(r"(?m)^(n\d) .* failed=1", output) == ["n3"]
+    assert "Failed: every user can open" in output
+
+
+def test_a_build_whose_daemons_cannot_start_gets_no_further_than_one_host(site):
+    tree = site.home / "bad"
+    cache.run("dpkg-deb", "--raw-extract", str(site.home / "next.deb"), str(tree))
+    cache.run("sed", "-i", "s/^Version: .*/&+bad/", str(tree / "DEBIAN/control"))
+    next(tree.rglob("ocfs2_controld/__main__.py")).write_text("raise ImportError\n")
+    cache.run("dpkg-deb", "-Zgzip", "-z1", "--build", str(tree))
+    for version in (DEBIANS, NEWEST):
+        refuses(site, "The update has failed here", "-e", "ocfs2_package=bad.deb", version=version)
+    assert "".join(everywhere(site, "dpkg-query -W ocfs2-controld")).count("+bad") == 1

@@ -97,11 +97,12 @@ class Site:
             pair.run(node, f"{of_storage_page('iscsi')}\nsystemctl start open-iscsi")
             node.until(f"sleep 1; test -b {LUNS[0]} -a -b {LUNS[1]}")
 
-    def inventory(self, *numbers: int, volumes: int = 1, diskless: int = 0) -> None:
-        """Write the inventory, with the hosts in this order."""
+    def inventory(self, *numbers: int, volumes: int = 1, diskless: int = 0, **of_hosts: dict[str, object]) -> None:
+        """Write the inventory, with the hosts in this order. `of_hosts` has variables that differ, by host."""
         hosts = {
             f"n{it}": {"ansible_host": f"10.0.0.{it}", "ocfs2_id": it, "ocfs2_addresses": [f"10.0.0.{it}"]}
             | ({"ocfs2_diskless": True} if it == diskless else {})
+            | of_hosts.get(f"n{it}", {})
             for it in numbers
         }
         points = zip(LUNS[:volumes], ("/srv/vm", "/srv/more"), strict=False)
@@ -114,7 +115,7 @@ class Site:
         }
         (self.home / "inventory.yml").write_text(json.dumps({"ocfs2": {"hosts": hosts, "vars": variables}}))
 
-    def play(self, *options: str, version: str = NEWEST, until: str = "") -> Done:
+    def play(self, *options: str, version: str = NEWEST, until: str = "", book: Path = PLAYBOOK) -> Done:
         """Run the playbook. It is killed as soon as it prints a line that matches `until`."""
         ssh = "-F /dev/null -o UserKnownHostsFile=/dev/null -o StrictHostKeyChecking=no -o ControlMaster=auto"
         environment = {
@@ -124,10 +125,11 @@ class Site:
             "ANSIBLE_HOME": str(self.home),
             "ANSIBLE_SSH_ARGS": f"{ssh} -o ControlPersist=60s -o ServerAliveInterval=20",
             "ANSIBLE_PRIVATE_KEY_FILE": str(self.home / "id"),
+            "ANSIBLE_ROLES_PATH": str(PLAYBOOK.with_name("roles")),
             "ANSIBLE_TIMEOUT": "30",
             "ANSIBLE_DISPLAY_SKIPPED_HOSTS": "false",
         }
-        command = (*self._lab.network.enter, *ansible(version), "-i", "inventory.yml", *options, str(PLAYBOOK))
+        command = (*self._lab.network.enter, *ansible(version), "-i", "inventory.yml", *options, str(book))
         pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         begin, lines = time.monotonic(), []
         with subprocess.Popen(command, cwd=self.home, env=environment, text=True, process_group=0, **pipes) as process:

@@ -11,7 +11,7 @@ import json
 import os
 import re
 import tarfile
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -52,6 +52,11 @@ def _listed(names: Iterable[str]) -> str:
     return ", ".join(sorted(names))
 
 
+def _release(version: str) -> str:
+    """A version without what Debian's packaging adds, and the daemons do not report."""
+    return re.sub(r"^\d+:|[-+~].*", "", version)
+
+
 # The inventory.
 
 
@@ -63,7 +68,7 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
     """
     disks, volumes, diskless = variables["disks"], variables["volumes"], variables["diskless"]
     if not isinstance(diskless, bool):
-        raise Stop("ocfs2_diskless must be true or false, without quotes")
+        raise Stop("ocfs2_diskless must be true or false")
     if not isinstance(disks, list) or not all(isinstance(it, str) and it.startswith("/dev/") for it in disks):
         raise Stop("ocfs2_disks must be a list of paths, such as [/dev/disk/by-id/wwn-0x5000]")
     if not isinstance(volumes, list):
@@ -77,6 +82,7 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
         what = f'ocfs2_package is "{pattern}", which matches {len(files)} files from {directory}'
         raise Stop(f"{what}: name the one that `make deb` has built")
     return {
+        "cluster": str(variables["cluster"]),
         "package": str(files[0].absolute()),
         "version": _version_of(files[0]),
         "diskless": diskless,
@@ -230,14 +236,28 @@ class Planner:
         running: the cluster that each host's corosync runs, if it runs one.
     """
 
-    def __init__(self, hosts: Sequence[str], hostvars: Mapping[str, Any], playing: Sequence[str], name: str) -> None:
-        self._hosts, self._hostvars, self._name = hosts, hostvars, str(name)
+    def __init__(self, hosts: Sequence[str], hostvars: Mapping[str, Any], playing: Sequence[str]) -> None:
+        self._hosts = hosts
+        self._hostvars = hostvars
         answers = {host: hostvars[host].get("ocfs2_survey", {}) for host in sorted(set(hosts) & set(playing))}
         self.surveys = {host: json.loads(it["stdout"]) for host, it in answers.items() if it.get("rc") == 0}
         self.silent = set(hosts) - set(self.surveys)
         self.running = {host: _cluster(it["running"]) for host, it in self.surveys.items() if it["running"]}
         if strangers := set(playing) - set(hosts):
             raise Stop(f"not in the group that ocfs2_group names: {_listed(strangers)}. Correct the inventory")
+        self._name = self._cluster_name()
+
+    def _cluster_name(self) -> str:
+        """The one that all hosts have. Of a silent host, only the variables in the inventory are known."""
+        names = {host: str(it["wanted"]["cluster"]) for host, it in self.surveys.items()}
+        for host in sorted(self.silent):
+            if "ocfs2_cluster" in self._hostvars[host]:
+                names[host] = str(self._hostvars[host]["ocfs2_cluster"])
+        if len(set(names.values())) > 1:
+            which = _listed(f"{host}: {name or 'none'}" for host, name in names.items())
+            do = "give each cluster a group of its own, and name one with -e ocfs2_group=GROUP"
+            raise Stop(f"the hosts differ in ocfs2_cluster ({which}), and a run serves one cluster: {do}")
+        return next(iter(names.values()), "")
 
     def having(self, key: str) -> list[str]:
         """The hosts in whose survey this is true, or not empty."""
@@ -252,8 +272,12 @@ class Planner:
         self._check_hosts()
         is_foreign = any(it["proxmox"] or it["file"]["owner"] == "other" for it in self.surveys.values())
         repair, addition = self._use_foreign_cluster() if is_foreign else self._own_cluster()
-        if step := self._installation() or self._declaration(members=False) or repair:
+        if step := self._installation() or self._declaration(members=False):
             return step
+        if repair:
+            if self._is_founding():
+                self._require_no_other_cluster()
+            return repair
         return self._update() or self._declaration(members=True) or addition or {}
 
     def online(self) -> list[str]:
@@ -264,8 +288,6 @@ class Planner:
     def _check_hosts(self) -> None:
         for host, survey in self.surveys.items():
             wanted = survey["wanted"]
-            if missing := set(wanted["disks"]) - set(survey["disks"]):
-                raise Stop(f"{host} does not see {_listed(missing)}: connect the disk, or set ocfs2_diskless there")
             if survey["newer"]:
                 what = f"{host} has the package {survey['version']}, which is newer than {wanted['version']}"
                 raise Stop(f"{what}: correct ocfs2_package. To go back to an older one, see docs/upgrading.md")
@@ -297,9 +319,16 @@ class Planner:
                 do = f"bring it back, or {_recipe('Removing a node')}"
                 raise Stop(f"{purpose} has to wait, since {host} misses {_listed(away)}: {do}")
 
+    def _is_half_updated(self, host: str) -> bool:
+        """Whether an update has failed there, or was interrupted. dpkg succeeds even if the old daemons run on."""
+        survey = self.surveys[host]
+        running = survey["status"]["versions"] if survey["status"] else ()
+        has_old_daemons = any(_release(it) != _release(survey["version"]) for it in running)
+        return bool(survey["updating"] or has_old_daemons or not survey["complete"])
+
     def _packages(self, host: str) -> list[str]:
         survey = self.surveys[host]
-        is_current = survey["complete"] and survey["version"] == survey["wanted"]["version"]
+        is_current = not self._is_half_updated(host) and survey["version"] == survey["wanted"]["version"]
         return [*survey["lacking"], *([] if is_current else [PACKAGE])]
 
     def _installation(self) -> Object:
@@ -312,10 +341,11 @@ class Planner:
         return {"action": "install", "title": title, "hosts": hosts, "packages": packages, "wait": members}
 
     def _update(self) -> Object:
-        """Of one member, beginning with one whose update was interrupted."""
-        for host in sorted(filter(self._packages, self.running), key=lambda it: self.surveys[it]["complete"]):
+        """Of one member, beginning with one that is half updated, so that a bad package gets no further."""
+        for host in sorted(filter(self._packages, self.running), key=self._is_half_updated, reverse=True):
+            is_repair = self._is_half_updated(host) and self.surveys[host]["status"] is None
             # An update can make the others forget that a missing node was fenced.
-            if self.surveys[host]["complete"]:
+            if not is_repair:
                 self._require_health("The update", self.running)
             step = {"action": "install", "title": f"Update the package on {host}", "hosts": [host], "wait": [host]}
             return {**step, "packages": {host: [PACKAGE]}}
@@ -353,19 +383,22 @@ class Planner:
 
     def _own_cluster(self) -> tuple[Object, Object]:
         """The step that brings the listed nodes into the cluster, and else the one that adds a node."""
-        if not re.fullmatch(r"[\w-]{1,16}", self._name, re.ASCII):
-            raise Stop("ocfs2_cluster must be the cluster's name: up to 16 letters, digits, - and _")
+        self._require_basics()
         nodes = _nodes(self._hosts, self._hostvars)
         texts = {host: it["file"]["text"] for host, it in self.surveys.items() if it["file"]["owner"] == "role"}
         files = {host: _own_file(host, text) for host, text in texts.items()}
+        earlier = {*files.values(), *self.running.values()}
+        # corosync exits when it meets a higher config_version, and the hosts do not all restart at the same moment.
+        founded = Cluster(self._name, max((it.version for it in earlier), default=1), tuple(nodes.values()))
+        if self._is_false_start(earlier, nodes):
+            files.clear()
+            self.running.clear()
         for host, cluster in (*files.items(), *self.running.items()):
             self._require_same_nodes(host, cluster, nodes)
         for host in self.surveys:
             self._require_identity(host, nodes)
-        if files.keys().isdisjoint(self.having("fences")):
-            self._require_unused_disks()
         # A file that no corosync has loaded is that of an interrupted run. Its change is checked and made anew.
-        known = set((self.running or files).values()) or {Cluster(self._name, 1, tuple(nodes.values()))}
+        known = set((self.running or files).values()) or {founded}
         present = max(known)
         if any(
             it != present and (it.version == present.version or not {*it.nodes} <= {*present.nodes}) for it in known
@@ -378,6 +411,30 @@ class Planner:
             larger = Cluster(present.name, present.version + 1, tuple(sorted((*present.nodes, new))))
             return {}, self._corosync(larger, render(larger), nodes, is_addition=True)
         return {}, {}
+
+    def _is_founding(self) -> bool:
+        """Until a host has fencing, the role's cluster is still being founded, and has put nothing on the disks."""
+        return not any(it["fences"] and it["file"]["owner"] == "role" for it in self.surveys.values())
+
+    def _require_basics(self) -> None:
+        if not re.fullmatch(r"[\w-]{1,16}", self._name, re.ASCII):
+            raise Stop("ocfs2_cluster must be the cluster's name: up to 16 letters, digits, - and _")
+        if self._is_founding():
+            self._require_all("No host that has answered belongs to a finished cluster. Founding one")
+            if not any(it["wanted"]["disks"] for it in self.surveys.values()):
+                raise Stop("a new cluster needs ocfs2_disks, and a host that sees them")
+
+    def _is_false_start(self, earlier: Collection[Cluster], nodes: Mapping[str, Node]) -> bool:
+        """Whether the inventory corrects a cluster on which nothing depends yet, so that it can be founded anew."""
+        if self.silent or self.having("fences") or self.having("lockspaces"):
+            return False
+        old = {node for cluster in earlier for node in cluster.nodes}
+        names = {node.name for node in nodes.values()}
+        addresses = {address for it in self.surveys.values() for address in it["addresses"]}
+        # A node that is none of these hosts may have both.
+        have_all_answered = all(node.name in names or addresses.issuperset(node.addresses) for node in old)
+        is_corrected = any(it.name != self._name for it in earlier) or not old <= {*nodes.values()}
+        return have_all_answered and is_corrected
 
     def _require_same_nodes(self, host: str, cluster: Cluster, nodes: Mapping[str, Node]) -> None:
         if cluster.name != self._name:
@@ -405,24 +462,23 @@ class Planner:
         elif any(it.name.partition(".")[0] == survey["hostname"] for it in nodes.values() if it != node):
             raise Stop(f"{host} has the host name of another node, {survey['hostname']}: give it its own")
 
-    def _require_unused_disks(self) -> None:
-        """Until a host has fencing, the cluster is still being founded, and has put nothing on the disks."""
-        self._require_all("No host that has answered belongs to a finished cluster. Founding one")
-        if not self.having("fence_disks"):
-            raise Stop("a new cluster needs ocfs2_disks, and a host that sees them")
+    def _require_no_other_cluster(self) -> None:
+        """An inventory with only the new nodes of a cluster would found a second one of the same name."""
         for host, survey in self.surveys.items():
-            for path, disk in survey["disks"].items():
-                if disk["keys"] or disk["signatures"]:
-                    has = f"holds {' and '.join(disk['signatures'])}" if disk["signatures"] else "has reservation keys"
-                    raise Stop(
-                        f"No cluster is founded, because {path} {has}, so another cluster may be using it. List that"
-                        " cluster's nodes in the inventory too. If none is left, set up the nodes as in"
-                        f" docs/install.md; for old keys, {_recipe('Clearing a reservation')}"
-                    )
-                # The keys can be read once the tools are installed, which is the first step.
-                if disk["signatures"] is None or (disk["keys"] is None and not survey["lacking"]):
+            for path in survey["wanted"]["disks"]:
+                if (disk := survey["disks"].get(path)) is None:
+                    do = "correct the name, connect the disk, or set ocfs2_diskless there"
+                    raise Stop(f"No cluster is founded, because {host} does not see {path}: {do}")
+                if disk["keys"] is None:
                     do = "check the connection, and whether it supports persistent reservations"
                     raise Stop(f"No cluster is founded, because {host} cannot read {path} or its keys: {do}")
+                if disk["keys"]:
+                    raise Stop(
+                        f"No cluster is founded, because {path} has reservation keys, so another cluster may be using"
+                        " it. Check its name, or list that cluster's nodes in the inventory too. If none is left,"
+                        f" {_recipe('Clearing a reservation')}. The next run then names the `ocfs2_ctl fence setup`"
+                        " that adopts the disk"
+                    )
 
     def _key(self, hosts: Sequence[str]) -> Object:
         keys = {host: self.surveys[host]["key"] for host in self.having("key")}
@@ -473,57 +529,28 @@ class Planner:
                 raise Stop(f"{what}: {_recipe('Replacing a dead node')} up to its step 1, and run this again")
 
 
-def next_step(hosts: Sequence[str], hostvars: Mapping[str, Any], playing: Sequence[str], name: str) -> Object:
+def next_step(hosts: Sequence[str], hostvars: Mapping[str, Any], playing: Sequence[str]) -> Object:
     """The plan for the role's tasks. Its `action` is "stop", "none", or the name of a file of tasks.
 
     Args:
         hosts: all of the cluster, as the inventory lists them.
         playing: those that take part, and have `ocfs2_survey` among their `hostvars`.
-        name: the cluster's.
     """
     try:
-        planner = Planner(hosts, hostvars, playing, name)
+        planner = Planner(hosts, hostvars, playing)
         step = planner.next_step()
     except Stop as stop:
         return {"action": "stop", "title": f"{stop}."}
     # At most an installation and a repair, and for each host an update, a declaration and an addition.
     limit = 2 + 3 * len(hosts) if step else 0
     idle = {"action": "none", "title": "", "hosts": [], "wait": [], "online": planner.online()}
-    return {**idle, **step, "steps": limit, "in_use": bool(planner.having("lockspaces"))}
-
-
-# What the commands of the product have printed.
-
-
-def is_ready(output: str, names: Sequence[str]) -> bool:
-    """Whether `ocfs2_ctl status --json` shows ready daemons, with quorum and these nodes."""
-    status = json.loads(output or "{}")
-    # While a new node moves to its id, ocfs2_controld is ready, but o2cb_controld is about to restart it.
-    reports = (status.get("o2cb"), status.get("ocfs2"))
-    if not all(report and report["ready"] and report["engine"]["quorate"] for report in reports):
-        return False
-    return all(status["node_states"].get(name) == "online" for name in names)
-
-
-def changed_on(hosts: Sequence[str], hostvars: Mapping[str, Any], variable: str) -> list[str]:
-    """The hosts on which the task that has registered this variable has changed something."""
-    return [host for host in hosts if hostvars[host].get(variable, {}).get("changed")]
-
-
-def volume_work(hosts: Sequence[str], hostvars: Mapping[str, Any]) -> Object:
-    """For each host, the volumes whose dry run has found changes: `begun` if fstab needs none, and otherwise `new`."""
-    work: Object = {"begun": {host: [] for host in hosts}, "new": {host: [] for host in hosts}, "formats": False}
-    for host in hosts:
-        for result in hostvars[host].get("ocfs2_needs", {}).get("results", ()):
-            changes = json.loads(result["stdout"])["changes"]
-            programs = {each["command"][0] for each in changes if each["command"]}
-            formats = any(program.startswith("mkfs") for program in programs)
-            # The dry run for an inactive logical volume ends with its activation.
-            is_new = formats or "lvchange" in programs or any(each["file"] for each in changes)
-            work["new" if is_new else "begun"][host] += [result["item"]] if changes else []
-            work["formats"] |= formats
-    adds = any(work["new"].values())
-    return {**work, "adds": adds, "any": adds or any(work["begun"].values())}
+    return {
+        **idle,
+        **step,
+        "steps": limit,
+        "silent": sorted(planner.silent),
+        "in_use": bool(planner.having("lockspaces")),
+    }
 
 
 class FilterModule:
@@ -531,4 +558,4 @@ class FilterModule:
 
     def filters(self) -> dict[str, Callable[..., object]]:
         """The filters, by name."""
-        return {f"ocfs2_{each.__name__}": each for each in (request, next_step, is_ready, changed_on, volume_work)}
+        return {f"ocfs2_{each.__name__}": each for each in (request, next_step)}

@@ -1,7 +1,7 @@
 ---
 - name: Choose the next step  # noqa: run-once[task] (the hosts have to keep in step)
   ansible.builtin.set_fact:
-    ocfs2_plan: "{{ groups[ocfs2_group] | ocfs2_next_step(hostvars, ansible_play_batch, ocfs2_cluster) }}"
+    ocfs2_plan: "{{ groups[ocfs2_group] | default([]) | ocfs2_next_step(hostvars, ansible_play_batch) }}"
   run_once: true
 
 - name: Stop if it is not safe to go on  # noqa: run-once[task]

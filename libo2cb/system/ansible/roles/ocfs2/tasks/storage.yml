@@ -7,8 +7,15 @@
   # A change restarts the daemons.
   throttle: "{{ 1 if ocfs2_plan.in_use else 0 }}"
   register: ocfs2_fencing
-  changed_when: ocfs2_fencing.rc == 0 and (ocfs2_fencing.stdout | from_json).changed
+  changed_when: (ocfs2_fencing | ocfs2_summary).changed
+  failed_when: false
   check_mode: false
+
+- name: Report
+  ansible.builtin.import_tasks: report.yml
+  vars:
+    ocfs2_command: fence setup
+    ocfs2_outcome: "{{ ocfs2_fencing | ocfs2_setup_outcome }}"
 
 - name: Note where that changes something  # noqa: run-once[task]
   ansible.builtin.set_fact:
