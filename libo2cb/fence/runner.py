@@ -9,7 +9,7 @@ import select
 import signal
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from typing import Final
@@ -94,6 +94,7 @@ def execute(
     given: bytes = b"",
     kept: int = MAX_OUTPUT_BYTES,
     killable: bool = False,
+    if_unkillable: Callable[[subprocess.Popen[bytes]], None] | None = None,
 ) -> FenceResult:
     """Run a program to its end. Blocks for as long as it takes: for a thread.
 
@@ -106,6 +107,7 @@ def execute(
         kept: bytes of its output, from the end.
         killable: it does not inherit our protection from the OOM killer. An administrator's script that leaks memory
             would otherwise cost every other program on the node.
+        if_unkillable: is called with the process if that is still running after its time-out and SIGKILL.
     """
     begun = time.monotonic()
     with ExitStack() as ours, ExitStack() as theirs:
@@ -133,6 +135,8 @@ def execute(
         output, ended = _collect_output(process, reading, begun + timeout, kept)
         problem = "" if ended else _give_up(process, timeout, title)
         code = process.wait() if ended else None
+        if if_unkillable and process.returncode is None:
+            if_unkillable(process)
     return FenceResult(code, output.decode("utf-8", "backslashreplace"), time.monotonic() - begun, problem)
 
 

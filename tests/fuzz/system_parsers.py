@@ -13,7 +13,7 @@ from libo2cb.fence import pacemaker, sbd
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods.pacemaker import BASELINES, PacemakerMethod, has_ended
 from libo2cb.fence.runner import FenceResult
-from libo2cb.fence.scsi import keys, multipath, record, topology
+from libo2cb.fence.scsi import keys, multipath, outstanding, record, topology
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.dlm import real
 from libo2cb.status.lock_waits import Table
@@ -118,7 +118,7 @@ SYSTEM_PARSERS: Final = {
     "cib.xml": Parser(lambda data: _cib_file(data.decode("utf-8", "replace")), [CIB]),
     "pacemaker baselines": Parser(in_file(_baselines, BASELINES), [b'{"n2": ["boot", ["a", "b"], true]}']),
     "vgs": Parser(
-        _output_of(topology, lambda: topology.shared_volumes(["vgs"], 1)), [b"  wz--ns:vg:/dev/sdb\n"], _TROUBLE
+        _output_of(outstanding, lambda: topology.shared_volumes(["vgs"], 1)), [b"  wz--ns:vg:/dev/sdb\n"], _TROUBLE
     ),
     "corosync-cmapctl": Parser(_output_of(keys, _key_position), [b"nodelist.node.1.name (str) = n2\n"], _TROUBLE),
     "reservations record": Parser(in_file(lambda path: record.load(path.parent), record.FILE), [RESERVATIONS]),

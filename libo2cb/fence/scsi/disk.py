@@ -13,8 +13,7 @@ from typing import Final, TypeVar
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.runner import execute
-from libo2cb.fence.scsi import lio, nvme, parallel, paths, tools, topology
+from libo2cb.fence.scsi import lio, nvme, outstanding, parallel, paths, tools, topology
 from libo2cb.fence.scsi.keys import NOBODYS_KEY, Keys
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.sg import Scsi
@@ -265,7 +264,7 @@ class Disk:
             where = f"skip={random.randrange(max(1, blocks))}"  # noqa: S311 (no secret)
             # A process, because a read cannot be given a time-out.
             command = ("dd", f"if={path}", "of=/dev/null", "iflag=direct", f"bs={_BLOCK_BYTES}", where, "count=1")
-            if (result := execute("a read", (*command, "status=none"), self.timeout)).ok:
+            if (result := outstanding.execute(path, "a read", (*command, "status=none"), self.timeout)).ok:
                 return
             if not result.started:
                 raise parallel.NotStarted(result.problem)

@@ -8,15 +8,18 @@ Each function blocks, and raises TimeoutError if the path does not answer.
 """
 
 import os
+import select
 import socket
 import struct
 import subprocess
 import sys
 import threading
+import time
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
-from libo2cb.fence.scsi import sg_io_helper
+from libo2cb.fence.scsi import outstanding, sg_io_helper
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.sg_io_helper import DATA_BYTES, GOOD, REQUEST, RESERVE_IN, RESERVE_OUT
 from libo2cb.fence.scsi.tools import Persistence
@@ -32,31 +35,37 @@ _REGISTRANTS_ONLY: Final = 5
 
 
 class _Helper:
-    """The child process that makes the ioctls. It is started when first needed, and replaced after any trouble."""
+    """The child process that makes the ioctls. It is started when needed, and replaced if it takes no request."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._socket: socket.socket | None = None
         self._children: list[subprocess.Popen[bytes]] = []
 
-    def ask(self, request: bytes, timeout: float) -> bytes:
-        """Send a request, and return the answer. Raises OSError."""
+    def ask(self, path: str, request: bytes, timeout: float) -> bytes:
+        """Send a request for a path, and return the answer. Raises OSError."""
+        if not outstanding.ioctls.wait(path, time.monotonic() + timeout):
+            raise TimeoutError
         ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        used = None
-        try:
-            with theirs, self._lock:
-                used = self._socket = self._socket or self._start(timeout)
-                socket.send_fds(used, [request], [theirs.fileno()])
+        with ours:
+            with theirs:
+                self._submit(request + os.fsencode(path), theirs, timeout)
             ours.settimeout(timeout)
-            return ours.recv(len(GOOD) + DATA_BYTES)
-        except OSError:
-            with self._lock:
-                if used is not None and used is self._socket:
-                    used.close()  # it still finishes the commands that it has
-                    self._socket = None
-            raise
-        finally:
-            ours.close()
+            try:
+                return ours.recv(len(GOOD) + DATA_BYTES)
+            except TimeoutError:
+                outstanding.ioctls.add(path, partial(_close_if_answered, ours.detach()))
+                raise
+
+    def _submit(self, request: bytes, answer: socket.socket, timeout: float) -> None:
+        with self._lock:
+            self._socket = self._socket or self._start(timeout)
+            try:
+                socket.send_fds(self._socket, [request], [answer.fileno()])
+            except OSError:
+                self._socket.close()  # it still finishes the commands that it has
+                self._socket = None
+                raise
 
     def _start(self, timeout: float) -> socket.socket:
         self._children = [child for child in self._children if child.poll() is None]
@@ -72,6 +81,16 @@ class _Helper:
 _helper: Final = _Helper()
 
 
+def _close_if_answered(descriptor: int) -> bool:
+    """Whether a request that has timed out has ended by now. Its answer is too old to be used."""
+    poll = select.poll()
+    poll.register(descriptor, select.POLLIN)
+    if not poll.poll(0):
+        return False
+    os.close(descriptor)
+    return True
+
+
 def is_scsi_device(path: str) -> bool:
     """Whether this is a single path to a SCSI disk."""
     with suppress(OSError):
@@ -84,7 +103,7 @@ def _send(path: str, action: int, timeout: float, parameters: bytes = b"") -> by
     """Send PERSISTENT RESERVE OUT if there are parameters, else IN. Returns the data; None after a failure."""
     command = _COMMAND.pack(RESERVE_OUT if parameters else RESERVE_IN, action, len(parameters) or DATA_BYTES)
     try:
-        answer = _helper.ask(REQUEST.pack(command, parameters) + os.fsencode(path), timeout)
+        answer = _helper.ask(path, REQUEST.pack(command, parameters), timeout)
     except TimeoutError:
         raise TimeoutError(f"{path} did not answer within {timeout:g} s") from None
     except OSError:

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
-from libo2cb.fence.runner import FenceResult, execute
+from libo2cb.fence.runner import FenceResult
+from libo2cb.fence.scsi import outstanding
 from libo2cb.fence.scsi.parallel import NotStarted
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.programs import find_program
@@ -185,7 +186,7 @@ def run(
     command = (*_split(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
-        result = execute(Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)
+        result = outstanding.execute(path, Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)
         if not result.started:
             raise NotStarted(result.problem)
         answer = Answer(_outcome(tool, result), result.output, result.text)

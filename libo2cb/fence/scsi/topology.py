@@ -6,7 +6,7 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
-from libo2cb.fence.runner import execute
+from libo2cb.fence.scsi import outstanding
 from libo2cb.fence.scsi.tables import BUILT_IN
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
@@ -66,7 +66,8 @@ def lvm_reservations(disks: Collection[str], timeout: float) -> Iterator[tuple[s
 def _volumes(vgs: Sequence[str], timeout: float, columns: str) -> list[tuple[bool, str, str]]:
     """For each physical volume: whether its group is shared, these columns, and its device."""
     options = ("--noheadings", "--nolocking", "--shared", "--separator", ":", "--options", f"vg_attr,{columns},pv_name")
-    result = execute("vgs", (*vgs, *options), timeout, kept=_VGS_OUTPUT_BYTES)
+    # vgs reads all disks, so its own name stands for the path.
+    result = outstanding.execute(vgs[0], "vgs", (*vgs, *options), timeout, kept=_VGS_OUTPUT_BYTES)
     if not result.ok:
         raise DeviceError(f"vgs cannot list the shared disks: {result.text}", "name them in the option devices")
     rows = []

@@ -1,15 +1,18 @@
 """Many fence disks are asked together, within bounds, and seldom at rest. tests/bench/disks.py has the times."""
 
 import errno
+import os
 import subprocess
 import threading
 from collections import Counter
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
+from libo2cb.fence import runner
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.scsi import parallel, record, sg_io, tools
+from libo2cb.fence.scsi import parallel, record, sg_io
 from libo2cb.fence.tester import FenceTester
 from protocol.frozen import replace
 from tests.process.lab import DAEMONS, OCFS2, Lab, NodeSettings, until
@@ -44,11 +47,11 @@ def n1(array, tmp_path, monkeypatch):
 
 
 def before_each_command(monkeypatch, call):
-    def execute(title, command, *more, real=tools.execute, **options):
+    def execute(title, command, *more, real=runner.execute, **options):
         call(command)
         return real(title, command, *more, **options)
 
-    monkeypatch.setattr(tools, "execute", execute)
+    monkeypatch.setattr(runner, "execute", execute)
 
 
 def assert_fenced(n1, array):
@@ -89,14 +92,14 @@ def test_the_commands_at_a_time_are_bounded(n1, array, monkeypatch):
     monkeypatch.setattr(parallel, "MAX_COMMANDS", 6)
     running, counts = [], []
 
-    def execute(*arguments, real=tools.execute, **options):
+    def execute(*arguments, real=runner.execute, **options):
         running.append(None)
         counts.append(len(running))
         result = real(*arguments, **options)
         running.pop()
         return result
 
-    monkeypatch.setattr(tools, "execute", execute)
+    monkeypatch.setattr(runner, "execute", execute)
     array.delay(0.02)
     assert_fenced(n1, array)
     assert max(counts) <= 6
@@ -180,16 +183,41 @@ def test_only_a_change_of_keys_needs_a_program_unless_the_table_names_one(n1, ar
     assert direct.disks[0].test_connection(2).refused
 
 
-def test_a_helper_that_dies_or_does_not_answer_is_replaced(helper, array):
+def test_a_helper_that_dies_is_replaced(helper, array):
     disk = Machine(array, 1, sg_persist_path="sg_persist").disks[0]
     reading = disk.read()
     helper._children[0].kill(), helper._children[0].wait()
     assert disk.read() == reading
-    array.silence([0, 1])
-    assert "did not answer within 0.1 s" in replace(disk, timeout=0.1).read().error
-    array.silence([])
     programs = array.sent("-n")
     assert (disk.read(), array.sent("-n")) == (reading, programs)
+
+
+def test_nothing_piles_up_behind_an_ioctl_that_does_not_end(helper, array):
+    disk = Machine(array, 1, sg_persist_path="sg_persist").disks[0]
+    reading = disk.read()
+    impatient = replace(disk, timeout=0.1)
+    array.silence([0, 1])
+    for _ in range(3):
+        assert "did not answer within 0.1 s" in impatient.read().error
+        assert "an earlier command" in impatient.transport.reserve(disk.all_paths[0], 1).text
+    (child,) = helper._children
+    assert len(list(Path(f"/proc/{child.pid}/task").iterdir())) <= 1 + len(disk.all_paths)
+    array.silence([])
+    assert (disk.read(), array.sent("-n")) == (reading, [])
+
+
+def test_no_program_follows_one_that_outlives_its_kill(n1, array, monkeypatch):
+    killed = []
+    monkeypatch.setattr(os, "killpg", lambda pid, _: killed.append(pid))  # as in an uninterruptible wait
+    monkeypatch.setattr(runner, "KILL_SECONDS", 0)
+    disk = n1.disks[0]
+    reading = disk.read()
+    array.silence([0, 1])
+    errors = [replace(disk, timeout=0.1).read().error for _ in range(3)]
+    array.silence([])
+    assert all(errors)
+    assert len(killed) == len(disk.all_paths)
+    assert disk.read() == reading
 
 
 @contextmanager
