@@ -9,7 +9,7 @@ from typing import Final
 from libo2cb.config import ConfigError, Fencing, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence import sbd, sbd_settings, shared_disk
-from libo2cb.fence.scsi import multipath, nvme, record, topology
+from libo2cb.fence.scsi import multipath, nvme, record, tgt, topology
 from libo2cb.fence.scsi.abort import UNSEEN_ABORT_SECONDS
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks
 from libo2cb.fence.scsi.keys import Keys
@@ -41,6 +41,8 @@ def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iter
         for disk in disks:
             yield from _check_reserved_disk(disk, run_dir)
         yield from _note_plain_preempt(disks)
+        if on_tgt := [disk.path for disk in disks if tgt.serves(disk.path)]:
+            yield note("fencing", f"{some(on_tgt)}: {tgt.FAULTS}", tgt.INSTEAD)
         for why, do in topology.lvm_reservations([disk.path for disk in disks], fencing.timeout) if disks else ():
             yield failed("fencing", why, do)
 

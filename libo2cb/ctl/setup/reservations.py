@@ -11,6 +11,7 @@ from typing import Final
 from libo2cb.check import panic
 from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
 from libo2cb.engine.advice import IF_DISKLESS_HERE
@@ -18,7 +19,7 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.scsi import abort, keys, nvme, tables, topology
+from libo2cb.fence.scsi import abort, keys, nvme, tables, tgt, topology
 from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
@@ -176,6 +177,9 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
                 f" then waits {abort.UNSEEN_ABORT_SECONDS:g} s for the failed node's last writes"
             )
         warnings += _check_keys(reading, owners, engine, known=known) if engine else []
+    warnings += _foreign_data(fencing, found)
+    if on_tgt := list(filter(tgt.serves, found.units)):
+        warnings.append(f"WARNING: {' and '.join(on_tgt)}: {tgt.FAULTS}. Instead, {tgt.INSTEAD}")
     for why, do in topology.lvm_reservations(found.units, fencing.timeout):
         raise Failure(f"{why}. Run: {do}")
     if forgetful := [disk.path for disk in disks if not ((kept := disk.persistence()) and kept.capable)]:
@@ -288,6 +292,24 @@ def _check_keys(reading: Reading, owners: Mapping[int, str], engine: EngineUp, *
         return []
     listed = " ".join(f"{key:#x}" for key in foreign)
     return [f"WARNING: {reading.disk} has the keys {listed} of another program or host. A fence will remove them"]
+
+
+def _foreign_data(fencing: Fencing, found: Found) -> Iterator[str]:
+    """A warning for each new fence disk that holds something else than a shared volume. Its name may be mistyped."""
+    ours = set(map(block.in_sysfs, (*configured_disks(fencing), *_shared_volumes(fencing.timeout))))
+    effect = (
+        "Once it is reserved, other machines will be unable to write to it: make sure that only this cluster uses it"
+    )
+    for name, unit in found.units.items():
+        if unit in ours:
+            continue
+        try:
+            signatures = " and ".join(layers.signatures(name))
+        except Failure as failure:
+            yield f"WARNING: {failure}. {effect}"
+            continue
+        if signatures and not _is_clustered(name):
+            yield f"WARNING: {name} has the signature of {signatures}, and not that of a cluster volume. {effect}"
 
 
 def _shared_volumes(timeout: float) -> Iterator[str]:

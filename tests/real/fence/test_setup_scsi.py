@@ -1,5 +1,8 @@
 """`ocfs2_ctl fence setup scsi` and `nvme`, on a made-up sysfs. Guests run them on real disks."""
 
+import os
+import re
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -9,13 +12,14 @@ from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import changes, nvme, proxmox, reservations, scsi
+from libo2cb.ctl.setup import changes, layers, nvme, proxmox, reservations, scsi
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import hashed
 from libo2cb.fence.scsi.tables import MULTIPATH, NVME, SCSI
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block
+from libo2cb.programs import run_program
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.status.schema import PeerDaemon
 from libo2cb.tools import common
@@ -368,3 +372,41 @@ def test_the_check_finds_a_multipathd_that_has_stopped_registering(machine, stat
     answers = f"getprkey) echo 0x1;; getprstatus) echo {status};; *) printf 'defaults {{\\nreservation_key file\\n}}';;"
     script(machine.programs / "multipathd", f"case $1 in {answers} esac")
     assert ["has stopped registering" in what for _, what in machine.check()] == ([True] if fails else [])
+
+
+def test_setup_and_check_warn_of_tgt(machine, capsys):
+    lun = machine.lun("sda", "1")
+    (machine.sys / "sda/device/vendor").write_text("IET     \n")
+    assert machine.set_up(lun.path) == 0
+    assert re.search(r"WARNING: .* an outage of 10 s .* zero .* LIO", capsys.readouterr().out)
+    assert [(grade, "tgt refuses" in what) for grade, what in machine.check()] == [("note", True)]
+
+
+@pytest.mark.parametrize(
+    ("command", "named"),
+    [
+        ("true", None),
+        ("mkfs.ext4 -q", "ext4"),
+        ("mkfs.ocfs2 -q -F -M local", "ocfs2"),
+        ("mkfs.ocfs2 -q -F -N 2 --cluster-stack=pcmk --cluster-name=demo", None),
+    ],
+)
+def test_a_signature_on_a_new_fence_disk_is_named_unless_it_is_shared(machine, tmp_path, monkeypatch, command, named):
+    def warned():
+        found = re.search(r"signature of (\w+).* unable to write", "".join(machine.plan(lun.path).notes))
+        return found and found[1]
+
+    lun = machine.lun("sda", "1")
+    # The LUN's own file holds the keys of the stand-in, so its data is in another.
+    image = tmp_path / "image"
+    image.touch()
+    os.truncate(image, 64 << 20)
+    assert run_program([*command.split(), str(image)]).code == 0
+    for module, name in ((layers, "signatures"), (reservations, "read_superblock")):
+        monkeypatch.setattr(module, name, partial(lambda real, _: real(str(image)), getattr(module, name)))
+    assert warned() == named
+    machine.volume_group(lun.path)
+    assert not warned()
+    machine.volume_group()
+    assert machine.set_up(lun.path) == 0
+    assert not warned()
