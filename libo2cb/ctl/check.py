@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
+from libo2cb.check.array_wait import check_array_wait
 from libo2cb.check.corosync import check_corosync
 from libo2cb.check.detour import check_detour
 from libo2cb.check.dirty_limit import check_dirty_limit
@@ -170,6 +171,7 @@ def _check_volumes(config: Config, engine: EngineUp | None, facts: Facts) -> Ite
         groups = volumes.shared_volume_groups()
         mounts = table.mounted().values()
         yield from errors_panic.check_errors_panic(config.fencing, (*entries, *mounts))
+        yield from check_array_wait(config, mounts)
         yield from barriers.check_barriers(mounts)
         yield from check_nofail(entries) if proxmox.is_installed() else ()
         yield from check_disk_names(config.fencing, entries)

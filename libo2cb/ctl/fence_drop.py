@@ -12,6 +12,7 @@ from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, conditions, drop, nvme, scsi
 from libo2cb.ctl.setup.restart import with_restart
+from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.scsi import dropping, record
@@ -88,15 +89,17 @@ def _ready_cluster(config: Config) -> tuple[str, Cluster]:
 
 
 def _plan(config: Config, path: Path, names: Sequence[str], added: Sequence[str]) -> list[changes.Change]:
+    if not added and not names:
+        return []
     if not added:
-        return [changes.edit_file(path, lambda text: drop.without_disks(text, names))] if names else []
+        return [*scsi.stop_waiting(names), changes.edit_file(path, lambda text: drop.without_disks(text, names))]
     engine = conditions.cluster(config)
     planner = nvme.plan if is_namespace(added[0]) else scsi.plan
     rest = config.model_copy(update={"fencing": drop.fencing_without(config.fencing, names)})
     plan = planner(rest, path, added, None if isinstance(engine, CheckLine) else engine)
     drop.require_gone(plan.changes, path, names)
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
-    return list(plan.changes)
+    return with_stuck(plan.changes, config, path, plan.disks, needed=plan.needs_stuck)
 
 
 def _release(config: Config, disks: Sequence[Disk], device: str, *, wait: bool) -> str:

@@ -41,7 +41,7 @@ def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: l
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
     path = find_config(options.config)
-    steps = with_stuck(plan.changes, config, path, plan.disks)
+    steps = with_stuck(plan.changes, config, path, plan.disks, needed=plan.needs_stuck)
     steps = with_reconnect(steps, config, path, two_node=bool(engine and engine.two_node))
     steps, then = with_restart(steps, config, path)
     if changes.apply(steps, yes=options.yes, dry_run=options.dry_run, made=made) and made:

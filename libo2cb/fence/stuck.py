@@ -6,6 +6,7 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.fence.methods import method_for
+from libo2cb.fence.scsi import iscsi_wait
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.kernel import block
 
@@ -13,6 +14,8 @@ ADVISED_SECONDS: Final = 60
 MAX_SECONDS: Final = 86400
 MARGIN_SECONDS: Final = 15
 """For multipathd's next check of the paths, and for the first I/O on the new one."""
+OUTAGE_SECONDS: Final = 300
+"""A time-out of at least this is meant for a restart of the array, and says nothing about a failover."""
 _NVME_TIMEOUT: Final = Path("/sys/module/nvme_core/parameters")
 
 
@@ -32,23 +35,32 @@ def failover_seconds(device: Path) -> int:
     """For how long the kernel may hold I/O on a dead path: until a command times out, and the transport gives up.
 
     A single path counts too, since an array can move its address to another controller within that time.
+    What was added to wait for a restart of the array does not count.
     """
     paths = {leaf for each in (device, *maps(device)) for leaf in block.leaves(each)}
     return max(_command_seconds(path) + _transport_seconds(path) for path in paths)
 
 
 def _command_seconds(path: Path) -> int:
-    return _number(_NVME_TIMEOUT, "io_timeout") if path.name.startswith("nvme") else _number(path, "device/timeout")
+    if path.name.startswith("nvme"):
+        return _number(_NVME_TIMEOUT, "io_timeout")
+    return iscsi_wait.original_seconds(path / "device/timeout") or 0
 
 
 def _transport_seconds(path: Path) -> int:
+    if session := iscsi_wait.session_of(path):
+        seconds = iscsi_wait.original_seconds(session / "recovery_tmo")
+        return iscsi_wait.DEFAULT_SECONDS if seconds is None or seconds >= OUTAGE_SECONDS else seconds
+    return fibre_channel_seconds(path) or 0
+
+
+def fibre_channel_seconds(path: Path) -> int | None:
+    """For how long Fibre Channel holds I/O to a port that is gone; None for another transport."""
     for parent in path.parents:
-        if (session := parent / "iscsi_session" / parent.name).is_dir():
-            return _number(session, "recovery_tmo")
         if (port := parent / "fc_remote_ports" / parent.name).is_dir():
             is_fast = block.attribute(port, "fast_io_fail_tmo").isdecimal()
             return _number(port, "fast_io_fail_tmo" if is_fast else "dev_loss_tmo")
-    return 0
+    return None
 
 
 def _number(directory: Path, name: str) -> int:

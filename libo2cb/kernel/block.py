@@ -12,6 +12,7 @@ from libo2cb.kernel.disk_names import stable_path
 
 BY_NAME: Final = Path("/sys/class/block")
 BY_NUMBER: Final = Path("/sys/dev/block")
+UDEV_DATA: Final = Path("/run/udev/data")
 MULTIPATH_PREFIX: Final = "mpath-"
 """Of the UUID that multipathd gives its devices."""
 
@@ -72,6 +73,11 @@ def lvm_names(mapped: str) -> tuple[str, str]:
 def is_multipath(device: Path) -> bool:
     """Whether it is a multipath device itself, and not one of its paths or a device above it."""
     return attribute(device, "dm/uuid").startswith(MULTIPATH_PREFIX)
+
+
+def is_claimed_by_multipath(disk: Path) -> bool:
+    """Whether udev has marked a disk as a path of multipath, whose device may not exist yet."""
+    return "E:DM_MULTIPATH_DEVICE_PATH=1" in attribute(UDEV_DATA, f"b{attribute(disk, 'dev')}").splitlines()
 
 
 def below(device: Path) -> list[Path]:

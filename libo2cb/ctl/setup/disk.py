@@ -24,7 +24,6 @@ MIN_BYTES: Final = 64 * MIB
 """The smallest disk that is formatted. The journals of four nodes take a quarter of it."""
 EDGE_BYTES: Final = 16 * MIB
 """So much at each end of a disk must be zero. A guest's raw disk and plain dm-crypt have data but no signature."""
-UDEV_DATA: Final = Path("/run/udev/data")
 
 
 class NotBlank(Failure):
@@ -136,20 +135,13 @@ class Disk:
             if block.is_multipath(holder):
                 raise Failure(f"{self.path} is one path of the multipath device {name}: name that device")
             raise Failure(f"{self.path} is in use by {name}: name that device, or another disk")
-        if _claimed_by_multipath(whole) or _other_paths(whole):
+        if block.is_claimed_by_multipath(whole) or _other_paths(whole):
             do = "set up multipath-tools, and name the device in /dev/mapper that `multipath -ll` shows"
             raise Failure(f"{self.path} is one of several paths to a disk: {do}")
 
 
 def _nonblocking(path: str, flags: int) -> int:
     return os.open(path, flags | os.O_NONBLOCK)
-
-
-def _claimed_by_multipath(device: Path) -> bool:
-    with suppress(OSError):
-        record = UDEV_DATA / f"b{block.attribute(device, 'dev')}"
-        return b"E:DM_MULTIPATH_DEVICE_PATH=1" in record.read_bytes().splitlines()
-    return False
 
 
 def _other_paths(device: Path) -> bool:

@@ -12,7 +12,7 @@ from pathlib import Path
 from libo2cb.check import panic
 from libo2cb.config import DEFAULT_PATH, ConfigError, load, system_files
 from libo2cb.ctl.setup import nvme, sbd, scsi
-from libo2cb.fence.scsi import tables, topology
+from libo2cb.fence.scsi import iscsi_wait, tables, topology
 from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.status.human import clean
 from libo2cb.volumes import table
@@ -56,7 +56,7 @@ def _mounts() -> Iterator[str]:
 
 
 def _files() -> Iterator[str]:
-    for path in filter(Path.exists, (panic.SYSCTL_FILE, scsi.MULTIPATH_FILE, nvme.UDEV_RULES)):
+    for path in filter(Path.exists, (panic.SYSCTL_FILE, scsi.MULTIPATH_FILE, iscsi_wait.LIST, nvme.UDEV_RULES)):
         yield f"- {path}, unless you purge the package."
     if "ocfs2_ctl fence setup sbd" in system_files.read(sbd.UNIT):
         yield "- sbd, which resets this machine if it loses its disk. To end it:"

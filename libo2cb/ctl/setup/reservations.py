@@ -21,7 +21,7 @@ from libo2cb.fence import shared_disk
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import abort, keys, nvme, tables, tgt, topology
 from libo2cb.fence.scsi.disk import Disk, named_disks
-from libo2cb.fence.scsi.multipath import maps
+from libo2cb.fence.scsi.multipath import units
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
 from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
@@ -82,11 +82,13 @@ class Plan:
         disks: the stable names of all shared disks.
         notes: what was found, for the operator.
         changes: what is to be done.
+        needs_stuck: the changes make I/O wait for lost paths, which is only safe with timeouts.stuck.
     """
 
     disks: tuple[str, ...]
     notes: tuple[str, ...]
     changes: tuple[Change, ...]
+    needs_stuck: bool = False
 
 
 @frozen
@@ -122,7 +124,7 @@ class Examined:
 
 def refuse_given_keys(old: Iterable[FenceDevice], path: Path) -> None:
     """Raise Failure if controld.toml sets the nodes' keys itself, which the setup's new section would change."""
-    if any(dict(table.options).keys() & {"key", "plug", "port", "nodename"} for table in old):
+    if any(map(topology.sets_keys, old)):
         raise Failure(f"{path} sets the nodes' keys, which must stay: add the disks to the option devices there")
 
 
@@ -145,13 +147,13 @@ def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
         if unshared := shared_disk.divergence(device):
             what = f"{source}, which {why}" if why else source
             raise Failure(f"reservations cannot fence {what}: {unshared}. Instead, {shared_disk.ALTERNATIVES}")
-        ours = [unit for unit in _units(device) if _kind_of(unit) is kind]
+        ours = [unit for unit in units(device) if _kind_of(unit) is kind]
         if not ours and (source in devices or source in configured):
             other = _kind_of(device)
             do = f"ocfs2_ctl fence setup {other.command} {shlex.quote(source)}"
             raise Failure(f"{source} is not on {kind.title}. For {other.title}, run: {do}")
         reasons |= dict.fromkeys(ours, why)
-        others |= dict.fromkeys(unit for unit in _units(device) if unit not in ours)
+        others |= dict.fromkeys(unit for unit in units(device) if unit not in ours)
     covered = configured_disks(fencing)
     left = tuple(block.device_node(unit.name) for unit in others if block.uncovered(unit, covered))
     return Found(kind, dict(sorted((_stable_name(unit, kind), unit) for unit in reasons)), reasons, left)
@@ -239,11 +241,6 @@ def _block_device(path: str) -> Path:
 
 def _kind_of(device: Path) -> Kind:
     return NVME if nvme.lies_on_namespace(device) else SCSI
-
-
-def _units(device: Path) -> list[Path]:
-    """The whole disks under a device, each with all its paths. A reservation always covers a whole LUN."""
-    return [*maps(device), *(leaf for leaf in block.leaves(device) if not maps(leaf))]
 
 
 def _stable_name(unit: Path, kind: Kind) -> str:

@@ -1,12 +1,12 @@
 """Plans the setup of fencing by SCSI reservations. reservations.py has what it shares with NVMe."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Config, system_files
 from libo2cb.config.fencing import FenceDevice
-from libo2cb.ctl.setup import reservations
+from libo2cb.ctl.setup import array_wait, reservations
 from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
 from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.engine.port import EngineUp
@@ -47,21 +47,35 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     examined = reservations.examine(fencing, found, agent, engine)
     # The option only permits the flag. Each disk is asked whether it takes it.
     options = {} if multipath else {"key_value": "hash", **({"aptpl": True} if examined.keeps_keys else {})}
-    changes = list(_multipath({wwid(unit) for unit in units})) if multipath else []
-    changes += reservations.reboot_after_a_panic(config)
-    changes.append(reservations.edit(fencing, path, found, like, {**options, **examined.options}))
-    return Plan(tuple(found.units), examined.notes, tuple(changes))
+    if multipath:
+        _refuse_fixed_keys({wwid(unit) for unit in units})
+        theirs = [file for file in _multipath_files() if file != MULTIPATH_FILE]
+        waiting = array_wait.on_multipath(found.units, MULTIPATH_FILE, theirs, fencing.timeout)
+    else:
+        waiting = array_wait.on_single_paths(found.units, fencing.timeout)
+    changes = (
+        *_multipath_changes(waiting.retries, for_keys=multipath),
+        *array_wait.iscsi_changes(waiting.iscsi),
+        *reservations.reboot_after_a_panic(config),
+        reservations.edit(fencing, path, found, like, {**options, **examined.options}),
+    )
+    notes = (*examined.notes, *waiting.notes)
+    return Plan(tuple(found.units), notes, changes, needs_stuck=bool(waiting.retries or waiting.iscsi))
 
 
-def _multipath(wwids: Collection[str]) -> Iterator[Change]:
-    """Have mpathpersist record this node's key. It does not preempt otherwise, and multipathd needs it for new paths.
+def stop_waiting(names: Collection[str]) -> list[Change]:
+    """The changes that take the wait for the array back from these disks."""
+    rest = array_wait.without(names, MULTIPATH_FILE)
+    return [*_multipath_changes(rest.retries, for_keys=False), *array_wait.iscsi_changes(rest.iscsi)]
 
-    The setting has to be a default. mpathpersist 0.9.4 does not read the section of a single device.
 
-    Raises:
-        Failure: a fixed key is set. It would win over ours, or ours would take it from devices that depend on it.
-    """
-    for path in (MULTIPATH_CONF, *sorted(MULTIPATH_FILE.parent.glob("*.conf"))):
+def _multipath_files() -> list[Path]:
+    return [MULTIPATH_CONF, *sorted(MULTIPATH_FILE.parent.glob("*.conf"))]
+
+
+def _refuse_fixed_keys(wwids: Collection[str]) -> None:
+    """Raise Failure if a fixed key is set. It would win over ours, or ours would take it from devices that need it."""
+    for path in _multipath_files():
         for setting in key_settings(system_files.read(path)):
             if setting.value != FROM_FILE and (not setting.wwid or setting.wwid in wwids):
                 raise Failure(
@@ -69,8 +83,19 @@ def _multipath(wwids: Collection[str]) -> Iterator[Change]:
                     ' key. Write "reservation_key file" there, and run this again. If that key is in use, keep it: give'
                     f' each node a [[fencing.device]] for fence_mpath with its own key, here key = "{setting.key:x}"'
                 )
-    text = "# Written by ocfs2_ctl fence setup scsi.\ndefaults {\n    reservation_key file\n}\n"
+
+
+def _multipath_changes(retries: Mapping[str, str], *, for_keys: bool) -> Iterator[Change]:
+    """Write our file with this no_path_retry for each WWID. Without `for_keys`, only if those have changed.
+
+    The file also has mpathpersist record this node's key. It does not preempt otherwise, and multipathd needs the key
+    for new paths. That has to be a default: mpathpersist 0.9.4 does not read the section of a single device.
+    """
+    before = array_wait.retries_in(MULTIPATH_FILE)
+    text = f"{array_wait.HEADER}defaults {{\n    reservation_key file\n}}\n{array_wait.multipath_section(retries)}"
     change = edit_file(MULTIPATH_FILE, lambda _: text)
-    if change.text != change.old_text:
+    if change.text != change.old_text and (for_keys or dict(retries) != before):
+        # A device that is left without any no_path_retry would queue for ever, unless its table is loaded anew.
+        scope = ("all",) if before.keys() - retries.keys() else ()
         yield change
-        yield Command("Have multipathd read it", ("multipathd", "reconfigure"))
+        yield Command("Have multipathd read it", ("multipathd", "reconfigure", *scope))

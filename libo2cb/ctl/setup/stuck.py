@@ -1,4 +1,4 @@
-"""Adds timeouts.stuck and timeouts.reconnect to the plan of a node's first fence setup."""
+"""Adds timeouts.stuck and timeouts.reconnect to the plan of a fence setup."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -15,9 +15,11 @@ from libo2cb.drivers import traits
 from libo2cb.fence.stuck import fences_members
 
 
-def with_stuck(plan: Sequence[Change], config: Config, path: Path, disks: Iterable[str]) -> list[Change]:
-    """Extend the plan's change of controld.toml. A node that already fences keeps its choice."""
-    is_new = config.timeouts.stuck is None and not fences_members(config.fencing)
+def with_stuck(
+    plan: Sequence[Change], config: Config, path: Path, disks: Iterable[str], *, needed: bool = False
+) -> list[Change]:
+    """Extend the plan's change of controld.toml. A node that already fences keeps its choice, unless `needed`."""
+    is_new = config.timeouts.stuck is None and (needed or not fences_members(config.fencing))
     if not is_new or not traits(config.kernel.driver).lockspaces:
         return list(plan)
     comment = "Fence a node after so many seconds without its disks or the DLM's network, if the others have them."

@@ -5,6 +5,9 @@ It refuses while a node uses the disk, or a failed node is not fenced yet. Run
 it on every node without delay: until then, a node that has dropped the disk
 cannot fence one that has not.
 
+I/O to the disk no longer waits for an array that is away. With one iSCSI path,
+that changes only with the last fence disk of its target.
+
 The last node releases the reservation, so that other hosts can write to the
 disk. If a node was absent, run the command there when it is back. Running it
 again on a node that has dropped the disk only tries the release.

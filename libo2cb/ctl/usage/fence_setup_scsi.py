@@ -6,6 +6,10 @@ already, or that hold a shared volume known to this node, are included. It then
 restarts the daemons. It shows its changes and asks first, and writes no data to
 the disks. It needs sg3-utils. Run it on every node.
 
+With multipath or iSCSI, I/O to the disks then waits for 15 minutes while the
+array is away, and timeouts.stuck is set if it is missing. A longer wait stays,
+and so does a value that you have set for that disk or iSCSI target.
+
 If kernel.panic is 0 it is set, so that a fenced node that panics reboots.
 """
 

@@ -1,5 +1,9 @@
-"""Reads multipath's reservation_key. multipathd registers it for each new path, and mpathpersist takes no other."""
+"""Reads multipath's settings, from its files and from multipathd.
 
+multipathd registers the reservation_key for each new path, and mpathpersist takes no other.
+"""
+
+import math
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,6 +16,7 @@ from libo2cb.kernel import block
 FROM_FILE: Final = "file"
 """The value with which multipathd stores whichever key is registered."""
 _OUTPUT_BYTES: Final = 1 << 22
+_POLLING_SECONDS: Final = 5
 _TOKEN: Final = re.compile(r'"(?P<string>[^"]*)"?|(?P<word>[{}]|[^\s"{}#!]+)|[#!].*')
 
 
@@ -33,6 +38,30 @@ class KeySetting(NamedTuple):
         return _key(self.value)
 
 
+class Setting(NamedTuple):
+    """Any line of multipath.conf, with the fields of KeySetting."""
+
+    line: int
+    wwid: str
+    value: str
+
+
+class Queueing(NamedTuple):
+    """For how long the running multipathd lets I/O wait while a device has no path.
+
+    Attributes:
+        interval: the seconds between two checks of a path, which no_path_retry counts.
+        seconds: by WWID, and infinite for "queue". A device whose time is running at present is left out.
+    """
+
+    interval: int
+    seconds: dict[str, float]
+
+    def retries_for(self, seconds: int) -> int:
+        """The no_path_retry for this time."""
+        return math.ceil(seconds / self.interval)
+
+
 def wwid(device: Path) -> str:
     """The identifier of a multipath device; empty for any other device."""
     uuid = block.attribute(device, "dm/uuid")
@@ -44,8 +73,18 @@ def maps(device: Path) -> list[Path]:
     return sorted({each.resolve() for leaf in block.leaves(device) for each in leaf.glob("holders/*") if wwid(each)})
 
 
+def units(device: Path) -> list[Path]:
+    """The whole disks under a device, each with all its paths."""
+    return [*maps(device), *(leaf for leaf in block.leaves(device) if not maps(leaf))]
+
+
 def key_settings(text: str) -> Iterator[KeySetting]:
-    """The reservation_key lines in the sections defaults and multipath of a multipath.conf, in order. Pure."""
+    """The reservation_key lines of a multipath.conf. Pure."""
+    return map(KeySetting._make, settings(text, "reservation_key"))
+
+
+def settings(text: str, keyword: str) -> Iterator[Setting]:
+    """The lines with this keyword in the sections defaults and multipath of a multipath.conf, in order. Pure."""
     sections: list[str] = []
     found: list[tuple[int, str]] = []
     device = ""
@@ -54,13 +93,13 @@ def key_settings(text: str) -> Iterator[KeySetting]:
         match words:
             case ["}", *_] if sections:
                 if sections.pop() == "defaults" or device:
-                    yield from (KeySetting(at, device, value) for at, value in found)
+                    yield from (Setting(at, device, value) for at, value in found)
                 found, device = [], ""
             case [name, "{", *_] | ["defaults" | "multipaths" | "multipath" as name]:
                 sections.append(name)
             case ["wwid", value, *_] if sections[-1:] == ["multipath"]:
                 device = value
-            case ["reservation_key", value, *_]:
+            case [name, value, *_] if name == keyword:
                 found.append((number, value))
 
 
@@ -70,8 +109,29 @@ def in_force(device: Path, timeout: float) -> KeySetting | None:
     Raises:
         DeviceError: multipathd does not answer.
     """
-    settings = {each.wwid: each for each in key_settings(_ask("show", "config", timeout=timeout))}
-    return settings.get(wwid(device)) or settings.get("")
+    found = {each.wwid: each for each in key_settings(_ask("show", "config", timeout=timeout))}
+    return found.get(wwid(device)) or found.get("")
+
+
+def queueing(timeout: float) -> Queueing:
+    """Ask multipathd, which alone knows what its built-in table and all its files add up to. Blocks.
+
+    Raises:
+        DeviceError: it does not answer.
+    """
+    intervals = (each.value for each in settings(_ask("show", "config", timeout=timeout), "polling_interval"))
+    interval = int(next(filter(str.isdecimal, intervals), 0)) or _POLLING_SECONDS
+    seconds: dict[str, float] = {}
+    for line in _ask("show", "maps", "raw", "format", "%Q,%w", timeout=timeout).splitlines():
+        state, _, device = line.strip().partition(",")
+        match state.split():
+            case ["on"]:
+                seconds[device] = math.inf
+            case ["off" | "-"]:
+                seconds[device] = 0
+            case [checks, "chk"] if checks.isdecimal():
+                seconds[device] = int(checks) * interval
+    return Queueing(interval, seconds)
 
 
 def stored_key(device: Path, timeout: float) -> int:

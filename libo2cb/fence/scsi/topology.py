@@ -19,6 +19,11 @@ def names_reservations(table: FenceDevice) -> bool:
     return any(agent in Path(table.agent).name for agent in BUILT_IN)
 
 
+def sets_keys(table: FenceDevice) -> bool:
+    """Whether a fence device chooses the nodes' keys itself. The setups refuse to replace such a one."""
+    return bool(dict(table.options).keys() & {"key", "plug", "port", "nodename"})
+
+
 def relied_on(fencing: Fencing, node: str) -> bool:
     """Whether a fence of a node can succeed by reservations alone, so that they must cover every shared disk."""
     tables = [table for table in fencing.devices_of(node) if "fence_heuristics_" not in table.agent]

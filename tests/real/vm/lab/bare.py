@@ -1,4 +1,4 @@
-"""Two machines as a newcomer has them: logged in to a blank LUN, with corosync running on Debian's sample file.
+"""Machines as a newcomer has them: logged in to a blank LUN, with corosync running on Debian's sample file.
 
 The files of steps 1 and 2 of docs/install.md are in root's home, and none of its commands has been run.
 """
@@ -7,7 +7,8 @@ import os
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -25,7 +26,8 @@ from tests.real.vm.scsi.lio import Lio
 from tests.real.vm.scsi.lio_setup import IQN
 from tests.support.manual import corosync_key, snippets
 
-LUN: Final = Storage().device(0)
+_ONE_PATH: Final = Storage()
+LUN: Final = _ONE_PATH.device(0)
 MEGABYTES: Final = 100
 SAMPLE: Final = "/root/sample.conf"
 """A copy of Debian's corosync.conf."""
@@ -35,15 +37,18 @@ _CONF: Final = snippets("text corosync.conf")[0].replace("totem {", "totem {\njo
 
 @dataclass(frozen=True)
 class Machines:
-    """Both machines, and the image of their LUN. Unless they are `packaged`, the product comes from the checkout."""
+    """The machines, and the image of their LUN. Unless they are `packaged`, the product comes from the checkout."""
 
     nodes: Sequence[System | Node]
     image: Path
     packaged: bool
+    lab: VmLab
+    target: Lio
+    lun: str = LUN
 
     def script(self, *lines: str) -> str:
         """Commands of the manual, for this LUN, and with their questions answered."""
-        return "; ".join(("set -e; cd /root", *(self._answered(line.replace(pair.DISK, LUN)) for line in lines)))
+        return "; ".join(("set -e; cd /root", *(self._answered(line.replace(pair.DISK, self.lun)) for line in lines)))
 
     def _answered(self, line: str) -> str:
         if line.startswith("apt-get"):
@@ -68,33 +73,49 @@ def packages(suite: str) -> tuple[str, ...]:
 
 
 @contextmanager
-def with_the_package(*suites: str) -> Iterator[Machines]:
+def with_the_package(*suites: str, storage: Storage = _ONE_PATH, luns: int = 1) -> Iterator[Machines]:
     """Whole machines with these releases of Debian, and the package's file."""
     with ExitStack() as stack:
         built = list(map(chroot.built, suites))
         lab = stack.enter_context(VmLab.up("uml", uml.FASTEST, switch=True))
-        os.truncate(lab.disk, MEGABYTES << 20)
-        target, nodes = stack.enter_context(closing(Lio(lab, [lab.disk]))), []
+        images = [lab.disk, *(lab.home / f"lun{it}" for it in range(1, luns))]
+        for image in images:
+            image.touch()
+            os.truncate(image, MEGABYTES << 20)
+        target, nodes = stack.enter_context(closing(storage.serve(lab, images))), []
         for number, (suite, package) in enumerate(zip(suites, built, strict=True), 1):
-            nodes.append(stack.enter_context(System(lab, number, suite, packages(suite), attach=target.attach)))
-            cards = {"eth0": "10.0.0", "vec1" if lab.kind == "uml" else "eth1": "10.8.1"}
+            wanted = packages(suite) + (("multipath-tools",) if storage.paths > 1 else ())
+            nodes.append(stack.enter_context(System(lab, number, suite, wanted, attach=target.attach)))
+            prefix = "vec" if lab.kind == "uml" else "eth"
+            cards = {"eth0": "10.0.0"} | {f"{prefix}{it}": f"10.8.{it}" for it in range(1, storage.paths + 1)}
             card = "auto {0}\niface {0} inet static\n  address {1}.{2}/24\n"
             files = {
                 f"/root/{package.name}": package.read_bytes(),
-                "/root/corosync.conf": _CONF,
+                "/root/corosync.conf": _corosync_conf(len(suites)),
                 "/root/authkey": corosync_key(),
                 "/etc/network/interfaces": "".join(card.format(*each, number) for each in cards.items()),
                 "/etc/iscsi/initiatorname.iscsi": f"InitiatorName={IQN}:n{number}\n",
             }
             nodes[-1].boot(files)
-        pair.both(nodes, _log_in)
-        yield Machines(nodes, lab.disk, packaged=True)
+        pair.both(nodes, partial(_log_in, storage))
+        yield Machines(nodes, lab.disk, packaged=True, lab=lab, target=target, lun=storage.device(0))
 
 
-def _log_in(node: System) -> None:
+def _corosync_conf(nodes: int) -> str:
+    further = "".join(
+        f"node {{\nnodeid: {it}\nname: n{it}\nring0_addr: 10.0.0.{it}\n}}\n" for it in range(3, nodes + 1)
+    )
+    return _CONF.replace("two_node: 1", "").replace("}\nlogging", f"{further}}}\nlogging") if further else _CONF
+
+
+def _log_in(storage: Storage, node: System) -> None:
     node.until("sleep 1; systemctl is-active multi-user.target")
     pair.run(node, f"cp /etc/corosync/corosync.conf {SAMPLE}\n{of_storage_page('iscsi')}\nsystemctl start open-iscsi")
-    node.until(f"test -b {LUN}")
+    path = replace(storage, paths=1).device(0)
+    node.until(f"test -b {path}")
+    if storage.paths > 1:
+        pair.run(node, f"udevadm settle\n{of_storage_page('multipath').replace('/dev/sdb', f'$(realpath {path})')}")
+        node.until(f"test -b {storage.device(0)}")
 
 
 class _Unformed(Site):
@@ -118,4 +139,5 @@ def with_the_checkout() -> Iterator[Machines]:
 
         key = corosync_key()
         cluster.each(prepare, cluster.on)
-        yield Machines([Node(cluster, number) for number in cluster.on], cluster.disks[0].image, packaged=False)
+        nodes = [Node(cluster, number) for number in cluster.on]
+        yield Machines(nodes, cluster.disks[0].image, packaged=False, lab=cluster.lab, target=cluster.target)

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.apart
 SECOND = f"iscsiadm -m node -T {TARGET} -p 10.8.2.{lio.NUMBER}"
 STRICT = "ocfs2_ctl status --strict"
 WRITE = "date | dd of=/srv/vm/file conv=fsync"
+SESSION_TIMEOUTS = "cat /sys/class/iscsi_session/*/recovery_tmo"
 INSTALL_MULTIPATH = """
     mkdir -p /etc/systemd/system/multipathd.service.d
     printf '[Unit]\\nConditionVirtualization=\\n' >/etc/systemd/system/multipathd.service.d/lab.conf
@@ -58,6 +59,12 @@ def is_recovered(cluster, node, survivor):
     cluster.wait(node, "mountpoint /srv/vm")
 
 
+def is_on_multipath(cluster, node):
+    cluster.wait(node, "findmnt /srv/vm | grep /dev/mapper")
+    typed(cluster, node, "udevadm trigger --settle --subsystem-match=block")
+    assert typed(cluster, node, SESSION_TIMEOUTS).split() == ["5", "5"], "a failover would take this long"
+
+
 def test_a_node_with_a_further_path_is_fenced_and_fences_and_then_changes_to_multipath():
     storage = OnePathAtFirst(paths=2)
     with site(nodes=2, storage=storage) as cluster:
@@ -79,7 +86,10 @@ def test_a_node_with_a_further_path_is_fenced_and_fences_and_then_changes_to_mul
 
         typed(cluster, 2, "ocfs2_ctl ok-to-stop")
         storage.both.add(2)
-        prose = {1: INSTALL_MULTIPATH, 3: lambda node: cluster.wait(node, "findmnt /srv/vm | grep /dev/mapper")}
+        assert typed(cluster, 2, SESSION_TIMEOUTS).split() == ["900", "900"]
+        prose = {1: INSTALL_MULTIPATH, 3: lambda node: is_on_multipath(cluster, node)}
         prose[5] = lambda node: cluster.wait(node, STRICT)
         assert "same identifier" not in follow(cluster, "From one path to multipath", prose, subject=2)
         survives_restarts(cluster, 2)
+        is_on_multipath(cluster, 2)
+        assert typed(cluster, 2, "multipathd show maps raw format %Q").strip() == "180 chk"

@@ -161,7 +161,7 @@ def equip(machine, monkeypatch):
 
     monkeypatch.setenv("PATH", f"{home}/bin:{os.environ['PATH']}")
     monkeypatch.setattr(block, "BY_NUMBER", home / "numbers")
-    monkeypatch.setattr(disk, "UDEV_DATA", home)
+    monkeypatch.setattr(block, "UDEV_DATA", home)
     monkeypatch.setattr(table, "FSTAB", machine.fstab)
     monkeypatch.setattr(table, "UNITS_ROOT", home)
     monkeypatch.setattr(outcome, "verify", lambda _: None)

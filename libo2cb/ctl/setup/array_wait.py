@@ -1,0 +1,123 @@
+"""Plans how I/O to SCSI disks waits while all their paths are down. OCFS2 panics at the first error of its journal."""
+
+import re
+import sys
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.config import system_files
+from libo2cb.ctl.setup.changes import Change, Command, edit_file
+from libo2cb.fence.scsi import iscsi_wait, multipath
+from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
+from libo2cb.kernel import block
+from libo2cb.programs import run_program
+from protocol.frozen import EMPTY, FrozenMap, frozen
+
+ISCSID_CONF: Final = Path("/etc/iscsi/iscsid.conf")
+HEADER: Final = "# Written by ocfs2_ctl fence setup scsi.\n"
+_WAITS: Final = f"waits for {WAIT_SECONDS // 60} minutes while the array is away"
+_REPLACEMENT_TIMEOUT: Final = re.compile(r"(?m)^\s*node\.session\.timeo\.replacement_timeout\s*=\s*(-?\d{1,10})")
+
+
+@frozen
+class Waiting:
+    """The disks whose I/O we make wait.
+
+    Attributes:
+        retries: no_path_retry of the multipath devices, by their WWIDs.
+        iscsi: the names of the disks with one iSCSI path.
+        notes: for the operator, also on the disks that are left alone.
+    """
+
+    retries: FrozenMap[str, str] = EMPTY
+    iscsi: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def on_multipath(units: Mapping[str, Path], our_file: Path, their_files: Sequence[Path], timeout: float) -> Waiting:
+    """Choose among these multipath devices, which are given by name and directory in sysfs.
+
+    Raises:
+        DeviceError: multipathd does not answer.
+    """
+    queueing = multipath.queueing(timeout)
+    ours = retries_in(our_file)
+    theirs = {wwid: (file, value) for file in their_files for wwid, value in retries_in(file).items()}
+    retries = {}
+    notes = []
+    for name, unit in units.items():
+        wwid = multipath.wwid(unit)
+        seconds = queueing.seconds.get(wwid, 0)
+        if wwid in theirs:
+            file, value = theirs[wwid]
+            notes.append(f"{name} keeps no_path_retry {value}, which {file} sets for it")
+        elif seconds < WAIT_SECONDS:
+            retries[wwid] = str(queueing.retries_for(WAIT_SECONDS))
+            notes.append(f"I/O to {name} {_WAITS}")
+        elif wwid in ours:
+            retries[wwid] = ours[wwid]
+    return Waiting(retries=FrozenMap(retries), notes=tuple(notes))
+
+
+def on_single_paths(units: Mapping[str, Path], timeout: float) -> Waiting:
+    """Choose among these disks, which have no multipath. Only iSCSI can wait then."""
+    names = []
+    notes = []
+    for name, unit in units.items():
+        if (session := iscsi_wait.session_of(unit)) is None:
+            continue
+        target = block.attribute(session, "targetname")
+        if iscsi_wait.carries_multipath(session):
+            why = "its iSCSI session also carries a path of multipath"
+            notes.append(f"WARNING: I/O to {name} cannot wait for the array, because {why}. Put it on multipath too")
+        elif (seconds := _own_shorter_timeout(session, timeout)) is not None:
+            notes.append(f"{name} keeps the replacement_timeout of {seconds} s that is set for its target, {target}")
+        else:
+            names.append(name)
+            notes.append(f"I/O {_WAITS}. That holds for all LUNs of the target {target}")
+    return Waiting(iscsi=tuple(names), notes=tuple(dict.fromkeys(notes)))
+
+
+def _own_shorter_timeout(session: Path, timeout: float) -> int | None:
+    """The time-out in open-iscsi's record of this session, if it is shorter than ours and not just the default."""
+    defaults = {iscsi_wait.DEFAULT_SECONDS, *map(int, _REPLACEMENT_TIMEOUT.findall(system_files.read(ISCSID_CONF)))}
+    with suppress(OSError):
+        record = run_program(("iscsiadm", "-m", "session", "-r", session.name.removeprefix("session")), timeout).stdout
+        for seconds in map(int, _REPLACEMENT_TIMEOUT.findall(record)):
+            if 0 <= seconds < WAIT_SECONDS and seconds not in defaults:
+                return seconds
+    return None
+
+
+def without(names: Collection[str], our_file: Path) -> Waiting:
+    """What is set up now, without these disks. They may be gone."""
+    wwids = {Path(name).name.removeprefix(f"dm-uuid-{block.MULTIPATH_PREFIX}") for name in names}
+    wwids.update(map(multipath.wwid, filter(None, map(block.in_sysfs, names))))
+    retries = {wwid: value for wwid, value in retries_in(our_file).items() if wwid not in wwids}
+    files = {Path(name).resolve() for name in names}
+    return Waiting(FrozenMap(retries), tuple(name for name in iscsi_wait.listed() if Path(name).resolve() not in files))
+
+
+def retries_in(file: Path) -> dict[str, str]:
+    """The no_path_retry that a file of multipath sets for single devices, by their WWIDs."""
+    return {it.wwid: it.value for it in multipath.settings(system_files.read(file), "no_path_retry") if it.wwid}
+
+
+def multipath_section(retries: Mapping[str, str]) -> str:
+    """The text for multipath's configuration."""
+    entry = '    multipath {{\n        wwid "{}"\n        no_path_retry {}\n    }}\n'
+    entries = "".join(entry.format(*each) for each in sorted(retries.items()))
+    return f"multipaths {{\n{entries}}}\n" if entries else ""
+
+
+def iscsi_changes(names: Sequence[str]) -> Iterator[Change]:
+    """The changes after which exactly these disks wait, now and after each login."""
+    if names:
+        text = f"{HEADER}# I/O to the iSCSI targets of these disks {_WAITS}.\n"
+        yield edit_file(iscsi_wait.LIST, lambda _: text + "".join(f"{name}\n" for name in names))
+    elif iscsi_wait.LIST.exists():
+        yield Command("No iSCSI session has to wait for the array any more", ("rm", str(iscsi_wait.LIST)))
+    if not iscsi_wait.is_applied(names):
+        yield Command("Set the time-outs of the running sessions", (sys.executable, "-I", "-m", iscsi_wait.__name__))

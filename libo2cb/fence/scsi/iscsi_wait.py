@@ -1,0 +1,139 @@
+"""Makes I/O wait for the array on the iSCSI disks of LIST, and restores the time-outs of all others.
+
+The setups run this module after they have changed the list, and udev does for each disk that appears. It writes to
+sysfs, because a discovery resets open-iscsi's own records, and those do not know whether multipath uses a session.
+"""
+
+import fcntl
+import os
+import sys
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.files import store
+from libo2cb.kernel import block
+
+WAIT_SECONDS: Final = 900
+"""Not for ever: a shutdown would never end, and a fenced node would keep its old writes for days."""
+DEFAULT_SECONDS: Final = 120
+"""open-iscsi's replacement_timeout, which sysfs calls recovery_tmo."""
+COMMAND_ATTEMPTS: Final = 6
+"""Linux does not retry a command that is older than so many of its time-outs (scsi_cmd_runtime_exceeced).
+
+An array that has booted answers its first command with a unit attention, which needs a retry. So with the default of
+30 s, a write would fail after an outage of three minutes, however long the session waits.
+"""
+LIST: Final = Path("/etc/ocfs2/iscsi-wait")
+"""A disk's name on each line."""
+RECORD: Final = Path("/run/ocfs2-iscsi-wait/raised")
+"""On each line a file of sysfs, its earlier value, and ours. The package's postrm reads it too."""
+SESSIONS: Final = Path("/sys/class/iscsi_session")
+
+
+class _Raised(NamedTuple):
+    before: int
+    after: int
+
+
+def session_of(disk: Path) -> Path | None:
+    """The directory with the attributes of a disk's session; None if it is not an iSCSI disk."""
+    return next(filter(Path.is_dir, (parent / "iscsi_session" / parent.name for parent in disk.parents)), None)
+
+
+def carries_multipath(session: Path) -> bool:
+    """Whether any LUN of a session is a path of multipath, or about to be. Its failover would wait for the time-out."""
+    return any(
+        any(map(block.is_multipath, disk.glob("holders/*"))) or block.is_claimed_by_multipath(disk)
+        for disk in _disks_of(session)
+    )
+
+
+def _disks_of(session: Path) -> list[Path]:
+    return list(session.parent.parent.glob("target*/*/block/*"))
+
+
+def listed() -> list[str]:
+    """The disks in LIST."""
+    lines = block.attribute(LIST.parent, LIST.name).removeprefix("\N{BYTE ORDER MARK}").splitlines()
+    return [name for line in lines if (name := line.partition("#")[0].strip())]
+
+
+def original_seconds(file: Path) -> int | None:
+    """A time-out in sysfs as it was before we raised it; None if it is off, or there is no such file."""
+    raised = _recorded().get(file.resolve())
+    return raised.before if raised else _seconds(file)
+
+
+def _seconds(file: Path) -> int | None:
+    text = block.attribute(file.parent, file.name)
+    return int(text) if text.isdecimal() else None
+
+
+def _recorded() -> dict[Path, _Raised]:
+    """The time-outs that we have raised, without those that somebody has changed since."""
+    rows = (line.split() for line in block.attribute(RECORD.parent, RECORD.name).splitlines())
+    found = {Path(file): _Raised(int(before), int(after)) for file, before, after in rows}
+    return {file: raised for file, raised in found.items() if _seconds(file) == raised.after}
+
+
+def _least_values(names: Iterable[str]) -> dict[Path, int]:
+    """The time-outs on which these disks depend. A name may lead to another session than the one that is mounted."""
+    named = {leaf for device in filter(None, map(block.in_sysfs, names)) for leaf in block.leaves(device)}
+    identifiers = {block.attribute(disk, "device/wwid") for disk in named} - {""}
+    least = {}
+    for session in map(Path.resolve, SESSIONS.glob("*")):
+        disks = _disks_of(session)
+        is_wanted = any(disk in named or block.attribute(disk, "device/wwid") in identifiers for disk in disks)
+        if is_wanted and not carries_multipath(session):
+            least[session / "recovery_tmo"] = WAIT_SECONDS
+            least |= {(disk / "device/timeout").resolve(): WAIT_SECONDS // COMMAND_ATTEMPTS for disk in disks}
+    return least
+
+
+def _too_short(least: dict[Path, int]) -> dict[Path, _Raised]:
+    present = {file: seconds for file in least if (seconds := _seconds(file)) is not None}
+    return {file: _Raised(seconds, least[file]) for file, seconds in present.items() if seconds < least[file]}
+
+
+def is_applied(names: Iterable[str]) -> bool:
+    """Whether `apply` would change nothing, if LIST had these disks."""
+    least = _least_values(names)
+    return not _too_short(least) and _recorded().keys() <= least.keys()
+
+
+def apply() -> list[str]:
+    """Bring the time-outs into line with LIST. Returns an error for each that could not be raised.
+
+    Raises:
+        OSError: RECORD cannot be written.
+    """
+    least = _least_values(listed())
+    recorded = _recorded()
+    due = _too_short(least)
+    store(RECORD, "".join(f"{file} {it.before} {it.after}\n" for file, it in (recorded | due).items()))
+    for file in recorded.keys() - least.keys():
+        with suppress(OSError):  # the kernel refuses that while the session is down, as that of a dropped disk may be
+            file.write_text(f"{recorded[file].before}\n")
+    errors = []
+    for file, raised in due.items():
+        try:
+            file.write_text(f"{raised.after}\n")
+        except OSError as error:
+            errors.append(f"cannot write {file}, as when the array is away: {error.strerror}")
+    return errors
+
+
+def main() -> str | None:
+    """Run `apply`, one process at a time, and return what has failed."""
+    try:
+        RECORD.parent.mkdir(mode=0o700, exist_ok=True)
+        fcntl.flock(os.open(RECORD.parent, os.O_RDONLY), fcntl.LOCK_EX)
+        return "\n".join(apply()) or None
+    except OSError as error:
+        return f"cannot write {RECORD}, so no time-out was changed: {error.strerror}"
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,210 @@
+"""How the setup makes I/O wait for the array, and what the check says, on a made-up sysfs."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from libo2cb.check.array_wait import check_array_wait
+from libo2cb.config import load, parse
+from libo2cb.ctl.setup import array_wait, changes, scsi
+from libo2cb.fence.runner import FenceResult
+from libo2cb.fence.scsi import iscsi_wait
+from libo2cb.fence.stuck import advised_seconds
+from libo2cb.kernel import block
+from libo2cb.volumes.fstab import FstabLine
+from tests.real.fence.agents import script
+from tests.real.fence.setup_machine import Machine
+from tests.real.fence.storage import Lun
+
+POSTRM = Path(__file__).parents[3] / "debian/ocfs2-controld.postrm"
+
+
+class Initiator(Machine):
+    """Has iSCSI sessions. Their time-outs are set in this process, since no other would see the made-up sysfs."""
+
+    def __init__(self, root, monkeypatch):
+        super().__init__(root, monkeypatch)
+
+        def execute(title, words, seconds, real=changes.execute):
+            if words[-1] == iscsi_wait.__name__:
+                return FenceResult(len(iscsi_wait.apply()), "", 0)
+            return real(title, words, seconds)
+
+        monkeypatch.setattr(changes, "execute", execute)
+        monkeypatch.setattr(block, "UDEV_DATA", root)
+        monkeypatch.setattr(array_wait, "ISCSID_CONF", root / "iscsid.conf")
+        iscsi_wait.SESSIONS.mkdir()
+        self.record(120)
+
+    def record(self, seconds):
+        script(self.programs / "iscsiadm", f"echo node.session.timeo.replacement_timeout = {seconds}")
+
+    def iscsi(self, name, wwn, session=1, seconds=120):
+        parent = self.sys / f"session{session}"
+        if not (attributes := parent / "iscsi_session" / parent.name).exists():
+            attributes.mkdir(parents=True)
+            (attributes / "recovery_tmo").write_text(f"{seconds}\n")
+            (attributes / "targetname").write_text(f"iqn.{session}\n")
+            (iscsi_wait.SESSIONS / parent.name).symlink_to(attributes)
+        files = {"device/wwid": f"naa.{wwn}", "device/timeout": 30, "dev": name}
+        Lun(Path(self._add(name, parent / "target0" / wwn / "block" / name, f"wwn-0x{wwn}", **files)))
+        (self._devices[name] / "dm").rmdir()
+        return str(self.by_id / f"wwn-0x{wwn}")
+
+    def sessions(self):
+        return [block.attribute(each, "recovery_tmo") for each in sorted(iscsi_wait.SESSIONS.iterdir())]
+
+    def multipathd(self, queueing, interval=5):
+        answers = f"config) printf 'defaults {{\\npolling_interval {interval}\\n}}';; maps) echo '{queueing},31';;"
+        script(self.programs / "multipathd", f"case $2 in {answers} esac")
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    return Initiator(tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "stuck"), [(120, "900", 165), (15, "900", 60), (86400, "86400", 165), ("off", "off", 165)]
+)
+def test_a_session_and_its_commands_wait_without_raising_stuck(machine, capsys, before, after, stuck):
+    disk = machine.iscsi("sda", "1", seconds=before)
+    machine.iscsi("sdb", "2", session=2)
+    assert machine.set_up(disk) == 0
+    assert "all LUNs of the target iqn.1" in capsys.readouterr().out
+    assert machine.sessions() == [after, "120"]
+    assert [block.attribute(block.in_sysfs(name), "device/timeout") for name in ("sda", "sdb")] == ["150", "30"]
+    assert load(machine.config).timeouts.stuck == advised_seconds([disk]) == stuck
+    assert machine.set_up(disk) == 0
+    assert "Nothing needs to change" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("line", "stuck"), [("", 165), ("stuck = 40", 40)])
+def test_a_node_that_fences_already_gets_stuck_only_if_that_is_missing(machine, line, stuck):
+    disk = machine.iscsi("sda", "1")
+    assert machine.set_up(disk) == 0
+    machine.config.write_text(machine.config.read_text().replace("stuck = 165", line))
+    assert machine.set_up(disk) == 0
+    assert load(machine.config).timeouts.stuck == stuck
+
+
+@pytest.mark.parametrize(("default", "after"), [(120, "20"), (20, "900")])
+def test_a_time_out_for_that_very_target_stays(machine, default, after):
+    array_wait.ISCSID_CONF.write_text(f"node.session.timeo.replacement_timeout = {default}\r\n")
+    machine.record(20)
+    assert machine.set_up(machine.iscsi("sda", "1", seconds=20)) == 0
+    assert machine.sessions() == [after]
+
+
+def test_a_new_session_waits_too_until_multipath_takes_any_of_its_luns(machine):
+    disk = machine.iscsi("sda", "1")
+    assert machine.set_up(disk) == 0
+    machine.iscsi("sdb", "1", session=2)
+    iscsi_wait.apply()
+    assert machine.sessions() == ["900", "900"]
+    (block.UDEV_DATA / "bsdb").write_text("E:DM_MULTIPATH_DEVICE_PATH=1\n")
+    (iscsi_wait.SESSIONS / "session2/recovery_tmo").write_text("5\n")
+    machine.iscsi("sdc", "2")
+    machine.mapped("dm-0", "mpath-32", "sdc")
+    iscsi_wait.apply()
+    assert machine.sessions() == ["120", "5"]
+    assert "cannot wait for the array" in machine.plan(disk).notes[-1]
+
+
+def test_a_session_stops_waiting_with_its_last_fence_disk_even_if_that_is_gone(machine):
+    disks = [machine.iscsi("sda", "1"), machine.iscsi("sdb", "2"), machine.iscsi("sdc", "3", session=2)]
+    assert machine.set_up(*disks) == 0
+    for disk, after in zip(disks, (["900", "900"], ["120", "900"], ["120", "120"]), strict=True):
+        Path(disk).unlink()
+        changes.apply(scsi.stop_waiting([disk]), yes=True)
+        assert machine.sessions() == after
+    assert not iscsi_wait.LIST.exists()
+
+
+def test_a_purge_restores_what_nobody_has_changed_since(machine, tmp_path):
+    assert machine.set_up(machine.iscsi("sda", "1"), machine.iscsi("sdb", "2", session=2)) == 0
+    (iscsi_wait.SESSIONS / "session2/recovery_tmo").write_text("5\n")
+    script(machine.programs / "deb-systemd-helper", "true")
+    subprocess.run(("sh", POSTRM, "purge"), env={**os.environ, "DPKG_ROOT": str(tmp_path)}, check=True)
+    assert machine.sessions() == ["120", "5"]
+    assert not iscsi_wait.LIST.exists()
+
+
+@pytest.mark.parametrize(
+    ("queueing", "interval", "conf", "retries"),
+    [
+        ("-", 5, "", "180"),
+        ("12 chk", 7, "", "129"),
+        ("off", 5, "defaults {\n no_path_retry fail\n}", "180"),
+        ("off", 5, "multipaths {\n multipath {\n wwid 31\n alias a\n }\n}", "180"),
+        ("off", 5, 'multipaths {\r\n\tmultipath {\r\n no_path_retry 0 # mine\r\n wwid "31"\r\n }\r\n}', None),
+        ("on", 5, "", None),
+        ("100 chk", 10, "", None),
+    ],
+)
+def test_multipath_queues_unless_it_waits_longer_or_has_a_value_of_its_own(machine, queueing, interval, conf, retries):
+    machine.multipathd(queueing, interval)
+    scsi.MULTIPATH_CONF.write_text(conf)
+    assert machine.set_up(machine.multipath_lun().path) == 0
+    assert array_wait.retries_in(scsi.MULTIPATH_FILE).get("31") == retries
+
+
+def test_a_second_setup_keeps_the_queueing_and_a_drop_ends_it(machine, capsys):
+    disk = machine.multipath_lun().path
+    assert machine.set_up(disk) == 0
+    machine.multipathd("180 chk")
+    assert machine.set_up(disk) == 0
+    assert "Nothing needs to change" in capsys.readouterr().out
+    edit, command = scsi.stop_waiting(["/gone/dm-uuid-mpath-31"])
+    assert ("no_path_retry" in edit.text, "reservation_key file" in edit.text) == (False, True)
+    assert command.words == ("multipathd", "reconfigure", "all")
+
+
+def notes(disk, agent="fence_scsi", more="timeouts.stuck = 165"):
+    fencing = f'fencing = {{ kind = "agents", device = [{{ agent = "{agent}" }}] }}'
+    config = parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\n{fencing}\n{more}')
+    return list(check_array_wait(config, [FstabLine(1, str(disk), ())]))
+
+
+def test_the_remedy_for_one_path_fits_the_fence_method(machine):
+    disk = machine.iscsi("sda", "1")
+    (line,) = notes(disk)
+    assert "away for 120 s" in line.what
+    assert "fence setup scsi" in line.do
+    assert not notes(disk, "fence_sbd")[0].do
+    (line,) = notes(disk, "fence_ipmilan", more="")
+    assert "timeouts.stuck to 165" in line.do
+    assert f">>{iscsi_wait.LIST}" in line.do
+    (iscsi_wait.SESSIONS / "session1/recovery_tmo").write_text("off\n")
+    assert "away for 180 s" in notes(disk)[0].what
+    assert machine.set_up(disk) == 0
+    assert not notes(disk)
+    assert "timeouts.stuck is not set" in notes(disk, more="")[0].what
+    (block.in_sysfs(disk) / "device/vendor").write_text("IET\n")
+    assert notes(disk)[0].do.startswith("unmount")
+    assert not notes(disk, "fence_ipmilan")
+
+
+@pytest.mark.parametrize(("queueing", "count"), [("-", 1), ("59 chk", 1), ("60 chk", 0), ("on", 0), ("20 sec", 0)])
+def test_the_check_asks_multipathd_about_the_device_under_a_volume(machine, queueing, count):
+    machine.multipath_lun()
+    machine.multipathd(queueing)
+    lines = notes(machine.mapped("dm-1", "LVM-1", "dm-0"), "fence_ipmilan")
+    assert ["no_path_retry 180 for the wwid 31" in line.do for line in lines] == [True] * count
+
+
+def test_fibre_channel_has_no_remedy_and_a_virtual_disk_no_note(machine):
+    (port := machine.sys / "rport/fc_remote_ports/rport").mkdir(parents=True)
+    (port / "dev_loss_tmo").write_text("30\n")
+    (line,) = notes(machine._add("sda", machine.sys / "rport/sda"))
+    assert ("away for 30 s" in line.what, line.do.startswith("unmount")) == (True, True)
+    assert not notes(machine.disk("vda"))
+
+
+@pytest.mark.parametrize(("seconds", "count"), [("off", 0), ("600", 0), ("60", 1)])
+def test_nvme_waits_for_as_long_as_its_controllers_do(machine, seconds, count):
+    disk = machine.namespace("nvme0n1", "1").path
+    (machine.sys / "nvme0n1/device/nvme0/ctrl_loss_tmo").write_text(seconds)
+    assert len(notes(disk)) == count
