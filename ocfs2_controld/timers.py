@@ -34,7 +34,8 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     for since in waiting_since(state):
         # Check again at the same interval, since the reason may have changed.
         patience = state.settings.report_after
-        yield since + patience * max(1, (now - since) // patience + 1)
+        due = since + patience * max(1, (now - since) // patience + 1)
+        yield due if due > now else due + patience  # rounding can give the time of this very tick
 
 
 def _filesystem_deadlines(state: State) -> Iterator[float]:

@@ -203,9 +203,9 @@ def log_long_waits(s: Step) -> None:
     again with no Tick in between. The second wait has the same text as the first, but is new and is logged.
     """
     patience = s.state.settings.report_after
-    if not s.state.logged_waits and not any(s.now - since >= patience for since in waiting_since(s.state)):
+    if not s.state.logged_waits and not any(s.now >= since + patience for since in waiting_since(s.state)):
         return
-    old = [w for w in waits(s.state, s.now) if s.now - w.since >= patience]
+    old = [w for w in waits(s.state, s.now) if s.now >= w.since + patience]
     named: dict[str, tuple[float, str]] = {}
     for w in old:
         reason = "".join(c for c in w.why if not c.isdigit())
