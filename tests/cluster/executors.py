@@ -79,7 +79,7 @@ class Executors(Machines):
             self.fact(number, kind, name=name, errno=answer.errno)
             self.narrate(f"{output}: {errno_names[answer.errno]}")
         elif isinstance(action, o2do.MakeNode):
-            self._made(number, action.identity, action.local)
+            self._made(number, name, action.identity, action.local)
             self.narrate(f"{output} {action.identity.address}")
         else:
             self.fact(number, Kernel.REMOVE_NODE, name=name, errno=0)
@@ -87,15 +87,15 @@ class Executors(Machines):
         assert answer is not None
         self.o2cb(number, answer)
 
-    def _made(self, number: int, identity: NodeIdentity, local: bool) -> None:
-        self.fact(number, Kernel.MAKE_NODE, name=identity.name, errno=0)
+    def _made(self, number: int, name: str, identity: NodeIdentity, local: bool) -> None:
+        self.fact(number, Kernel.MAKE_NODE, name=name, errno=0)
         attributes: list[tuple[str, object]] = [
             ("ipv4_port", identity.port),
             ("ipv4_address", identity.address),
             ("num", identity.number),
         ]
         for attribute, value in (*attributes, *((("local", 1),) if local else ())):
-            self.fact(number, Kernel.SET_NODE, name=identity.name, attribute=attribute, value=value, errno=0)
+            self.fact(number, Kernel.SET_NODE, name=name, attribute=attribute, value=value, errno=0)
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo.popleft()

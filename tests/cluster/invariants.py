@@ -9,15 +9,17 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any
 
+from libo2cb.daemon.replacement import EXIT_REPLACED
 from libo2cb.events import Event, Log
 from libo2cb.sandbox.engine.model import Key, Stream
 from o2cb_controld import actions as o2do
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call
+from ocfs2_controld.core.settings import FencingKind
 from protocol.group import NO_START, StartName
 from protocol.group.features import features_of
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
-from tests.cluster.simulated import OCFS2, SimNode, SimulatedCluster, uuid
+from tests.cluster.simulated import O2CB, OCFS2, SimNode, SimulatedCluster, uuid
 from tests.invariants import predicates
 
 
@@ -35,9 +37,11 @@ class InvariantCluster(SimulatedCluster):
         falsely_fenced: boots that were declared off but are not. No protocol can protect against their writes
             (invariant 11), but they must not rejoin the others (invariant 9).
         made: the newest START that each boot has performed in each filesystem.
+        updated: the boots and daemons that have had the signal of an update.
     """
 
     filesystems = "FG"
+    updated: frozenset[tuple[Life, str]] = frozenset()
 
     def __init__(self, size: int, **options: Any) -> None:
         super().__init__(size, **options)
@@ -63,6 +67,14 @@ class InvariantCluster(SimulatedCluster):
         """Nodes that can write to a filesystem, except those that were declared off."""
         found = [n for n in self.nodes.values() if n.power and n.mounts.get(fs)]
         return [n for n in found if n.life not in self.falsely_fenced] if self.falsely_fenced else found
+
+    def is_survivor(self, node: SimNode) -> bool:
+        """Whether a node is neither off nor declared off."""
+        return node.power and node.life not in self.falsely_fenced
+
+    def can_fence(self, node: SimNode, _life: Life) -> bool:
+        """Whether a fence of this boot would succeed if this node's daemon tried it."""
+        return node.ocfs2.settings.fencing is not FencingKind.MANUAL and node.number not in self.without_device
 
     # Messages of the daemons.
 
@@ -193,7 +205,7 @@ class InvariantCluster(SimulatedCluster):
                 raise InvariantViolation(
                     f"invariant 15: o2cb_controld of n{node.number} allows the engine to stop despite a mount"
                 )
-            case o2do.Exit() if node.in_use:
+            case o2do.Exit(code) if node.in_use and not self._makes_way(node, O2CB, code):
                 raise InvariantViolation(
                     f"invariant 15: o2cb_controld of n{node.number} exits while a volume is mounted"
                 )
@@ -206,7 +218,7 @@ class InvariantCluster(SimulatedCluster):
                 raise InvariantViolation(
                     f"invariant 15: ocfs2_controld of n{node.number} allows the engine to stop despite a mount"
                 )
-            case ocdo.Exit(_, why) if node.in_use:
+            case ocdo.Exit(code, why) if node.in_use and not self._makes_way(node, OCFS2, code):
                 raise InvariantViolation(
                     f"invariant 15: ocfs2_controld of n{node.number} exits while a volume is mounted: {why}"
                 )
@@ -223,6 +235,10 @@ class InvariantCluster(SimulatedCluster):
             case ocdo.Evict(target):
                 self._check_eviction(node, target)
         super()._ocfs2_act(node)
+
+    def _makes_way(self, node: SimNode, daemon: str, code: int) -> bool:
+        """Whether the daemon exits for a successor, as it was asked to."""
+        return code == EXIT_REPLACED and (node.life, daemon) in self.updated
 
     def _check_close(self, node: SimNode, number: int) -> None:
         if any(number in node.linked(uuid(fs)) for fs in self.filesystems):

@@ -152,6 +152,8 @@ class Machines:
     driver = "sandbox"
     booted = KernelModel()
     """The kernel of a node that has just booted."""
+    without_device: frozenset[int] = frozenset()
+    """The nodes that cannot reach the fence device, so that all their calls fail."""
 
     def __init__(
         self,

@@ -105,6 +105,9 @@ class SimulatedCluster(Executors):
         """A fencing device answers."""
         actor, target = self.fences.pop(index)
         self._fence_returned(actor, target)
+        if actor in self.without_device:
+            self.narrate(f"n{actor} cannot reach the fence device")
+            ok = False
         if ok:
             if self.nodes[target].power:
                 self.narrate(f"n{target} is switched off")
@@ -194,7 +197,10 @@ class SimulatedCluster(Executors):
         raise AssertionError("the cluster does not become stable: " + repr(self.choices()[:5]))
 
     def wakes(self) -> list[float]:
-        """The times at which some daemon has a timer."""
+        """The times at which something happens by itself."""
+        return self._wakes_of_daemons()
+
+    def _wakes_of_daemons(self) -> list[float]:
         found: list[float] = []
         for node in self.nodes.values():
             if node.o2cb is not None and O2CB not in node.paused and node.o2cb.wake_at is not None:

@@ -16,6 +16,7 @@ from tests.cluster.previous_release import WITHOUT_RECORD, WITHOUT_SELF_CHECK, r
 from tests.cluster.reservations import blank
 from tests.cluster.simulated import CLUSTER, O2CB, OCFS2
 from tests.cluster.stuck import StuckNodes
+from tests.cluster.survivors import expect_progress
 from tests.cluster.votequorum import LastManStanding, QuorumDevice
 from tests.releases import PREVIOUS
 from tests.simulation.fencing import StorageFaults
@@ -138,6 +139,11 @@ class Administration(StuckFaults, StorageFaults):
         w.device_seconds, w.first_level_hangs = longest, first_level_hangs
         return True
 
+    def on_device_out_of_reach(self, n):
+        """Until the next repair, the calls of this node alone fail."""
+        self.cluster.without_device = frozenset({n})
+        return True
+
     def on_slow_disk(self, n, seconds):
         """The commands of this node's SCSI fences take long."""
         self.cluster.held.add(f"n{n} agent")
@@ -251,8 +257,10 @@ class Administration(StuckFaults, StorageFaults):
         return True
 
     def on_repair(self):
-        """The operator repairs the network, does what status asks for, and mounts again."""
+        """Once the survivors have gone on, the operator repairs the network, and does what status asks for."""
         w = self.cluster
+        expect_progress(w, self.on_seconds)
+        w.without_device = frozenset()
         for n in w.configured:
             self.on_resume(n, singleton=False)
         self.on_seconds(CALL_SECONDS)
@@ -391,6 +399,8 @@ class AdministrationRun:
                     self.fault("mount", n, fs, False)
                     self.fault("seconds", 1.0)
         self.target = self._some_node()
+        if self.seed % 5 == 4 and not self.beside_older:  # an older release never passes a fence on
+            self.fault("device out of reach", w.configured[0])
         opening(self)
         for _ in range(r.choice((1, 2, 2, 3, 3, 4))):
             r.choice((self._failure, self._administration))()

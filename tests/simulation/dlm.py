@@ -37,17 +37,19 @@ class DlmFaults(Faults):
         call = node.ocfs2_todo[0] if node.ocfs2_todo else None
         if not isinstance(call, CallKernel) or call.call is not Call.LINK:
             return False
+        before = node.kernel
         ModelPort(node).begin_link(call.fs, call.number)
+        self.cluster.record_links(node, before)
         self.cluster.kill_ocfs2(n)
         return True
 
 
 class DlmRun(Run):
-    """One seeded run. It is not recorded, because the checkers of a recording need a sandbox's journal of fs/dlm."""
+    """One seeded run."""
 
     kind, faults_kind = DlmCheckedCluster, DlmFaults
 
-    def __init__(self, seed: int, *, size: int | None = None, steps: int = STEPS, recorded: bool = False) -> None:
+    def __init__(self, seed: int, *, size: int | None = None, steps: int = STEPS, recorded: bool = True) -> None:
         super().__init__(seed, size=size, steps=steps, recorded=recorded)
         r, w = self.random, self.cluster
         w.versions.clear()  # no release of group protocol 1.0 has this driver

@@ -179,6 +179,11 @@ class Faults:
     def on_lower_votes(self, n: int) -> bool:
         return self.cluster.lower_votes(n)
 
+    def repair_devices(self) -> None:
+        """From now on the fence devices answer by themselves, to each node that reaches them."""
+        self.never.clear()
+        self.cluster.manual_fences = False
+
     def help_out(self, n: int) -> None:
         """Hook for what an operator must do on a running node after all faults have ended; does nothing here."""
 
@@ -242,6 +247,11 @@ class Faults:
         else:
             self.cluster.ocfs2(n, ev.SignalReceived(name))
         return True
+
+    def on_update(self, n: int, daemon: str) -> bool:
+        """The service manager restarts a daemon, which then exits also while a group is active."""
+        self.cluster.updated |= {(self.cluster.life(n), daemon)}
+        return self.on_signal(n, daemon, "SIGUSR1")
 
     # Network and engine.
 

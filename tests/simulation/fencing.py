@@ -14,7 +14,7 @@ from tests.simulation.scheduler import STEPS
 class OperatorRun(DlmRun):
     """One seeded run with power fencing, lowered expected votes, fences on request, and holds during restarts."""
 
-    def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
+    def __init__(self, seed, *, size=None, steps=STEPS, recorded=True):
         super().__init__(seed, size=size or (2, 3, 2, 4)[seed % 4], steps=steps, recorded=recorded)
         self.cluster.restart = self.random.choice((0.0, 30.0))
         self.episodes += [OperatorRun.operator] * 4
@@ -61,7 +61,10 @@ class StorageFaults(DlmFaults):
 
 
 class ReservationsRun(OperatorRun):
-    """One seeded run with fencing by SCSI reservations."""
+    """One seeded run with fencing by SCSI reservations.
+
+    It is not recorded, because the checkers of a history take a fenced node that keeps running for a writer.
+    """
 
     kind, faults_kind = ReservationsCheckedCluster, StorageFaults
 
@@ -176,9 +179,9 @@ class ArrayFaults(StorageFaults):
         self.cluster.empty -= {n}
         return super().on_unfence(n)
 
-    def help_out(self, n):
+    def repair_devices(self):
         self.cluster.repair_array()
-        super().help_out(n)
+        super().repair_devices()
 
 
 class ArrayRun(ReservationsRun):

@@ -6,6 +6,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from multiprocessing import get_context
 
+from tests.simulation.one_victim import styles_of
 from tests.simulation.scheduler import STEPS, Run
 from tests.simulation.shrink import failure_of
 
@@ -14,9 +15,13 @@ BLOCK = 25
 
 
 def failures(first: int, last: int, steps: int = STEPS, kind: type[Run] = Run) -> list[str]:
-    """Run the half-open range of seeds, and return a line for each that fails."""
-    found = ((seed, failure_of(kind(seed, steps=steps))) for seed in range(first, last))
-    return [f"seed {seed}: {type(failure).__name__}: {failure}" for seed, failure in found if failure is not None]
+    """Run the half-open range of seeds in each style of this driver, and return a line for each run that fails."""
+    return [
+        f"seed {seed}, style {style}: {type(failure).__name__}: {failure}"
+        for seed in range(first, last)
+        for style, run in styles_of(kind).items()
+        if (failure := failure_of(run(seed, steps=steps)))
+    ]
 
 
 def everywhere(first: int, last: int, kind: type[Run] = Run) -> Iterator[str]:
@@ -26,3 +31,8 @@ def everywhere(first: int, last: int, kind: type[Run] = Run) -> Iterator[str]:
     with ProcessPoolExecutor(os.cpu_count(), mp_context=get_context("spawn")) as pool:
         for found in pool.map(partial(failures, kind=kind), starts, [min(n + BLOCK, last) for n in starts]):
             yield from found
+
+
+def in_all_styles(kind: type[Run], seeds: range) -> list[Run]:
+    """The runs of these seeds, which have yet to go."""
+    return [run(seed) for seed in seeds for run in styles_of(kind).values()]

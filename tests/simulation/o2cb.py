@@ -9,6 +9,6 @@ from tests.simulation.scheduler import STEPS
 class O2cbRun(DlmRun):
     """One seeded run."""
 
-    def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
+    def __init__(self, seed, *, size=None, steps=STEPS, recorded=True):
         super().__init__(seed, size=size or (2, 3, 3, 4)[seed % 4], steps=steps, recorded=recorded)
         self.cluster.engine = OneLog(self.cluster.configuration, name=CLUSTER)

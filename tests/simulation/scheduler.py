@@ -17,6 +17,7 @@ from ocfs2_controld.core.settings import FencingKind
 from protocol.handshake import Version
 from tests.cluster.checked import FILESYSTEMS, O2CB, OCFS2, CheckedCluster, InvariantViolation, Tally
 from tests.cluster.simulated import Choice, uuid
+from tests.cluster.survivors import expect_progress
 from tests.simulation.episodes import EpisodeGenerator
 from tests.simulation.faults import Decision, Faults
 
@@ -90,14 +91,19 @@ class Run(EpisodeGenerator):
         begin(self.cluster)
         self.prologue()
         self.cluster.tally.steps = 0
-        while self.cluster.tally.steps < self.steps:
-            self.episode()
+        self.play()
         self.conclude(self)
         return self.cluster.tally
+
+    def play(self) -> None:
+        """The part of the run in which faults are injected."""
+        while self.cluster.tally.steps < self.steps:
+            self.episode()
 
     @staticmethod
     def conclude(run: "Run | Replay") -> None:
         """End this run, or a replay of it."""
+        outlast(run)
         conclude(run)
 
 
@@ -171,26 +177,54 @@ def pass_time(cluster: CheckedCluster, most: float) -> None:
         cluster.check_waits()
 
 
+def outlast(run: Run | Replay) -> None:
+    """The fence devices and the survivors work again. What is off, hung, cut off or without corosync stays so."""
+    w = run.cluster
+    r = random.Random(run.seed)  # noqa: S311 (reproducible, also with decisions omitted)
+    run.trace.append("-- the survivors go on")
+    run.faults.repair_devices()
+
+    def wait(seconds: float) -> None:
+        for n in w.nodes:
+            if w.is_survivor(w.nodes[n]) and w.engine.engines[n].state is Activity.UP:
+                _unblock(w, n)
+                _start_daemons(w, n)
+        settle(w, r, seconds)
+
+    expect_progress(w, wait)
+
+
+def _unblock(w: CheckedCluster, n: int) -> None:
+    node = w.nodes[n]
+    node.refusals.clear()
+    node.busy.clear()
+    for daemon in sorted(node.paused):
+        w.go_on(n, daemon)
+    if node.power and w.life(n) in w.moved:
+        # Invariant 1 keeps a linked entry unchanged, so the change would wait until the node has left its filesystems.
+        own = [x.address for x in node.kernel.nodes if x.local]
+        w.readdress(n, own[0] if own else w.engine.configured(n).address)
+
+
+def _start_daemons(w: CheckedCluster, n: int) -> None:
+    node = w.nodes[n]
+    if node.power and node.o2cb is None:
+        w.start_o2cb(n)
+    if node.power and node.ocfs2 is None:
+        w.start_ocfs2(n)
+
+
 def conclude(run: Run | Replay) -> None:
     """End all faults. The cluster must then become stable, with node entries, links, mounts and tables in agreement."""
     w = run.cluster
     r = random.Random(run.seed)  # noqa: S311 (reproducible, also with decisions omitted)
     run.trace.append("-- all trouble ends")
-    run.faults.never.clear()
-    for n, node in w.nodes.items():
-        node.refusals.clear()
-        node.busy.clear()
-        for daemon in sorted(node.paused):
-            w.go_on(n, daemon)
-        if node.power and w.life(n) in w.moved:
-            # Invariant 1 keeps a linked entry unchanged, so the change would wait until the node has left its
-            # filesystems.
-            own = [x.address for x in node.kernel.nodes if x.local]
-            w.readdress(n, own[0] if own else w.engine.configured(n).address)
+    w.without_device = frozenset()
+    for n in w.nodes:
+        _unblock(w, n)
         if w.engine.engines[n].state is Activity.HUNG:
             w.engine.resume(n)
     w.engine.heal()
-    w.manual_fences = False
     for round_ in range(6):
         for n in w.nodes:
             _revive(run, n)
@@ -211,10 +245,7 @@ def _revive(run: Run | Replay, n: int) -> None:
     own = [x.address for x in node.kernel.nodes if x.local and w.life(n) in w.moved]
     if own and own[0] != w.engine.configured(n).address:
         w.readdress(n, own[0])  # its daemon had read the old address, but made the entry only after the reload
-    if node.o2cb is None:
-        w.start_o2cb(n)
-    if node.ocfs2 is None:
-        w.start_ocfs2(n)
+    _start_daemons(w, n)
     for connection, client in list(node.clients.items()):
         if client.hold or client.answered:
             w.client_dies(n, connection)

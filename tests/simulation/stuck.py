@@ -50,7 +50,7 @@ class StuckFaults:
         """In a sound cluster the others must be rid of it in time, and run again."""
         w = self.cluster
         others = w.sharers(n) if n in w.configured else set()
-        has_faults = w.disk_faults or w.cuts or w.aborted or w.array_refuses or w.failure_rate
+        has_faults = w.disk_faults or w.cuts or w.aborted or w.array_refuses or w.failure_rate or w.without_device
         is_sound = self._is_whole() and not self._is_busy() and not has_faults
         is_on = all(map(w._watcher, w.configured)) and len({w.hosts[x].in_force for x in w.configured}) == 1
         if not (is_sound and is_on and others and (len(w.configured) > 2 or w.nodes[n].ocfs2.engine.two_node)):

@@ -3,16 +3,16 @@
 import pytest
 
 from tests.simulation.copies import CopiesRun
-from tests.simulation.many import everywhere
+from tests.simulation.many import everywhere, in_all_styles
 
 
 def test_copies_are_refused_and_never_share_a_lockspace():
-    runs = [CopiesRun(seed) for seed in range(8)]
+    runs = in_all_styles(CopiesRun, range(4))
     for run in runs:
         run.go()
     assert any(run.cluster.copies_refused for run in runs)
 
 
 @pytest.mark.apart
-def test_a_thousand_seeds_violate_no_invariant():
-    assert list(everywhere(0, 1000, CopiesRun)) == [], "python -m tests.simulation --driver copies --seed N"
+def test_a_thousand_runs_violate_no_invariant():
+    assert list(everywhere(0, 500, CopiesRun)) == [], "python -m tests.simulation --driver copies --seed N"

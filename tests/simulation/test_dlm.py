@@ -10,7 +10,8 @@ from tests.cluster.simulated import uuid
 from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.dlm import DlmRun
-from tests.simulation.many import everywhere
+from tests.simulation.many import everywhere, in_all_styles
+from tests.simulation.one_victim import styles_of
 from tests.simulation.scheduler import Replay
 from tests.simulation.shrink import failure_of
 from tests.transcripts.cluster_commands import Interpreter
@@ -24,8 +25,8 @@ LINK, UNLINK = (CallKernel(call, F, 2) for call in (Call.LINK, Call.UNLINK))
 @pytest.mark.basic
 def test_no_seed_violates_an_invariant() -> None:
     coverage = Coverage()
-    for seed in range(20):
-        coverage.add(DlmRun(seed).go())
+    for run in in_all_styles(DlmRun, range(10)):
+        coverage.add(run.go())
     assert {"mount", "join", "umount", "kill", "power off", "cut", "read all"} <= coverage.faults.keys()
     assert coverage.starts > 80
     assert coverage.mounts > 30
@@ -42,12 +43,13 @@ def test_the_link_of_a_refused_join_is_not_lost_between_two_membership_changes()
 
 
 @pytest.mark.long
-def test_a_hundred_seeds_violate_no_invariant() -> None:
-    assert list(everywhere(10_000, 10_100, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
+def test_a_hundred_runs_violate_no_invariant() -> None:
+    assert list(everywhere(10_000, 10_050, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
 
 
-def test_replaying_the_decisions_reproduces_the_run() -> None:
-    run = DlmRun(11)
+@pytest.mark.parametrize("kind", styles_of(DlmRun).values())
+def test_replaying_the_decisions_reproduces_the_run(kind: type[DlmRun]) -> None:
+    run = kind(11)
     run.go()
     again = Replay(run, run.decisions)
     again.go()
@@ -106,6 +108,21 @@ def test_rejoining_on_an_old_link_fails_the_run() -> None:
         cluster._carry_out(cluster.nodes[2], call)
     with pytest.raises(InvariantViolation, match=r"invariant 19: .* n1 keeps its old locks"):
         cluster._carry_out(cluster.nodes[2], START)
+
+
+def test_a_link_whose_log_line_is_lost_is_not_taken_for_that_of_the_previous_boot() -> None:
+    cluster = after("umount n2 F")
+    cluster.power_off(2)
+    cluster.power_on(2)
+    cluster.settle()
+    cluster.careful = True
+    cluster.join(2, "F")
+    while 2 not in cluster.nodes[1].linked(F):
+        cluster.do(cluster.choices()[0])
+    cluster.kill_ocfs2(1)
+    cluster.start_ocfs2(1)
+    cluster.wait(1.0)
+    assert cluster.nodes[2].writes(F)
 
 
 def test_an_unanswered_uevent_fails_the_run() -> None:

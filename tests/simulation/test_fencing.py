@@ -5,13 +5,13 @@ import pytest
 from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.fencing import ArrayRun, ManyDisksRun, OperatorRun, ReservationsRun
-from tests.simulation.many import everywhere
+from tests.simulation.many import everywhere, failures, in_all_styles
 from tests.simulation.shrink import failure_of
 
 
 def test_no_seed_with_reservations_violates_an_invariant():
     coverage, trace = Coverage(), []
-    for run in map(ReservationsRun, range(16)):
+    for run in in_all_styles(ReservationsRun, range(10)):
         coverage.add(run.go())
         trace += run.trace
     assert {"agent times out", "storage restarts", "unfence", "lower votes", "fence now"} <= coverage.faults.keys()
@@ -22,12 +22,12 @@ def test_no_seed_with_reservations_violates_an_invariant():
 
 @pytest.mark.long
 def test_no_seed_with_disks_that_go_together_violates_an_invariant():
-    assert [failure for seed in range(8) if (failure := failure_of(ManyDisksRun(seed)))] == []
+    assert failures(0, 4, kind=ManyDisksRun) == []
 
 
 def test_no_seed_on_an_unreliable_array_violates_an_invariant():
     coverage = Coverage()
-    for run in map(ArrayRun, range(8)):
+    for run in in_all_styles(ArrayRun, range(6)):
         coverage.add(run.go())
     assert {"second path dies", "empty answers", "slow aborts", "key comes back"} <= coverage.faults.keys()
 
@@ -53,5 +53,5 @@ def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
 
 @pytest.mark.apart
 @pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ManyDisksRun, ArrayRun])
-def test_a_thousand_seeds_violate_no_invariant(kind):
-    assert list(everywhere(0, 1000, kind)) == []
+def test_a_thousand_runs_violate_no_invariant(kind):
+    assert list(everywhere(0, 500, kind)) == []

@@ -4,7 +4,7 @@ import pytest
 
 from tests.search.mutate import apply_mutations
 from tests.simulation.gfs2 import Gfs2Run
-from tests.simulation.many import everywhere
+from tests.simulation.many import everywhere, in_all_styles
 from tests.simulation.shrink import failure_of
 
 SEEDS = range(0, 200, 2)
@@ -12,7 +12,7 @@ SEEDS = range(0, 200, 2)
 
 
 def test_no_journal_is_skipped_and_a_reset_ends_each_hold():
-    assert any("reset" in Gfs2Run(seed).go().faults for seed in SEEDS)
+    assert any("reset" in run.go().faults for run in in_all_styles(Gfs2Run, SEEDS))
 
 
 def test_without_the_rule_a_journal_is_skipped(monkeypatch):
@@ -25,5 +25,5 @@ def test_a_new_daemon_takes_nobody_for_a_newcomer_from_a_log_with_a_gap():
 
 
 @pytest.mark.apart
-def test_a_thousand_seeds_violate_no_invariant():
-    assert list(everywhere(0, 1000, Gfs2Run)) == [], "python -m tests.simulation --driver gfs2 --seed N"
+def test_a_thousand_runs_violate_no_invariant():
+    assert list(everywhere(0, 500, Gfs2Run)) == [], "python -m tests.simulation --driver gfs2 --seed N"

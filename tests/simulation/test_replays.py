@@ -3,14 +3,14 @@
 import pytest
 
 from tests.search.mutate import apply_mutations
-from tests.simulation.many import everywhere
+from tests.simulation.many import everywhere, failures
 from tests.simulation.replays import ReplayRun
 from tests.simulation.shrink import failure_of
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(2))
 def test_no_journal_is_replayed_twice(seed):
-    assert failure_of(ReplayRun(seed)) is None
+    assert failures(seed, seed + 1, kind=ReplayRun) == []
 
 
 def test_without_the_hold_one_is(monkeypatch):
@@ -19,5 +19,5 @@ def test_without_the_hold_one_is(monkeypatch):
 
 
 @pytest.mark.apart
-def test_five_hundred_seeds_violate_no_invariant():
-    assert list(everywhere(0, 500, ReplayRun)) == [], "python -m tests.simulation --driver replays --seed N"
+def test_five_hundred_runs_violate_no_invariant():
+    assert list(everywhere(0, 250, ReplayRun)) == [], "python -m tests.simulation --driver replays --seed N"

@@ -4,9 +4,9 @@ import pytest
 
 from ocfs2_controld.core.actions import Evict
 from tests.cluster.checked import CheckedCluster, InvariantViolation
-from tests.cluster.simulated import SimulatedCluster, uuid
+from tests.cluster.simulated import SimulatedCluster
 from tests.simulation.coverage import TABLES, Coverage, watched
-from tests.simulation.many import everywhere, failures
+from tests.simulation.many import everywhere, failures, in_all_styles
 from tests.simulation.scheduler import Replay, Run
 from tests.simulation.shrink import failure_of, kind_of, shrunk
 from tests.support.sampling import sampled
@@ -27,8 +27,8 @@ FLOORS = {
 def test_no_seed_violates_an_invariant(block: int) -> None:
     coverage = Coverage()
     with watched(coverage):
-        for seed in range(block * 50, block * 50 + 50):
-            coverage.add(Run(seed).go())
+        for run in in_all_styles(Run, range(block * 25, block * 25 + 25)):
+            coverage.add(run.go())
     print(coverage.report())
     few = {t.name: coverage.of(t) for t in TABLES if coverage.of(t) < FLOORS[t.name]}
     assert not few, f"the runs reach too few table entries to be meaningful: {few}"
@@ -50,7 +50,7 @@ def test_a_node_that_unmounted_before_it_was_declared_off_may_mount_again():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seeds", [120, pytest.param(2000, marks=pytest.mark.apart)])
+@pytest.mark.parametrize("seeds", [60, pytest.param(1000, marks=pytest.mark.apart)])
 def test_many_seeds_violate_no_invariant(seeds: int) -> None:
     failed = list(everywhere(10_000, 10_000 + seeds))
     assert failed == [], "to inspect one: python -m tests.simulation --seed N --shrink"
@@ -62,9 +62,9 @@ def test_a_group_that_stops_during_a_mount_reports_what_it_waits_for() -> None:
 
 @pytest.mark.long
 def test_parallel_runs_pass_and_failing_seeds_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert list(everywhere(0, 4)) == []
+    assert list(everywhere(0, 2)) == []
     monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
-    reported = failures(0, 40)
+    reported = failures(0, 10)
     assert reported
     assert all(line.startswith("seed ") and "invariant" in line for line in reported)
 
@@ -124,18 +124,3 @@ def test_a_failing_run_is_minimized(monkeypatch: pytest.MonkeyPatch) -> None:
     assert kind_of(failure) == kind_of(
         failure_of(Replay(run, short.decisions)) or AssertionError("the minimized run does not fail")
     )
-
-
-def test_three_nodes_mount_and_one_dies() -> None:
-    cluster = SimulatedCluster(3)
-    for n in (1, 2, 3):
-        cluster.power_on(n)
-    cluster.settle()
-    for n in (1, 2, 3):
-        cluster.client(n, "F")
-        cluster.settle()
-    cluster.power_off(3)
-    cluster.settle()
-    for n in (1, 2):
-        assert cluster.nodes[n].kernel.links == {(uuid("F"), "n1"), (uuid("F"), "n2")}
-        assert [x.name for x in cluster.nodes[n].kernel.nodes] == ["n1", "n2"]

@@ -6,6 +6,7 @@ import pytest
 
 from tests.search.mutate import apply_mutations
 from tests.simulation.many import everywhere
+from tests.simulation.one_victim import with_one_victim
 from tests.simulation.shrink import failure_of
 from tests.simulation.validation import ValidationRun
 
@@ -19,6 +20,11 @@ def test_no_seed_violates_an_invariant_and_turns_end_in_every_way():
         run.go()
         ends.update((end.why, end.fenced) for end in run.cluster.ends)
     assert {("", False), ("the membership has changed", True), ("a real fence of it has begun", True)} <= ends.keys()
+
+
+@pytest.mark.long
+def test_turns_cost_no_other_node():
+    assert [failure for seed in range(8) if (failure := failure_of(with_one_victim(ValidationRun)(seed)))] == []
 
 
 @pytest.mark.apart
@@ -37,5 +43,5 @@ def test_random_runs_find_a_removed_rule(monkeypatch, edit, invariant):
 
 
 @pytest.mark.apart
-def test_a_thousand_seeds_violate_no_invariant():
-    assert list(everywhere(0, SEEDS, ValidationRun)) == []
+def test_a_thousand_runs_violate_no_invariant():
+    assert list(everywhere(0, SEEDS // 2, ValidationRun)) == []

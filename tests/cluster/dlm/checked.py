@@ -8,10 +8,11 @@ from ocfs2_controld.core.events import Event
 from tests.cluster.checked import OCFS2, CheckedCluster, InvariantViolation
 from tests.cluster.dlm.invariants import DlmInvariantCluster
 from tests.cluster.dlm.port import ModelPort
+from tests.cluster.dlm.recording import Recording
 from tests.cluster.machines import SimNode, short
 
 
-class DlmCheckedCluster(CheckedCluster, DlmInvariantCluster):
+class DlmCheckedCluster(CheckedCluster, Recording, DlmInvariantCluster):
     """Adds the checks that depend on time."""
 
     _is_recovered = DlmInvariantCluster._is_recovered

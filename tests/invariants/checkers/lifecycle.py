@@ -192,6 +192,8 @@ class LongWaitsAreLogged(Rule):
     The waits are an unanswered MOUNT, a queued node change and a stopped group. A daemon is exempt if it was killed or
     its node was paused meanwhile. Each WAITING says what waits, and why. That status agrees and that the text is
     helpful is checked by the expected-output files and by review.
+
+    With the dlm driver a member's entry is recreated only when something needs that, so its queued change is no wait.
     """
 
     invariant = 17
@@ -217,8 +219,10 @@ class LongWaitsAreLogged(Rule):
     def handlers(self) -> Mapping[Key, Handler]:
         self._waits: dict[tuple[str, str], dict[tuple[str, str], _Wait]] = {}
         self._now = 0
+        self._logged_leaves: set[At] = set()
         return {
             (_D, Event.WAITING): self.waiting,
+            (_D, Event.NODE_WANTED): self.wanted,
             (_D, Event.STARTING): self.over,
             (_D, Process.KILLED): self.over,
             (_D, Process.ENDED): self.over,
@@ -236,10 +240,21 @@ class LongWaitsAreLogged(Rule):
     def begin(self, fact: Fact) -> Iterator[Violation]:
         what = self._begins[fact.kind]
         waits, key = self._of(fact), (what, fact.fs or fact.text("number"))
-        if fact.mono is not None and key not in waits:
+        if fact.mono is not None and key not in waits and not self._is_renewal(fact):
             waits[key] = _Wait(fact.order, fact.mono)
-            # A group that stops during its MOUNT is part of that wait, whose reason is not logged twice.
-            waits[key].named = (mount := waits.get(("MOUNT", key[1]))) is not None and mount.named
+            # A group that stops during its MOUNT is part of that wait, and so is a MOUNT behind a leave.
+            mount = waits.get(("MOUNT", key[1]))
+            behind_leave = what == "MOUNT" and (fact.node, fact.fs) in self._logged_leaves
+            waits[key].named = behind_leave or (mount is not None and mount.named)
+        return iter(())
+
+    def _is_renewal(self, fact: Fact) -> bool:
+        daemon = self.cluster.node(fact.node or "").daemon_up(fact.daemon)
+        return daemon is not None and daemon.dlm and fact.number("number") in daemon.wanted
+
+    def wanted(self, fact: Fact) -> Iterator[Violation]:
+        if self.cluster.node(fact.node or "").dlm:
+            self._of(fact).pop(("change of node", fact.text("number")), None)
         return iter(())
 
     def end(self, fact: Fact) -> Iterator[Violation]:
@@ -248,6 +263,7 @@ class LongWaitsAreLogged(Rule):
             node = self.cluster.node(fact.node or "")
             if node.life is not None and self.cluster.life(fact.text("life")) != node.life:
                 return
+            self._logged_leaves.discard((fact.node or "", fact.fs))
         wait = waits.pop(key, None)
         if wait and fact.mono is not None:
             yield from self._check_wait((fact.node or "", fact.daemon), key, wait, fact.mono, fact.order)
@@ -264,11 +280,16 @@ class LongWaitsAreLogged(Rule):
     def waiting(self, fact: Fact) -> Iterator[Violation]:
         for wait in self._of(fact).values():
             wait.named = True
+        if fact.text("what").startswith("leave of "):
+            node = self.cluster.node(fact.node or "")
+            self._logged_leaves |= {(node.name, fs) for fs in {*node.groups, *node.regions} - node.mounts.keys()}
         if not fact.text("what") or not fact.text("cause"):
             yield self.violation(f"{fact.daemon} on {fact.node} waits and does not say for what, or why", fact.order)
 
     def over(self, fact: Fact) -> Iterator[Violation]:
         self._of(fact).clear()
+        if fact.daemon == OCFS2:
+            self._logged_leaves = {at for at in self._logged_leaves if at[0] != fact.node}
         return iter(())
 
     def paused(self, fact: Fact) -> Iterator[Violation]:

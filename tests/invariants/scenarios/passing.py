@@ -543,7 +543,20 @@ def incompatible_newcomer() -> Scenario:
     return s
 
 
+def mount_behind_a_leave() -> Scenario:
+    """The MOUNT waits for what the leave waits for, and that has been logged."""
+    s = mounted_pair()
+    s.mono = 0
+    s.unmounted(1)
+    s.daemon_logs("n1", OCFS2, Event.WAITING, what=f"leave of {F}", seconds=5, cause="its device is still in use")
+    s.ask(1, Event.MOUNT_ASKED, uid=0)
+    s.mono = 35 * SECOND
+    s.ask(1, Event.MOUNT_ANSWERED, code=110)
+    return s
+
+
 KEEPS: tuple[ScenarioFactory, ...] = (
+    mount_behind_a_leave,
     classic_removal,
     classic_beats_at_rest,
     classic_dead_at_rest,

@@ -1,0 +1,61 @@
+"""Checks invariant 27: the survivors go on while the failed nodes stay as they are.
+
+It must be checked before any repair, because a boot or a healed network also ends the wait for a fence.
+"""
+
+from libo2cb.sandbox.engine.model import Activity
+from ocfs2_controld.core.machines import is_displaced
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.status.waits import waits
+from tests.cluster.invariants import InvariantViolation
+from tests.cluster.simulated import uuid
+
+PATIENCE = (1.0, 40.0, 40.0, 120.0, 400.0, 400.0)
+"""The seconds between the looks at the volumes. Their sum covers several slow fences in a row, with failed calls."""
+
+
+def expect_progress(cluster, wait):
+    """Call `wait(seconds)` until the survivors' volumes run. Raises InvariantViolation if one never does."""
+    for seconds in PATIENCE:
+        wait(seconds)
+        frozen = next(_frozen(cluster), None)
+        if frozen is None:
+            return
+    node, fs = frozen
+    reasons = [it.why for it in waits(node.ocfs2, cluster.now)] if isinstance(node.ocfs2, State) else []
+    raise InvariantViolation(f"invariant 27: {fs} stays stopped on n{node.number}: {'; '.join(reasons)}")
+
+
+def _frozen(cluster):
+    for node in cluster.nodes.values():
+        if cluster.is_survivor(node) and _has_majority(cluster, node):
+            ring = [cluster.nodes[n] for n in cluster.engine.engines[node.number].members]
+            for fs in cluster.filesystems:
+                if node.mounts.get(fs) and not _runs(cluster, node, fs) and not _needs_operator(cluster, ring, fs):
+                    yield node, fs
+
+
+def _has_majority(cluster, node):
+    """Quorum from lowered expected votes starts no fence."""
+    engine = cluster.engine.engines[node.number]
+    return engine.state is Activity.UP and engine.quorate and cluster.engine._quorate(engine.members)
+
+
+def _runs(cluster, node, fs):
+    """A volume that still links a node outside the ring waits for that node's locks."""
+    if not node.linked(uuid(fs)).keys() <= set(cluster.engine.engines[node.number].members):
+        return False
+    if cluster.driver == "dlm":
+        return node.kernel.runs(uuid(fs))
+    return node.ocfs2 is not None and node.ocfs2.local(uuid(fs)).running
+
+
+def _needs_operator(cluster, ring, fs):
+    """The exceptions that docs/internals/invariants.md lists."""
+    members = [node for node in ring if node.ocfs2 is not None and node.ocfs2.table is not None]
+    has_lost_a_slot = any(node.ocfs2.local(uuid(fs)).held for node in members)
+    owed = {life for node in members for life in needs_fence(node.ocfs2.table)}
+    is_replaced = any(is_displaced(node.ocfs2, life) for node in members for life in owed)
+    is_out_of_reach = any(not any(cluster.can_fence(node, life) for node in members) for life in owed)
+    return has_lost_a_slot or is_replaced or is_out_of_reach
