@@ -32,6 +32,7 @@ from ocfs2_controld.plugins.reservations import view
 from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
 from ocfs2_controld.plugins.reservations.former_keys import FormerKeys
+from ocfs2_controld.plugins.reservations.missing_keys import MissingKeys
 from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
 from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey, targets
 from protocol.frozen import replace
@@ -76,7 +77,7 @@ class Reservations(Plugin):
         self._first_disk: rules.Reading | None = None  # as the last full reading has shown it
         self._own = rules.Registration(0)
         self._initiators: tuple[str, ...] = ()
-        self._missing_keys: dict[str, float] = {}  # since when each has been missing
+        self._missing_keys = MissingKeys()
         self._seen: object = None
         self._saved: record.Record | None = None
         self._is_recorded = False  # whether a successor would know that this boot has registered
@@ -120,7 +121,7 @@ class Reservations(Plugin):
         if self._survey is not None:
             yield from self._returned.faults(self.cluster())
             overdue = asyncio.get_running_loop().time() - MISSING_KEY_SECONDS
-            missing = (why for why, since in self._missing_keys.items() if since <= overdue)
+            missing = (why for why, since in self._missing_keys.since.items() if since <= overdue)
             for why in list(sharing.differences(self.cluster(), self._exchange.present)) or missing:
                 yield why, sharing.SAME_DISKS
 
@@ -244,7 +245,7 @@ class Reservations(Plugin):
     def _is_at_rest(self) -> bool:
         if self._state is None or self._wake.is_set() or asyncio.get_running_loop().time() >= self._full_pass_due:
             return False
-        settled = isinstance(self._reported, rules.Done) and not self._missing_keys and not self._watched()
+        settled = isinstance(self._reported, rules.Done) and not self._missing_keys.since and not self._watched()
         return settled and view.is_at_rest(self._state)
 
     async def _nothing_has_changed(self) -> bool:
@@ -368,9 +369,9 @@ class Reservations(Plugin):
             self._former.follow_peers(running, found.keys)
         ours = replace(ours, former=tuple(sorted(self._former.keys - {self._own.key})))
         await self._exchange.announce(self.cluster().local, ours)
-        now, missing = asyncio.get_running_loop().time(), self._missing_keys
-        absent = sharing.missing_keys(readings, self.cluster(), self._exchange.present)
-        self._missing_keys = {why: missing.get(why, now) for why in absent}
+        if self._state is not None:
+            now = asyncio.get_running_loop().time()
+            self._missing_keys.follow(readings, self.cluster(), self._exchange.present, self._state, now)
         if not rules.unreadable(readings):
             cluster = self.cluster()
             returned = self._returned.find(watched & self._watched(), readings, cluster)
