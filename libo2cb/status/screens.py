@@ -238,7 +238,8 @@ def _summary(facts: Facts) -> str:
     if report and not facts.classic:
         parts.append("quorate" if report.engine.quorate else "no quorum")
     if facts.ocfs2:
-        others = sum(not is_volume(group.fs) for group in facts.groups) if facts.dlm else 0
+        volumes = [group for group in facts.groups if is_volume(group.fs) or facts.use(group).owner == "GFS2"]
+        others = len(facts.groups) - len(volumes) if facts.dlm else 0
         parts.append(counted(len(facts.groups) - others, "filesystem"))
         parts += [counted(others, "other lockspace")] if others else []
         parts.append(f"fencing: {_fencing(facts.ocfs2)}")

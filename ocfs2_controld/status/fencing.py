@@ -77,7 +77,7 @@ def _worded(state: State, life: Life, obstacle: FenceObstacle, now: float) -> Re
         case FenceObstacle.VOTES_LOWERED:
             why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
             do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
-            if state.settings.fencing is FencingKind.COMMAND:
+            if state.settings.fencing is FencingKind.COMMAND and state.fencing.fence_obstacle is None:
                 do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
             return action("votes_lowered", why, do)
         case FenceObstacle.UNABLE:

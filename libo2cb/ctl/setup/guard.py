@@ -73,7 +73,7 @@ def await_format(config: Config) -> bool:
                 break
             retry = time.monotonic() + _RETRY_SECONDS
         if not waited:
-            common.print_result(clean(f"Waiting for {listed(members)} to finish a format. Ctrl-C gives up.\n"))
+            common.print_result(clean(f"Waiting for {listed(members)} to finish a format. Ctrl-C gives up."))
         waited = True
         time.sleep(POLL_SECONDS)
     return waited

@@ -78,6 +78,8 @@ def test_lowered_expected_votes_show_both_ways_to_continue(mounted, verdict):
     assert shown.startswith((verdict, "STOPPED") if mounted else verdict), shown
     assert "ocfs2_ctl fence ack n2" in shown
     assert "ocfs2_ctl fence now n2" in shown
+    cluster.ocfs2(1, FencingReadiness("scsi", "its key is gone", "reboot"))
+    assert "fence now" not in screen(cluster), "it would be refused"
 
 
 @pytest.mark.parametrize("fencing", [FencingKind.COMMAND, FencingKind.MANUAL])

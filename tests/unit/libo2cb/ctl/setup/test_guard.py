@@ -67,3 +67,12 @@ def test_the_lock_is_skipped_only_where_no_node_can_have_it(monkeypatch):
     ):
         monkeypatch.setattr(common, "facts", lambda *_, facts=facts: facts)
         assert guard.cluster_has_lock(None) == expected
+
+
+def test_the_wait_for_a_format_is_announced_in_one_whole_line(monkeypatch, capfd):
+    members = iter((["n2"], ["n2"], []))
+    monkeypatch.setattr(guard, "_in_lockspace", lambda _: next(members))
+    monkeypatch.setattr(guard, "_is_free", lambda: False)
+    monkeypatch.setattr(guard, "POLL_SECONDS", 0)
+    assert guard.await_format(None)
+    assert capfd.readouterr().out == "Waiting for n2 to finish a format. Ctrl-C gives up.\n"
