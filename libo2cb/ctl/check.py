@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from libo2cb.check import barriers, cluster, direct_writes, errors_panic, fencing, o2cb, volumes
 from libo2cb.check.array_wait import check_array_wait
+from libo2cb.check.boot_login import check_boot_login
 from libo2cb.check.corosync import check_corosync
 from libo2cb.check.detour import check_detour
 from libo2cb.check.dirty_limit import check_dirty_limit
@@ -175,6 +176,7 @@ def _check_volumes(config: Config, engine: EngineUp | None, facts: Facts) -> Ite
         yield from barriers.check_barriers(mounts)
         yield from check_nofail(entries) if proxmox.is_installed() else ()
         yield from check_disk_names(config.fencing, entries)
+        yield from check_boot_login(volume_devices())
         yield from check_san_login(volume_devices())
         yield from direct_writes.check_writers(mounts)
         yield from check_dirty_limit(config.kernel, mounts)

@@ -1,0 +1,72 @@
+"""Whether a boot would log in to the disks of the volumes. A session that exists now says nothing about that."""
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from libo2cb.check.images import STORAGE_CFG
+from libo2cb.check.san_login import tcp_controllers
+from libo2cb.fence.scsi.iscsi_wait import session_of
+from libo2cb.kernel import block
+from libo2cb.programs import run_program
+from libo2cb.status.check_line import CheckLine, note
+
+DISCOVERY_CONF: Final = Path("/etc/nvme/discovery.conf")
+OTHER_NVME_FILES: Final = (Path("/etc/nvme/config.json"), Path("/etc/stas/stafd.conf"), Path("/etc/stas/stacd.conf"))
+_SECONDS: Final = 30.0
+_NO_RECORDS: Final = 21
+"""An exit code of iscsiadm."""
+_STARTS: Final = re.compile(r"(?m)^node\.(conn\[0]\.)?startup = (automatic|onboot)$")
+_HOST_NAME: Final = re.compile(r"(?m)(?:^|\s)(?:--traddr[=\s]|-a)\s*[a-zA-Z][\w.-]*(?!\S)")
+
+
+def check_boot_login(paths: Iterable[str]) -> Iterator[CheckLine]:
+    """A note for each iSCSI portal, and each array with NVMe over TCP, under these devices that a boot leaves out."""
+    disks = sorted({leaf for device in filter(None, map(block.in_sysfs, paths)) for leaf in block.leaves(device)})
+    sessions = dict.fromkeys(filter(None, map(session_of, disks)))
+    yield from dict.fromkeys(filter(None, (*map(_check_iscsi, sessions), *map(_check_nvme, disks))))
+
+
+def _check_iscsi(session: Path) -> CheckLine | None:
+    target = block.attribute(session, "targetname")
+    # Proxmox VE logs in to the targets of its storages itself.
+    if not target or target in _settings(STORAGE_CFG).split():
+        return None
+    command = ("iscsiadm", "-m", "node", "-T", target, "-o")
+    try:
+        shown = run_program((*command, "show"), _SECONDS)
+    except OSError:  # an adapter can log in without open-iscsi
+        return None
+    update = shlex.join((*command, "update", "-n", "node.startup", "-v", "automatic"))
+    connections = session.parent.parent.glob("connection*/iscsi_connection/*")
+    address = next((block.attribute(each, "persistent_address") for each in connections), "")
+    what = f"no boot logs in to {target}" + (f" at {address}" if address else "")
+    if shown.code == _NO_RECORDS:
+        discover = f"iscsiadm -m discovery -t sendtargets -p {shlex.quote(address or 'ADDRESS')}"
+        return note("volumes", f"{what}: open-iscsi has no record of it", f"{discover}; {update}")
+    records = shown.stdout.split("# END RECORD")
+    of_portal = [record for record in records if f"node.conn[0].address = {address}\n" in record]
+    if shown.code or any(map(_STARTS.search, of_portal or records)):
+        return None
+    return note("volumes", f"{what}: its node.startup is manual, as after each discovery", update)
+
+
+def _check_nvme(disk: Path) -> CheckLine | None:
+    """One address is enough, because its discovery can name the others."""
+    described = ",".join(block.attribute(each, "address") for each in tcp_controllers(disk))
+    addresses = sorted(set(re.findall(r"\btraddr=([^,]+)", described)))
+    settings = "\n".join(map(_settings, (DISCOVERY_CONF, *OTHER_NVME_FILES)))
+    is_named = not set(addresses).isdisjoint(re.findall(r"[\w.:%]+", settings))
+    # A host name may stand for any of them.
+    if not addresses or is_named or _HOST_NAME.search(settings):
+        return None
+    lines = " and ".join(f"`--transport=tcp --traddr={address} --trsvcid=8009`" for address in addresses)
+    what = f"no boot logs in to the NVMe array at {' or '.join(addresses)}, since {DISCOVERY_CONF} does not name it"
+    return note("volumes", what, f"unless something else connects it, add a line for each address there: {lines}")
+
+
+def _settings(file: Path) -> str:
+    """Its text without comments; empty if it cannot be read."""
+    return re.sub(r"#.*", "", block.attribute(file.parent, file.name))
