@@ -21,7 +21,7 @@ from tests.real.vm.lab.machine import SOURCE
 SYSTEMD = Path("/lib/systemd/systemd")
 PACKAGES = (
     *("corosync", "corosync-qdevice", "sbd", "pacemaker", "open-iscsi", "multipath-tools", "nvme-cli"),
-    *("lvm2", "lvm2-lockd", "libvirt-daemon-system"),
+    *("lvm2", "lvm2-lockd", "libvirt-daemon-system", "docker.io", "podman"),
 )
 # Proxmox VE is not in Debian. These stand-ins have the ordering of its units, as far as it affects ours.
 PROXMOX = {
@@ -138,6 +138,15 @@ def test_the_boot_does_not_wait_for_quorum(before):
 def test_guests_wait_only_for_the_unit_that_has_a_time_limit(before, guests):
     ours = {unit for unit in before[guests] if unit.startswith(("ocfs2", "o2cb"))}
     assert ours == {"ocfs2-mounts.service", "ocfs2-mount-retry.service"}  # the second starts without the cluster
+
+
+@pytest.mark.parametrize("fstab", [FSTAB, ""])
+def test_containers_wait_like_guests_if_fstab_has_a_volume(fstab):
+    services = ("docker.service", "podman.service", "podman-restart.service")
+    before = started_before(*services, "docker.socket", "podman.socket", fstab=fstab)
+    for service in services:
+        ours = {unit for unit in before[service] if unit.startswith(("ocfs2", "o2cb"))}
+        assert ours == ({"ocfs2-mounts.service", "ocfs2-mount-retry.service"} if fstab else set())
 
 
 def test_active_volume_group_stops_after_the_guests():
