@@ -83,6 +83,13 @@ def test_a_gfs2_volume_that_was_made_local_stays_mounted(node):
     assert (node.run("unmount").returncode, node.calls("systemctl")) == (0, ["stop -- /shared"])
 
 
+def test_unmount_goes_on_waiting_once_a_shutdown_has_ended_a_process(node):
+    node.file(f"/sys/kernel/dlm/{UUID}/id")
+    node.program("sleep")
+    node.program(PYTHON, "case $(grep -c shutdown calls) in 1) exit 0 ;; 3) rm -r sys ;; esac; exit 1")
+    assert node.run("unmount").returncode == 0
+
+
 def test_unmount_waits_until_the_lockspace_is_gone(node):
     node.file(f"/sys/kernel/dlm/{UUID}/id")
     node.program("sleep", "rm -r sys")
@@ -227,6 +234,14 @@ def test_on_o2cb_neither_corosync_nor_a_classic_volume_concerns_the_daemons(node
     assert node.run("ocfs2-controld.prerm", "remove").returncode == 1
 
 
+def test_the_lock_start_is_repeated_until_the_group_has_its_lockspace(node):
+    node.program("systemd-notify")
+    node.program(PYTHON)
+    node.program("lvm", "echo '  dlm'; [ $(grep -c lock-start calls) -lt 3 ] || mkdir -p sys/kernel/dlm/lvm_vg")
+    assert node.run("lvm-group", "start", "vg").returncode == 0
+    assert node.calls("lvm").count("vgchange --lock-start vg") == 3
+
+
 def test_late_disk_and_unshareable_volume_block_no_other_volume(node):
     node.program("systemd-notify", "echo python3 READY >>calls")
     node.program("lvm", "[ $(grep -c lock-start calls) -gt 2 ]")
@@ -242,7 +257,7 @@ def test_late_disk_and_unshareable_volume_block_no_other_volume(node):
 def test_a_stop_deactivates_other_volumes_only_with_the_lockspace_and_fails_if_one_stays_open(node, jobs, command):
     node.program("/usr/lib/ocfs2-controld/unmount")
     node.program("systemctl", f"echo {jobs}")
-    node.program(PYTHON, "echo vg/vm")
+    node.program(PYTHON, "case $3 in *.shutdown) exit 1 ;; esac; echo vg/vm")
     node.program("lvm", "exit 5")
     assert (node.run("lvm-group", "stop", "vg").returncode, node.calls("lvm")) == (5, [command])
     assert node.calls("python3")[0].endswith("migrate vg")
