@@ -51,7 +51,7 @@ _UNMIRRORED: Final = frozenset({"raid0", "linear"})
 
 def divergence(device: Path) -> str:
     """Why the nodes can see different contents on a device; empty if nothing shows that."""
-    for layer in _layers(device):
+    for layer in layers(device):
         if what := _keeps_own_copy(layer):
             return f"{_subject(device, layer)} {what}, so in a partition each node would write to a copy of its own"
     return ""
@@ -69,7 +69,7 @@ def why_unshareable(device: Path) -> str:
 
 def need_of_cluster(device: Path) -> str:
     """Why a device cannot be there before the cluster runs, and stops with it; empty if nothing shows that. Blocks."""
-    for layer in _layers(device):
+    for layer in layers(device):
         if (group := block.volume_group(layer)) and _is_shared(group):
             return f"it is in the shared volume group {group}, which cannot be activated before the cluster runs"
         if point := _cluster_mount(block.attribute(layer, "loop/backing_file")):
@@ -77,10 +77,11 @@ def need_of_cluster(device: Path) -> str:
     return ""
 
 
-def _layers(device: Path) -> Iterator[Path]:
+def layers(device: Path) -> Iterator[Path]:
+    """A device, and all under it."""
     yield device
     for lower in block.below(device):
-        yield from _layers(lower)
+        yield from layers(lower)
 
 
 def _uncoordinated_layers(device: Path) -> Iterator[Path]:

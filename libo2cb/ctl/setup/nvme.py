@@ -35,7 +35,7 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     fencing, kind = config.fencing, reservations.NVME
     old = list(filter(kind.has_table, fencing.device))
     reservations.refuse_given_keys(old, path)
-    found = reservations.find(fencing, kind, devices)
+    found = reservations.find(fencing, kind, devices, engine)
     like = old[0] if old else FenceDevice(agent=tables.NVME)
     agent = FenceAgent(like, fencing.timeout)
     require_programs({"nvme": NVME_CLI.package} if agent.option(NVME_CLI.option) == "nvme" else {})

@@ -3,7 +3,7 @@
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -128,13 +128,13 @@ def refuse_given_keys(old: Iterable[FenceDevice], path: Path) -> None:
         raise Failure(f"{path} sets the nodes' keys, which must stay: add the disks to the option devices there")
 
 
-def find(fencing: Fencing, kind: Kind, devices: Sequence[str]) -> Found:
+def find(fencing: Fencing, kind: Kind, devices: Sequence[str], engine: EngineUp | None) -> Found:
     """The disks under these devices, those configured already, and those of the shared volumes that this node knows.
 
     Raises:
         Failure: one cannot be used.
     """
-    sources = dict.fromkeys(_shared_volumes(fencing.timeout), "holds a shared volume")
+    sources = dict.fromkeys(_shared_volumes(fencing.timeout, engine), "holds a shared volume")
     configured = configured_disks(fencing, kind)
     sources |= dict.fromkeys(configured, "is already configured") | dict.fromkeys(devices, "")
     reasons: dict[Path, str] = {}
@@ -179,7 +179,7 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
                 f" then waits {abort.UNSEEN_ABORT_SECONDS:g} s for the failed node's last writes"
             )
         warnings += _check_keys(reading, owners, engine, known=known) if engine else []
-    warnings += _foreign_data(fencing, found)
+    warnings += _foreign_data(fencing, found, engine)
     if on_tgt := list(filter(tgt.serves, found.units)):
         warnings.append(f"WARNING: {' and '.join(on_tgt)}: {tgt.FAULTS}. Instead, {tgt.INSTEAD}")
     for why, do in topology.lvm_reservations(found.units, fencing.timeout):
@@ -291,32 +291,52 @@ def _check_keys(reading: Reading, owners: Mapping[int, str], engine: EngineUp, *
     return [f"WARNING: {reading.disk} has the keys {listed} of another program or host. A fence will remove them"]
 
 
-def _foreign_data(fencing: Fencing, found: Found) -> Iterator[str]:
+def _foreign_data(fencing: Fencing, found: Found, engine: EngineUp | None) -> Iterator[str]:
     """A warning for each new fence disk that holds something else than a shared volume. Its name may be mistyped."""
-    ours = set(map(block.in_sysfs, (*configured_disks(fencing), *_shared_volumes(fencing.timeout))))
+    configured = set(map(block.in_sysfs, configured_disks(fencing)))
+    volumes = filter(None, map(block.in_sysfs, _shared_volumes(fencing.timeout, engine)))
+    ours = {layer for volume in volumes for layer in shared_disk.layers(volume)}
     effect = (
         "Once it is reserved, other machines will be unable to write to it: make sure that only this cluster uses it"
     )
     for name, unit in found.units.items():
-        if unit in ours:
+        if unit in configured:
             continue
         try:
-            signatures = " and ".join(layers.signatures(name))
+            signatures = " and ".join(_foreign_signatures(name, unit, ours))
         except Failure as failure:
             yield f"WARNING: {failure}. {effect}"
             continue
-        if signatures and not _is_clustered(name):
+        if signatures:
             yield f"WARNING: {name} has the signature of {signatures}, and not that of a cluster volume. {effect}"
 
 
-def _shared_volumes(timeout: float) -> Iterator[str]:
-    """The devices of the cluster filesystems that are mounted or configured, and of shared volume groups."""
+def _foreign_signatures(name: str, unit: Path, ours: Collection[Path]) -> list[str]:
+    """Those of a disk and its partitions. The table of a disk that has a shared volume does not count."""
+    parts = {part: block.device_node(part.name) for part in _partitions(unit)}
+    foreign = [path for part, path in parts.items() if part not in ours and not _is_clustered(path)]
+    if len(foreign) == len(parts) and unit not in ours and not _is_clustered(name):
+        foreign.insert(0, name)
+    return list(dict.fromkeys(each for path in foreign for each in layers.signatures(path)))
+
+
+def _partitions(unit: Path) -> list[Path]:
+    """The kernel's, or those that kpartx has made of a multipath device."""
+    mapped = (each.resolve() for each in unit.glob("holders/*") if block.attribute(each, "dm/uuid").startswith("part"))
+    return sorted((*(each.parent for each in unit.glob("*/partition")), *mapped))
+
+
+def _shared_volumes(timeout: float, engine: EngineUp | None) -> Iterator[str]:
+    """The devices of the cluster filesystems that are mounted or configured, and of this cluster's volume groups."""
     entries = (*mounted().values(), *read_table())
     for source in dict.fromkeys(entry.source for entry in entries if entry.is_cluster_volume):
         if _is_clustered(path := os.path.realpath(device_path(source))):
             yield path
     with suppress(DeviceError):  # there may be no LVM
-        yield from topology.shared_volumes(("vgs",), timeout)
+        if engine:
+            yield from topology.shared_volumes_of(engine.cluster, timeout)
+        else:
+            yield from topology.shared_volumes(("vgs",), timeout)
 
 
 def _is_clustered(path: str) -> bool:

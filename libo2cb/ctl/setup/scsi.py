@@ -32,7 +32,7 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     """
     fencing, kind = config.fencing, reservations.SCSI
     reservations.refuse_given_keys(filter(topology.names_reservations, fencing.device), path)
-    found = reservations.find(fencing, kind, devices)
+    found = reservations.find(fencing, kind, devices, engine)
     units = found.units.values()
     if len({bool(wwid(unit)) for unit in units}) > 1:
         single = next(unit.name for unit in units if not wwid(unit))

@@ -46,6 +46,20 @@ def shared_volumes(vgs: Sequence[str], timeout: float, groups: Collection[str] |
     return [volume for shared, group, volume in rows if shared and (groups is None or group in groups)]
 
 
+def shared_volumes_of(cluster: str, timeout: float) -> list[str]:
+    """Like `shared_volumes`, without the groups that lvmlockd would not start in this cluster. Blocks.
+
+    Raises:
+        DeviceError: vgs failed.
+    """
+    found = []
+    for shared, columns, volume in _volumes(("vgs",), timeout, "vg_name,vg_lock_args"):
+        owner = columns.split(":", 2)[2:]  # with the DLM, the arguments are VERSION:CLUSTER
+        if shared and owner in ([], [cluster]):
+            found.append(volume)
+    return found
+
+
 def lvm_reservations(disks: Collection[str], timeout: float) -> Iterator[tuple[str, str]]:
     """Yield a reason and a remedy for each volume group whose own reservations would conflict with ours. Blocks.
 

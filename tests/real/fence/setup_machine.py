@@ -42,11 +42,14 @@ class Machine(Sysfs):
             f'[sockets]\nordering="{root}/o"\nclients="{root}/c"\nrun="{root}"\n[fencing]\nkind = "manual"\n'
         )
 
-    def volume_group(self, *disks, attributes="wz--ns", persist=None):
+    def volume_group(self, *disks, attributes="wz--ns", persist=None, lock_args="1.0.0:demo"):
         """Without `persist`, LVM is too old to have that column."""
         column = "exit 5" if persist is None else f"p={persist}:"
         rows = ["wz--n-:local:${p:+:}/dev/vda", *(f"{attributes}:vg:${{p}}{it}" for it in disks)]
-        lines = [f"case $* in *vg_persist*) {column};; esac", *(f'echo "  {row}"' for row in rows)]
+        lines = [
+            f"case $* in *vg_persist*) {column};; *vg_lock_args*) p={lock_args}:;; esac",
+            *(f'echo "  {row}"' for row in rows),
+        ]
         script(self.programs / "vgs", "\n".join(lines))
 
     def namespace(self, name, eui, hosts=("n1",)):

@@ -174,6 +174,29 @@ def test_the_disk_of_a_shared_group_is_included(machine, attributes):
     assert machine.plan(machine.lun("sda", "1").path).disks == tuple(f"{machine.by_id}/wwn-0x{it}" for it in "12")
 
 
+@pytest.mark.parametrize("lock_args", ["1.0.0:other", "1.0.0:demo2", "1.0.0:lvmlock"])
+def test_a_shared_group_that_this_node_merely_sees_is_not_reserved_unless_named(machine, monkeypatch, lock_args):
+    ours, theirs = machine.lun("sda", "1").path, machine.lun("sdb", "2").path
+    machine.volume_group(theirs, lock_args=lock_args)
+    monkeypatch.setattr(layers, "signatures", lambda path: ["LVM2_member"] * path.endswith("0x2"))
+    assert machine.plan(ours).disks == (f"{machine.by_id}/wwn-0x1",)
+    assert "signature of LVM2_member" in "".join(machine.plan(theirs).notes)
+
+
+@pytest.mark.parametrize(
+    ("is_shared", "second", "named"), [(False, [], "gpt and LVM2_member"), (True, [], None), (True, ["xfs"], "xfs")]
+)
+def test_the_warning_names_what_the_partitions_hold(machine, monkeypatch, is_shared, second, named):
+    lun, first = machine.lun("sda", "1"), machine.partition("sda")
+    machine._add("sda2", machine.sys / "sda/sda2", partition=2)
+    machine.volume_group(*[first] * is_shared)
+    held = {"wwn-0x1": ["gpt"], "sda1": ["LVM2_member"], "sda2": second}
+    monkeypatch.setattr(layers, "signatures", lambda path: held[path.rpartition("/")[2]])
+    monkeypatch.setattr(reservations, "_is_clustered", lambda _: False)
+    found = re.search(r"signature of (.*), and not", "".join(machine.plan(lun.path).notes))
+    assert (found and found[1]) == named
+
+
 @pytest.mark.parametrize("attributes", ["wz--nsp", "wz--n-p"], ids=["shared", "on a fence disk"])
 def test_a_group_with_lvms_own_reservations_fails_the_setup_and_the_check(machine, attributes):
     lun = machine.lun("sda", "1")
