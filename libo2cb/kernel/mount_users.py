@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, sock_diag
 from libo2cb.kernel.mounts import MountinfoLine, mountinfo_lines
 
 _PROC: Final = Path("/proc")
@@ -32,6 +32,7 @@ class MountUsers:
                 namespace = (process / "ns/mnt").readlink()
                 self._tables.add((namespace, (process / "mountinfo").read_bytes()))
                 self._namespace_of[int(process.name)] = namespace
+        self._device_of_socket = sock_diag.bound_devices()
         self._device_of_mount: dict[bytes, int] = {}
         self._devices_in: defaultdict[Path, set[int]] = defaultdict(set)
         for namespace, table in self._tables:
@@ -60,12 +61,14 @@ class MountUsers:
         return found
 
     def _files(self, process: Path) -> Iterator[tuple[int, str]]:
-        """The device and the name of each directory, open file and mapped file of a process."""
+        """The device and the name of each directory, open file, bound socket and mapped file of a process."""
         with suppress(OSError):  # it has exited
             for link in (process / "cwd", process / "root", *(process / "fd").iterdir()):
                 with suppress(OSError):  # closed meanwhile
                     if (file := link.readlink()).is_absolute():
                         yield self._device_of(link), str(file)
+                    elif device := self._device_of_socket.get(str(file)):
+                        yield device, f"a socket on {block.title(block.by_number(device))}"
             for major, minor, name in _MAPPING.findall((process / "maps").read_bytes()):
                 yield os.makedev(int(major, 16), int(minor, 16)), os.fsdecode(name)
 

@@ -1,20 +1,17 @@
 """TCP below the socket interface: single segments, and ending a connect that the kernel itself has begun."""
 
 import errno
-import os
 import socket
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
+from libo2cb.kernel import sock_diag
+
 SYN, RST, ACK = 0x02, 0x04, 0x10
 HEADER: Final = struct.Struct("!HHIIBBHHH")
 
-# See sock_diag(7). The socket module defines none of these.
-_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _SOCK_DESTROY = 4, 20, 21
-_REQUEST, _ACKNOWLEDGE, _DUMP = 0x001, 0x004, 0x300
-_MESSAGE: Final = struct.Struct("=IHHII")
 _QUERY: Final = struct.Struct("=BBxxI48s")
 _SOCKET_ID: Final = struct.Struct("!HH16s16s12x")
 """Local port, remote port, local address and remote address; then the interface and a cookie."""
@@ -49,8 +46,8 @@ def abort_connects(address: str, port: int) -> None:
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     packed = socket.inet_pton(family, address)
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
-        for answer in list(_ask(kernel, _SOCK_DIAG_BY_FAMILY, _DUMP, family, b"")):
+    with sock_diag.connect() as kernel:
+        for answer in list(_ask(kernel, sock_diag.BY_FAMILY, sock_diag.DUMP, family, b"")):
             socket_id = answer[4 : 4 + _SOCKET_ID.size]
             local_port, remote_port, local, remote = _SOCKET_ID.unpack(socket_id)
             if remote_port == port and remote.startswith(packed) and not _destroy(kernel, family, socket_id):
@@ -61,7 +58,7 @@ def _destroy(kernel: socket.socket, family: int, socket_id: bytes) -> bool:
     """Do what `ss --kill` does. Return False if the kernel was built without CONFIG_INET_DIAG_DESTROY."""
     try:
         with suppress(FileNotFoundError):  # the connect has ended meanwhile
-            list(_ask(kernel, _SOCK_DESTROY, _ACKNOWLEDGE, family, socket_id))
+            list(_ask(kernel, sock_diag.DESTROY, sock_diag.ACKNOWLEDGE, family, socket_id))
     except OSError as error:
         if error.errno != errno.EOPNOTSUPP:
             raise
@@ -84,17 +81,5 @@ def _reset(family: int, local: bytes, local_port: int, remote: bytes, remote_por
 
 
 def _ask(kernel: socket.socket, kind: int, flags: int, family: int, socket_id: bytes) -> Iterator[bytes]:
-    """Send a request about connecting sockets, and yield the answers. The last message has only an error number."""
-    query = _QUERY.pack(family, socket.IPPROTO_TCP, _SYN_SENT, socket_id)
-    kernel.send(_MESSAGE.pack(_MESSAGE.size + len(query), kind, _REQUEST | flags, 0, 0) + query)
-    while True:
-        data = kernel.recv(1 << 16)
-        while data:
-            length, answer_kind, *_ = _MESSAGE.unpack_from(data)
-            body, data = data[_MESSAGE.size : length], data[length + -length % 4 :]
-            if answer_kind == _SOCK_DIAG_BY_FAMILY:
-                yield body
-            elif code := -struct.unpack_from("=i", body)[0]:
-                raise OSError(code, os.strerror(code))
-            else:
-                return
+    """Send a request about connecting sockets, and return the answers."""
+    return sock_diag.ask(kernel, kind, flags, _QUERY.pack(family, socket.IPPROTO_TCP, _SYN_SENT, socket_id))

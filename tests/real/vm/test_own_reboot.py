@@ -66,10 +66,10 @@ def test_a_shutdown_ends_exactly_the_processes_that_keep_a_volume(cluster):
     local = "truncate -s 40M /run/local; mkfs.gfs2 -Oq -p lock_nolock -J 8 /run/local; modprobe loop"
     typed(cluster, 2, f"{local}; mount --make-rshared /; mount --mkdir /run/local /srv/local")
     leave_behind(cluster, "lazy", "cd /srv/lazy; umount -l /srv/lazy")
-    leave_behind(cluster, "job", "cd /srv/vm")
+    leave_behind(cluster, "job", "cd /srv/vm; mount --mkdir -t tmpfs none below; exec >below/log")
     leave_behind(cluster, "stubborn", "trap '' TERM; exec >/srv/lvm/log")
     leave_behind(cluster, "container", "umount /srv/lvm", CONTAINER)
-    leave_behind(cluster, "on-lvm", "umount /srv/vm", CONTAINER)
+    leave_behind(cluster, "on-lvm", "umount --recursive /srv/vm", CONTAINER)
     leave_behind(cluster, "sandboxed", "cd /srv/local", "-p PrivateMounts=yes")
     ended = ("container", "job", "lazy", "on-lvm", "stubborn")
     assert shut_down(cluster) == ["KILL to stubborn", *(f"TERM to {name}" for name in ended)]

@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+import sys
 from contextlib import ExitStack
 
 import pytest
@@ -46,6 +47,14 @@ def test_the_user_of_a_file_is_ended_and_logged(volume, use, capsys):
     assert shutdown.end_users(volume.devices)
     assert (user.wait(), other.poll()) == (-signal.SIGTERM, None)
     assert f"sending SIGTERM to sleep (pid {user.pid}), which uses /" in capsys.readouterr().err
+
+
+def test_a_process_that_only_has_a_socket_there_is_ended(volume):
+    bind = "import os, socket; s = socket.socket(socket.AF_UNIX); s.bind('{}'); s.set_inheritable(True)"
+    script = f"exec {sys.executable} -c \"{bind}; os.execlp('sleep', 'sleep', '1h')\""
+    user, other = (volume.start(script.format(path)) for path in ("vm/socket", "socket"))
+    assert shutdown.end_users(volume.devices)
+    assert (user.wait(), other.poll()) == (-signal.SIGTERM, None)
 
 
 def test_one_that_ignores_sigterm_is_killed(volume):
