@@ -149,7 +149,7 @@ def _recovery_obstacles(facts: Facts, nodes: dict[int, str], number: int) -> Ite
     yield from (f"{problem.what}: {problem.do}" for problem in held.values())
     if changing := [facts.fs_name(g.fs) for g in facts.groups if g.state != "running" and g.fs not in held]:
         yield f"a mount, unmount or recovery of {listed(changing)} is in progress"
-    yield from (x.what for x in problems if x.node != nodes[number] and x.kind not in _NO_UNMOUNT)
+    yield from dict.fromkeys(x.what for x in problems if x.node != nodes[number] and x.kind not in _NO_UNMOUNT)
     if facts.ocfs2 and any(not replay.done for replay in facts.ocfs2.journal_replays):
         yield "a journal is being replayed"
 

@@ -36,7 +36,10 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
         # A link that corosync reports as down has a finding of its own, and no firewall is to blame.
         if not (problem.kind in _NETWORK and cut & {problem.node, problem.peer}):
             yield _problem(facts, problem)
-    yield from (_stuck(facts, node) for node in (facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ()))
+    away = {name for problem in facts.ocfs2.kernel_problems if problem.outage for name in problem.lockspaces}
+    for node in facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ():
+        if not (node.obstacle and away.intersection(node.lockspaces)):  # an outage singles nobody out
+            yield _stuck(facts, node)
     yield from map(_check, facts.ocfs2.volume_checks)
     running = {it.lockspace for it in facts.ocfs2.volume_checks if not it.killed}
     damaged = [it for it in facts.ocfs2.damaged_volumes if not (it.repair and it.lockspace in running)]
@@ -129,7 +132,7 @@ def _damaged(volume: DamagedVolume) -> Finding:
 
 def _stuck(facts: Facts, node: StuckNode) -> Finding:
     if node.obstacle:
-        do = f"repair the fault; or if the others can work without it: ocfs2_ctl fence now {shlex.quote(node.name)}"
+        do = node.do or 'repair the fault; or see "A stuck node is not fenced" in fencing.md'
         found = finding_for(action("stuck_not_fenced", node.obstacle, do), f"{node.name} is not fenced automatically")
     elif node.fence_in:
         do = "nothing; a repair before then prevents the fence"

@@ -43,6 +43,7 @@ class KernelProblem(Part):
         do: what the operator can do; None if it ends by itself.
         needs_operator: whether it does not end by itself.
         summary: `what` without the names of the volumes.
+        outage: all members have this fault of the disk, so the array or its network is away.
     """
 
     kind: Text
@@ -55,6 +56,7 @@ class KernelProblem(Part):
     do: Text | None = None
     needs_operator: bool | None = None
     summary: Text | None = None
+    outage: bool = False
 
 
 class DamagedVolume(Part):
@@ -140,6 +142,7 @@ class StuckNode(Part):
         fence_in: seconds until it is fenced, and 0 during the fence; None if there is an obstacle.
         fencer: name of the node that fences it.
         obstacle: why it is not fenced.
+        do: what the operator can do about an obstacle. None without one, and before release 0.8.
     """
 
     name: Text
@@ -149,6 +152,7 @@ class StuckNode(Part):
     fence_in: Seconds | None = None
     fencer: Text | None = None
     obstacle: Text | None = None
+    do: Text | None = None
 
 
 class StuckFencing(Part):

@@ -20,10 +20,6 @@ def _fences_stuck_nodes(config: Config) -> bool:
     return _real_dlm(config) and config.timeouts.stuck is not None and fences_members(config.fencing)
 
 
-def _leaves_stuck_nodes(config: Config) -> bool:
-    return _real_dlm(config) and not _fences_stuck_nodes(config)
-
-
 def _dlm_on_corosync(config: Config) -> bool:
     return traits(config.kernel.driver).lockspaces and engine_kind(config.engine.kind).dlm_controld
 
@@ -81,11 +77,10 @@ PLUGINS: Final = (
         _real_dlm,
         "status does not see lost disks, blocked ports or stuck recovery, and joins are not tested",
     ),
-    # After health, to whose part of the report they add.
+    # After health, to whose part of the report it adds.
     PluginSpec(
         "stuck", "plugins.stuck.plugin:StuckNodes", _fences_stuck_nodes, "a node that hangs this one is not fenced"
     ),
-    PluginSpec("stuck_advice", "plugins.stuck.advice:StuckAdvice", _leaves_stuck_nodes, "status omits some advice"),
     PluginSpec(
         "mount_guard",
         "plugins.mount_guard.plugin:MountGuard",

@@ -6,6 +6,7 @@ from typing import Final
 from libo2cb.status.reason import Reason
 from libo2cb.wording import check_volume
 from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.plugins.health.fence_advice import Situation
 from protocol.health import Kind, Problem
 
 SILENCE_SECONDS: Final = 60.0
@@ -13,17 +14,19 @@ SILENCE_SECONDS: Final = 60.0
 
 
 def describe(
-    problem: Problem, node: int, engine: Engine, to_reset: str = "its members", *, has_device: bool = True
+    problem: Problem, node: int, situation: Situation, to_reset: str = "its members", lacking: str = ""
 ) -> tuple[str, Reason]:
     """Return what is wrong, without the names of the volumes, and a Reason with the evidence and the remedy.
 
     Args:
         node: the node that has found it.
-        engine: has the nodelist.
         to_reset: the nodes whose reset ends a hold of the lockspace, in their order.
-        has_device: whether the fence method can act on a running node.
+        lacking: what the configuration lacks for the automatic fence of a stuck node; empty if nothing.
     """
-    what, why, do = _sentences(problem, node, engine, to_reset, has_device=has_device)
+    engine = situation.state.engine
+    what, why, do = _sentences(problem, node, situation, to_reset)
+    if lacking and (stuck := situation.singled_out(node, problem)):
+        do += f"; with {lacking}, {engine.name(stuck)} would be fenced automatically"
     silent = problem.kind is Kind.NODE_SILENT
     if silent and problem.seconds >= max(SILENCE_SECONDS, 2 * engine.detection):
         why = "the cluster should have removed it by now, so corosync may be hung"
@@ -34,35 +37,22 @@ def describe(
     return what, Reason(problem.kind.value, why, do, needs_operator=not passes)
 
 
-def _how_to_fence(node: int, engine: Engine, *, has_device: bool) -> str:
-    """The advice on how to fence a running node.
-
-    `fence now` refuses the node on which it is run, and does nothing without a device.
-    """
-    name = engine.name(node)
-    if not has_device:
-        return f"power {name} off, then see ocfs2_ctl status on another node"
-    return ("on another node, " if node == engine.local else "") + f"ocfs2_ctl fence now {shlex.quote(name)}"
-
-
 def _sentences(  # noqa: C901, PLR0912, PLR0915 (one case per kind)
-    problem: Problem, node: int, engine: Engine, to_reset: str, *, has_device: bool
+    problem: Problem, node: int, situation: Situation, to_reset: str
 ) -> tuple[str, str, str]:
+    engine = situation.state.engine
     here, place = engine.name(node), problem.place
-    fence = f"fence it to free its locks: {_how_to_fence(node, engine, has_device=has_device)}"
-    repair = f"repair the storage path on {here} (dmesg, multipath -ll); if that takes too long, {fence}"
+    is_shared = bool(situation.sharers(node, problem.lockspaces))
+    fence = situation.last_resort(node, " to free its locks" if is_shared else "")
     check = check_volume(place if place.startswith("/") else "", here)
     match problem.kind:
-        case Kind.DISK_FAILED:
-            what = f"{here} has lost its disk, and locks that it holds may block the other nodes"
-            return what, f"{place} cannot be read on {here}: {problem.detail}", repair
-        case Kind.DISK_STALLED:
-            what = f"disk I/O has stalled on {here}, and any locks that it holds block the other nodes"
-            full = "check that the array or its thin pool is not full; otherwise " if problem.detail == "write" else ""
-            return what, f"a {problem.detail} on {place} does not complete", full + repair
+        case Kind.DISK_FAILED | Kind.DISK_STALLED:
+            return _about_disk(problem, node, situation, fence if is_shared else "")
         case Kind.JOURNAL_ABORTED:
             why = f"a write to the journal on {place} has failed; OCFS2 panics {here} at its next change there"
-            return f"the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
+            not_yet = situation.instead_of_fence(node)
+            then = f"after that, {here} needs a reset" if not_yet else "then repair its storage path"
+            return f"the journal is aborted on {here}", why, f"{fence}; {then}"
         case Kind.FILESYSTEM_ERROR:
             what = f"OCFS2 has found corruption on {here}, and may have become read-only there"
             return what, f"see dmesg on {here}", check
@@ -113,27 +103,53 @@ def _sentences(  # noqa: C901, PLR0912, PLR0915 (one case per kind)
             why = "TCP has backed off during the cut, and can take as long again to retransmit; then I/O goes on"
             return f"the DLM on {here} waits for its connection to {engine.name(problem.peer)}, which is back", why, ""
         case Kind.RECOVERY_STUCK:
-            how = _how_to_fence(problem.peer or node, engine, has_device=has_device)
-            return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "", how)
+            fence = situation.last_resort(problem.peer or node)
+            return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "", fence)
         case Kind.PORT_BLOCKED | Kind.CONNECTION_DEAD | Kind.NODE_SILENT:
-            return about_network(problem, node, engine, has_device=has_device)
+            return about_network(problem, node, engine, situation.last_resort(problem.peer))
 
 
-def _stuck_recovery(here: str, peer: str, how_to_fence: str) -> tuple[str, str, str]:
+def _about_disk(problem: Problem, node: int, situation: Situation, fence: str) -> tuple[str, str, str]:
+    """`fence` is empty if no other node has the volume."""
+    here, has_failed = situation.state.engine.name(node), problem.kind is Kind.DISK_FAILED
+    full = "check that the array or its thin pool is not full; otherwise " if problem.detail == "write" else ""
+    if situation.is_outage(node, problem):  # the same words for each node, so that status says them once
+        why = f"I/O {'fails' if has_failed else 'has stalled'}, and no node that has the volume can use its disk"
+        do = f"{full}bring the array or its network back; do not fence, reboot or shut down a node meanwhile"
+        return "the array or its network is away", why, do
+    if has_failed:
+        what, locks = f"{here} has lost its disk", "locks that it holds may block the other nodes"
+        why = f"{problem.place} cannot be read on {here}: {problem.detail}"
+    else:
+        what, locks = f"disk I/O has stalled on {here}", "any locks that it holds block the other nodes"
+        why = f"a {problem.detail} on {problem.place} does not complete"
+    do = f"{full}repair the storage path on {here} (dmesg, multipath -ll)"
+    if not fence:
+        return what, why, f"{do}; no other node has this volume mounted"
+    then = situation.instead_of_fence(node) or f"if that takes too long, {fence}"
+    return f"{what}, and {locks}", why, f"{do}; {then}"
+
+
+def _stuck_recovery(here: str, peer: str, fence: str) -> tuple[str, str, str]:
     what = f"lock recovery does not finish on {here}" + (f", which waits for {peer}" if peer else "")
-    do = f"look at status and dmesg on {peer or here}; if it hangs: {how_to_fence}"
+    do = f"look at status and dmesg on {peer or here}; if it hangs, {fence}"
     return what, "the kernel grants no lock until all members have finished recovery", do
 
 
-def about_network(problem: Problem, node: int, engine: Engine, *, has_device: bool = False) -> tuple[str, str, str]:
-    """What is wrong, the evidence and the remedy for a problem between the DLMs of `node` and `problem.peer`."""
+def about_network(problem: Problem, node: int, engine: Engine, fence: str = "") -> tuple[str, str, str]:
+    """What is wrong, the evidence and the remedy for a problem between the DLMs of `node` and `problem.peer`.
+
+    Args:
+        fence: the advice on a fence of the peer; empty if the problem holds up nothing but a join.
+    """
+    otherwise = f"; or else {fence}" if fence else ""
     here, peer, target = engine.name(node), engine.name(problem.peer), f"{problem.place} port {problem.port}"
     if problem.kind is Kind.NODE_SILENT:
         limit = f", which takes up to {engine.detection:.0f} s" if engine.detection else ""
         why = f"it may have failed; locks that need it wait until the cluster has removed it{limit}"
         return f"{peer} does not answer {here}", why, ""
     if problem.kind is Kind.CONNECTION_DEAD:
-        do = f"check firewalls, connection tracking and the MTU between {here} and {peer}; or fence one of them"
+        do = f"check firewalls, connection tracking and the MTU between {here} and {peer}{otherwise}"
         why = f"{here} retransmits to {problem.place} without an answer, although new connections would be accepted"
         return f"the DLM's connection from {here} to {peer} is dead", why, do
     what = f"the DLM on {here} cannot reach {peer} at {target}"
@@ -142,7 +158,6 @@ def about_network(problem: Problem, node: int, engine: Engine, *, has_device: bo
         return what, f"{here} cannot send to it: {problem.detail}", f"restore the DLM's address and route on {here}"
     if configured and configured.address != problem.place:
         why = f"the kernel still uses {problem.place}, while the cluster now has {configured.address} for {peer}"
-        how = _how_to_fence(problem.peer, engine, has_device=has_device)
-        return what, why, f"give {peer} its old address back until it has unmounted; or: {how}"
+        return what, why, f"give {peer} its old address back until it has unmounted{otherwise}"
     do = f"allow TCP port {problem.port} in both directions in the firewalls of {here} and {peer}, and between them"
     return what, f"{peer} is a cluster member, but a TCP SYN to that port is dropped or rejected", do

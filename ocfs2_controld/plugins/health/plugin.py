@@ -11,12 +11,14 @@ from typing import Final
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
 from libo2cb.events import Event, log
 from libo2cb.fence.stuck import fences_members
+from libo2cb.status.human import listed
 from libo2cb.status.schema import JournalReplay, KernelProblem, Ocfs2Report
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import PortTested, PortTestsOffered
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.health import holds
+from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.health.joins import JoinTester, is_current
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.messages import describe
@@ -26,7 +28,7 @@ from ocfs2_controld.plugins.health.problems import Observation, Reach
 from ocfs2_controld.plugins.health.replays import Replay
 from ocfs2_controld.status.reasons import title
 from protocol import health
-from protocol.health import Joining, Kind, Message, Ping, Probed, ProbeMe, Problem, Problems
+from protocol.health import DISK_FAULTS, Joining, Kind, Message, Ping, Probed, ProbeMe, Problem, Problems
 
 MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
@@ -51,6 +53,8 @@ class KernelHealth(Plugin):
         self._daemons: set[int] = set()
         self._own: tuple[float, tuple[Problem, ...]] = (0.0, ())
         self._remote: dict[int, tuple[float, tuple[Problem, ...]]] = {}
+        self._disks_back: dict[int, float] = {}  # when each node's last disk fault has ended
+        self._objection: Callable[[int], str] | None = None
         self._logged: dict[tuple[Kind, int, str], Problem] = {}
         self._replaying: set[tuple[str, int]] = set()
         self._join: tuple[str, float] | None = None
@@ -84,7 +88,7 @@ class KernelHealth(Plugin):
             return report
         now, replays = time.monotonic(), self._monitor.replays
         shown = tuple(self._shown(replay, now) for replay in (*replays.running, *reversed(replays.finished)))
-        problems, held = tuple(self._problems(now)), self._held(self._own[1])
+        problems, held = tuple(self._problems()), self._held(self._own[1])
         groups = tuple(holds.as_stopped(group, problems) if group.fs in held else group for group in report.groups)
         return report.model_copy(update={"kernel_problems": problems, "journal_replays": shown, "groups": groups})
 
@@ -95,6 +99,20 @@ class KernelHealth(Plugin):
     def listen(self, listener: Callable[[Observation], None]) -> None:
         """Pass each sample on to another plugin."""
         self._monitor.listener = listener
+
+    def consult(self, objection: Callable[[int], str]) -> None:
+        """Ask another plugin before the fence of a node is advised."""
+        self._objection = objection
+
+    def situation(self) -> Situation:
+        """The problems of all nodes as they are now, for advice that depends on more than one."""
+        now, reports = time.monotonic(), {**self._remote, self._state.engine.local: self._own}
+        problems = {
+            node: [replace(problem, seconds=problem.seconds + now - at) for problem in found]
+            for node, (at, found) in reports.items()
+        }
+        back = {node: now - at for node, at in self._disks_back.items()}
+        return Situation(self._state, problems, fences_members(self.context.config.fencing), back, self._objection)
 
     async def on_failure(self) -> None:
         """Stop, and let joins go ahead without the test of the port."""
@@ -134,6 +152,7 @@ class KernelHealth(Plugin):
         match message:
             case Problems() if sender != local:
                 self._log_holds(sender, message.problems)
+                self._follow_disks(sender, self._remote.get(sender, (0.0, ()))[1], message.problems)
                 self._remote[sender] = time.monotonic(), message.problems
             case Joining():
                 self._joins.announced(sender, message.lockspace)
@@ -176,6 +195,7 @@ class KernelHealth(Plugin):
         held = self._held(problems)
         problems = tuple(problem for problem in problems if not holds.follows_from(problem, held))
         before, after = ({replace(problem, seconds=0.0) for problem in each} for each in (self._own[1], problems))
+        self._follow_disks(self._state.engine.local, self._own[1], problems)
         self._own = time.monotonic(), problems
         if before != after:
             self._send(Problems(problems))
@@ -188,6 +208,10 @@ class KernelHealth(Plugin):
             self._log_problem(Event.KERNEL_PROBLEM, level, present[subject])
         self._log_replays(replayed)
 
+    def _follow_disks(self, node: int, before: tuple[Problem, ...], after: tuple[Problem, ...]) -> None:
+        if any(x.kind in DISK_FAULTS for x in before) and not any(x.kind in DISK_FAULTS for x in after):
+            self._disks_back[node] = time.monotonic()
+
     def _held(self, own: tuple[Problem, ...]) -> set[str]:
         return holds.held_lockspaces(chain(own, *(problems for _, problems in self._remote.values())))
 
@@ -197,13 +221,13 @@ class KernelHealth(Plugin):
         for problem in problems:
             fs = problem.lockspaces[0]
             if problem.kind is Kind.SLOT_LOST and fs not in known and self._state.local(fs).region:
-                shown = self._described(node, problem, 0.0)
+                shown = self._described(node, problem, self.situation())
                 cause = f"{shown.summary}: {shown.why}; do: {shown.do}"
                 self.context.logger.write(log(Event.GROUP_STOPPED, "error", fs=fs, cause=cause))
 
     def _log_problem(self, event: Event, level: str, problem: Problem) -> None:
         if problem.kind is not Kind.NODE_SILENT:  # that comes before most failures, which are logged anyway
-            shown = self._described(self._state.engine.local, problem, 0.0)
+            shown = self._described(self._state.engine.local, problem, self.situation())
             do = f"; do: {shown.do}" if shown.do else ""
             cause = f"{shown.what}: {shown.why}{do}" if event is Event.KERNEL_PROBLEM else shown.what
             fs = problem.lockspaces[0]
@@ -219,30 +243,33 @@ class KernelHealth(Plugin):
         for x in (self._shown(replay, time.monotonic()) for replay in replayed):
             write(log(Event.JOURNAL_REPLAYED, fs=x.lockspace, name=x.node, journal=x.journal, seconds=x.seconds))
 
-    def _problems(self, now: float) -> Iterator[KernelProblem]:
-        state, held = self._state, self._held(self._own[1])
-        yield from (self._described(state.engine.local, problem, now - self._own[0]) for problem in self._own[1])
-        for node, (received, problems) in sorted(self._remote.items()):
-            for problem in problems:
+    def _problems(self) -> Iterator[KernelProblem]:
+        state, held, situation = self._state, self._held(self._own[1]), self.situation()
+        local = state.engine.local
+        yield from (self._described(local, problem, situation) for problem in situation.problems[local])
+        for node in sorted(self._remote):
+            for problem in situation.problems[node]:
                 shared = any(node in state.local(name).links for name in problem.lockspaces)
                 if (shared or problem.kind in _OF_THE_VOLUME) and not holds.follows_from(problem, held):
-                    yield self._described(node, problem, now - received)
+                    yield self._described(node, problem, situation)
 
-    def _described(self, node: int, problem: Problem, age: float) -> KernelProblem:
+    def _described(self, node: int, problem: Problem, situation: Situation) -> KernelProblem:
         engine, to_reset = self._state.engine, holds.reset_order(self._state, problem.lockspaces[0])
-        aged, has_device = replace(problem, seconds=problem.seconds + age), fences_members(self.context.config.fencing)
-        summary, reason = describe(aged, node, engine, to_reset, has_device=has_device)
+        lacking = ["timeouts.stuck"] if self.context.config.timeouts.stuck is None else []
+        lacking += [] if situation.has_device else ["a fence device"]
+        summary, reason = describe(problem, node, situation, to_reset, listed(lacking))
         return KernelProblem(
             kind=problem.kind.value,
             node=engine.name(node),
             lockspaces=problem.lockspaces,
             peer=engine.name(problem.peer) if problem.peer else None,
-            seconds=problem.seconds + age,
+            seconds=problem.seconds,
             what=f"{', '.join(title(self._state, name) for name in problem.lockspaces)}: {summary}",
             summary=summary,
             why=reason.why,
             do=reason.do or None,
             needs_operator=reason.needs_operator,
+            outage=situation.is_outage(node, problem),
         )
 
     def _shown(self, replay: Replay, now: float) -> JournalReplay:

@@ -1,27 +1,27 @@
-"""Where no stuck node is fenced, status says in the remedy what would change that."""
+"""What the nodes' evidence says against a fence by hand. Pure.
 
-from libo2cb.fence.stuck import fences_members
-from libo2cb.status.schema import KernelProblem, Ocfs2Report
-from ocfs2_controld.core.plugin import Plugin
-from protocol.health import PATH_FAULTS, Kind
+Most obstacles to an automatic fence only mean that a proof is missing, and an operator may know better. These mean that
+the volumes would still hang after the fence.
+"""
+
+from collections.abc import Mapping
+
+from ocfs2_controld.core.state import State
+from protocol.stuck import Evidence
 
 
-class StuckAdvice(Plugin):
-    """Runs in place of StuckNodes."""
-
-    def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Add a sentence to each problem for which a node could be fenced."""
-        if not report.kernel_problems:
-            return report
-        also = "" if fences_members(self.context.config.fencing) else " and a fence device"
-
-        def advised(problem: KernelProblem) -> KernelProblem:
-            if problem.kind not in PATH_FAULTS:
-                return problem
-            can_read = problem.peer or problem.kind == Kind.JOURNAL_ABORTED
-            which = "is alone with this fault" if can_read else "alone cannot read the disk"
-            advice = f"with timeouts.stuck{also}, a node that {which} is fenced automatically"
-            return problem.model_copy(update={"do": f"{problem.do}; {advice}"})
-
-        problems = tuple(map(advised, report.kernel_problems))
-        return report.model_copy(update={"kernel_problems": problems})
+def objection(state: State, evidence: Mapping[int, Evidence], node: int) -> str:
+    """What to do in place of this node's fence; empty if nothing speaks against it."""
+    aborted = evidence[node].aborted if node in evidence else {}
+    for name, group in state.table.groups.items() if state.table else ():
+        members = {life.node for life in group.members}
+        if not members > {node}:
+            continue
+        others = {other: evidence[other] for other in sorted(members - {node}) if other in evidence}
+        if len(others) == len(members) - 1 and all(name in each.spectator for each in others.values()):
+            return "repair it all the same, because the other nodes only read and could not replay its journal"
+        if name in aborted and any(name in each.full for each in evidence.values()):
+            return "make room on the array, because it would refuse the replay of the journal too"
+        if aborted and (waiting := [state.engine.name(other) for other, each in others.items() if each.replaying]):
+            return f"repair the array, because a failed node's journal has yet to be replayed on {waiting[0]}"
+    return ""

@@ -3,15 +3,16 @@
 from collections.abc import Iterator
 
 from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, StuckNode
-from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.stuck.machine import Machine
-from ocfs2_controld.plugins.stuck.rule import ABORTED, FAULTS
+from ocfs2_controld.plugins.stuck.rule import ABORTED, FAULTS, Verdict
 from protocol.health import PATH_FAULTS, Kind
+from protocol.stuck import Cause
 
 
-def with_countdown(report: Ocfs2Report, machine: Machine, state: State, now: float) -> Ocfs2Report:
+def with_countdown(report: Ocfs2Report, machine: Machine, situation: Situation, now: float) -> Ocfs2Report:
     """Add the nodes that are singled out. A problem that a fence is going to end needs no operator."""
-    nodes = tuple(_nodes(machine, state, now))
+    nodes = tuple(_nodes(machine, situation, now))
     doomed = {node.name for node in nodes if node.obstacle is None}
     freed = {name for node in nodes if node.obstacle is None for name in node.lockspaces}
 
@@ -24,14 +25,20 @@ def with_countdown(report: Ocfs2Report, machine: Machine, state: State, now: flo
     return report.model_copy(update={"stuck": stuck, "kernel_problems": tuple(map(shown, report.kernel_problems))})
 
 
-def _nodes(machine: Machine, state: State, now: float) -> Iterator[StuckNode]:
+def _nodes(machine: Machine, situation: Situation, now: float) -> Iterator[StuckNode]:
+    state = situation.state
     evidence, name = machine.evidence(state, now), state.engine.name
     running = {each.fencing: node for node, each in evidence.items()}
+    limit = max((each.limit for each in evidence.values()), default=0.0)
     for verdict in machine.verdicts(state, now):
         fencer = running.get(verdict.node, verdict.fencer)
         obstacle = "" if fencer else verdict.obstacle
+        do = _remedy(verdict, situation) if obstacle else None
         if fencer and evidence[fencer].failures:
             obstacle = f"the fence has failed, and {name(fencer)} keeps trying; see the log there"
+            do = f"repair the fault or the fence device; or power {name(verdict.node)} off, then see ocfs2_ctl status"
+        elif not obstacle and verdict.cause is Cause.DISK and verdict.remaining >= limit:
+            continue  # no other node has used the disk since the fault began, as in the first seconds of an outage
         yield StuckNode(
             name=name(verdict.node),
             cause=verdict.cause.value,
@@ -40,4 +47,10 @@ def _nodes(machine: Machine, state: State, now: float) -> Iterator[StuckNode]:
             fence_in=None if obstacle else round(verdict.remaining, 1),
             fencer=name(fencer) if fencer else None,
             obstacle=obstacle or None,
+            do=do,
         )
+
+
+def _remedy(verdict: Verdict, situation: Situation) -> str:
+    fence = f"or if the others can work without it: {situation.how_to_fence(verdict.node)}"
+    return f"repair the fault; {situation.instead_of_fence(verdict.node) or fence}"

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.health.gfs2_log import Gfs2Log
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.messages import describe
@@ -21,6 +22,7 @@ from ocfs2_controld.plugins.health.replays import ReplayTracker
 from ocfs2_controld.plugins.health.sample import parse_replay_uevent, parse_retransmits
 from protocol import health
 from protocol.health import Kind, Problem, Problems
+from tests.unit.ocfs2_controld.plugin_support import A, state_of
 
 CAPTURES = Path(__file__).parents[4] / "data" / "kernel"
 DEVICE = "253:0"
@@ -31,6 +33,12 @@ MOUNTS = """==> proc/self/mountinfo <==
 41 20 254:16 / /mnt/1 rw - ocfs2 /dev/vdb rw
 """
 REPLAY = "ocfs2: {} replay journal (node 2, slot 1) on device (253,0)"
+
+
+def situation(engine):
+    state = state_of(A)
+    state.engine = engine
+    return Situation(state)
 
 
 def logged(*lines):
@@ -116,7 +124,7 @@ def test_after_a_cut_they_are_one_wait_that_needs_no_operator_and_counts_against
     assert after(10, lockspaces, sample, returned=frozenset({3})) == {(Kind.RECONNECTING, 3), (Kind.CONNECTION_DEAD, 2)}
     blocked = after(10, lockspaces, sample, returned=frozenset({2}), ports={2: PortProbe(Reach.BLOCKED)})
     assert (Kind.PORT_BLOCKED, 2) in blocked
-    _, reason = describe(Problem(Kind.RECONNECTING, ("vm",), 2), 1, Engine())
+    _, reason = describe(Problem(Kind.RECONNECTING, ("vm",), 2), 1, situation(Engine()))
     assert (reason.needs_operator, reason.do, Kind.RECONNECTING in health.PATH_FAULTS) == (False, "", False)
 
 
@@ -231,7 +239,7 @@ def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by
     message = Problems((Problem(kind, ("vm", "web"), 2, "10.0.0.2", 7777, "", 9.0),))
     [problem] = health.decode(health.encode(message)).problems
     assert problem == message.problems[0]
-    what, reason = describe(problem, 1, Engine())
+    what, reason = describe(problem, 1, situation(Engine()))
     assert what
     assert reason.why
     assert reason.code == kind.value
@@ -240,8 +248,8 @@ def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by
 
 def test_a_silent_node_that_corosync_never_removes_needs_an_operator():
     problem = Problem(Kind.NODE_SILENT, ("vm",), 2, seconds=100.0)
-    assert describe(problem, 1, Engine(detection=7.0))[1].needs_operator
-    assert not describe(problem, 1, Engine(detection=66.0))[1].needs_operator
+    assert describe(problem, 1, situation(Engine(detection=7.0)))[1].needs_operator
+    assert not describe(problem, 1, situation(Engine(detection=66.0)))[1].needs_operator
 
 
 REPLAY_ERROR = (

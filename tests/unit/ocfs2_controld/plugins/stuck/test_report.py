@@ -1,7 +1,6 @@
 """What status and the metrics say of a stuck node."""
 
 import re
-from types import SimpleNamespace
 
 import pytest
 
@@ -10,10 +9,14 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.metrics import StatusCollector
 from libo2cb.status.schema import KernelProblem
 from libo2cb.status.verdict import findings
+from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.registry import PLUGINS
-from ocfs2_controld.plugins.stuck.advice import StuckAdvice
+from ocfs2_controld.plugins.stuck.advice import objection
 from ocfs2_controld.plugins.stuck.report import with_countdown
+from protocol.frozen import replace
+from protocol.health import Kind, Problem
 from tests.cluster.hosts import Method
+from tests.cluster.manual import F
 from tests.support.reports import report
 from tests.support.stuck_scene import Scene
 
@@ -27,9 +30,11 @@ def stalled(it):
     return report(it.cluster, 2).model_copy(update={"kernel_problems": (STALL,)})
 
 
-def shown(it):
+def shown(it, problems=()):
     w = it.cluster
-    facts = Facts(ocfs2=with_countdown(stalled(it), w.watchers[2].machine, w.nodes[2].ocfs2, w.now))
+    facts = Facts(
+        ocfs2=with_countdown(stalled(it), w.watchers[2].machine, Situation(w.nodes[2].ocfs2, dict(problems)), w.now)
+    )
     metrics = {sample.name: sample for metric in StatusCollector(facts, 0).collect() for sample in metric.samples}
     return {finding.code: finding for finding in findings(facts)}, metrics
 
@@ -52,23 +57,69 @@ def test_status_counts_down_to_the_fence_and_calls_no_operator():
     it.on_seconds(65.0)
     found, metrics = shown(it)
     assert found["stuck_not_fenced"].mentions("the fence has failed")
+    assert not found["stuck_not_fenced"].mentions("fence now"), "it would use the same device"
     assert found["disk_stalled"].needs_operator
     assert "ocfs2_stuck_fence_seconds" not in metrics
 
 
+def test_no_fence_is_promised_or_advised_at_any_time_of_an_outage():
+    it = Scene(3, Method.SBD)
+    for node in (3, 1, 2):
+        it.on_disk_fault(node, "F", "stalls", 1000.0)
+    problems = {node: [Problem(Kind.DISK_STALLED, (F,), detail="read")] for node in (1, 2, 3)}
+    for _ in range(40):
+        it.on_seconds(1.0)
+        found, _ = shown(it, problems)
+        assert "stuck_fence" not in found
+        assert not any(finding.mentions("fence now") for finding in found.values())
+    assert found["stuck_not_fenced"].mentions("common cause")
+
+
+def test_a_node_that_has_noticed_an_outage_first_gets_no_countdown():
+    it = Scene(3, Method.SBD)
+    it.on_disk_fault(3, "F", "stalls", 1000.0)
+    it.on_seconds(16.0)
+    machine = it.cluster.watchers[2].machine
+    for node in (1, 2):  # their last test reads were before the fault
+        evidence = machine._evidence[node]
+        path = evidence.disks[F]._replace(works=evidence.disks[F].works._replace(until=-17.0))
+        machine._evidence[node] = replace(evidence, disks={F: path})
+    assert [verdict.obstacle for verdict in machine.verdicts(it.cluster.nodes[2].ocfs2, it.cluster.now)] == [""]
+    assert "stuck_fence" not in shown(it)[0]
+
+
 @pytest.mark.parametrize(
-    ("text", "advice"),
+    ("others", "aborted", "words"),
     [
-        (COMMAND + "timeouts.stuck = 30", None),
-        (COMMAND, "repair; with timeouts.stuck, "),
-        ("timeouts.stuck = 30", "repair; with timeouts.stuck and a fence device, "),
-        ('fencing.kind = "pacemaker"\ntimeouts.stuck = 30', None),
+        ({}, True, ""),
+        ({"spectator": (F,)}, False, "only read"),
+        ({"full": (F,)}, True, "make room"),
+        ({"replaying": True}, True, "yet to be replayed on n1"),
+        ({"full": (F,), "replaying": True}, False, ""),
     ],
 )
-def test_it_needs_the_key_and_automatic_fencing_and_otherwise_the_remedy_says_so(text, advice):
+def test_the_evidence_speaks_against_a_fence_after_which_the_volume_would_still_hang(others, aborted, words):
+    it = Scene()
+    it.on_disk_fault(3, "F", "stalls", 1000.0)
+    it.on_seconds(16.0)
+    state = it.cluster.nodes[2].ocfs2
+    found = it.cluster.watchers[2].machine.evidence(state, it.cluster.now)
+    evidence = {node: replace(found[node], **others) for node in (1, 2)}
+    evidence[3] = replace(found[3], aborted=found[3].disks if aborted else {})
+    said = objection(state, evidence, 3)
+    assert words in said
+    assert bool(said) == bool(words)
+
+
+@pytest.mark.parametrize(
+    ("text", "enabled"),
+    [
+        (COMMAND + "timeouts.stuck = 30", True),
+        (COMMAND, False),
+        ("timeouts.stuck = 30", False),
+        ('fencing.kind = "pacemaker"\ntimeouts.stuck = 30', True),
+    ],
+)
+def test_it_needs_the_key_and_automatic_fencing(text, enabled):
     config = parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\n{text}')
-    enabled = [spec.name for spec in PLUGINS if spec.name.startswith("stuck") and spec.enabled(config)]
-    assert enabled == ["stuck_advice" if advice else "stuck"]
-    if advice:
-        [problem] = StuckAdvice(SimpleNamespace(config=config)).extend_report(stalled(Scene())).kernel_problems
-        assert problem.do.startswith(advice)
+    assert [spec.enabled(config) for spec in PLUGINS if spec.name == "stuck"] == [enabled]

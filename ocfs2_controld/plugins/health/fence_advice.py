@@ -1,0 +1,129 @@
+"""Whether the fence of a member would help, and how to ask for it. Pure.
+
+A fence ends all programs on its node, so status advises one only where the other nodes would then go on. The
+conditions follow plugins/stuck/rule.py, which judges the same for an automatic fence, and from stricter evidence.
+"""
+
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from ocfs2_controld.core.fence_conditions import busy_nodes
+from ocfs2_controld.core.state import State
+from protocol.frozen import EMPTY, frozen
+from protocol.health import DISK_FAULTS, Kind, Problem
+
+NOTICE_SECONDS: Final = 20.0
+"""The time within which all nodes have reported a stall that began everywhere at once."""
+RETURN_SECONDS: Final = 60.0
+"""The time within which all nodes have their paths back after an outage. Each logs in again at its own pace."""
+_CUTS: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
+
+
+@frozen
+class Situation:
+    """What this node knows of all members' problems.
+
+    Attributes:
+        problems: by the node that reports them, with their present age.
+        has_device: the fence method can act on a running node.
+        disks_back: by node, the seconds since its last disk fault has ended.
+        objection: gives the remedy in place of a node's fence if plugins/stuck knows that it would not help.
+    """
+
+    state: State
+    problems: Mapping[int, Sequence[Problem]] = EMPTY
+    has_device: bool = True
+    disks_back: Mapping[int, float] = EMPTY
+    objection: Callable[[int], str] | None = None
+
+    def sharers(self, node: int, lockspaces: Iterable[str] | None = None) -> set[int]:
+        """The other members of these lockspaces of a node; by default of all that it has."""
+        groups = self.state.table.groups if self.state.table else {}
+        members = ({x.node for x in self.state.group(name).members} for name in lockspaces or groups)
+        return {other for nodes in members if node in nodes for other in nodes} - {node}
+
+    def is_outage(self, node: int, problem: Problem) -> bool:
+        """Whether this is a fault of a disk that all of its several members have.
+
+        A volume that the node has alone counts as part of an outage of its other volumes.
+        """
+        if problem.kind not in DISK_FAULTS:
+            return False
+        others = self.sharers(node, problem.lockspaces)
+        if not others:
+            shared = (x for x in self._disk_faults(node) if self.sharers(node, x.lockspaces))
+            return any(self.is_outage(node, x) for x in shared)
+        return all(any(x.lockspaces == problem.lockspaces for x in self._disk_faults(other)) for other in others)
+
+    def instead_of_fence(self, node: int) -> str:
+        """What to do because the fence of this node would not help, or not yet. Empty if it would."""
+        engine, others = self.state.engine, self.sharers(node)
+        if faulty := [engine.name(other) for other in sorted(others) if any(self._disk_faults(other))]:
+            return f"look for a common cause in the array or its switches, because {faulty[0]} has a disk fault too"
+        if node in busy_nodes(self.state):
+            return "wait for the fence that is under way"
+        if not self.state.has_quorum or not self._is_spared(node):
+            return f"bring the missing nodes up, because the others have no quorum without {engine.name(node)}"
+        if others and (faults := list(self._disk_faults(node))):
+            if any(self.disks_back.get(other, RETURN_SECONDS) < RETURN_SECONDS for other in others):
+                return "give it a minute, because the other nodes have only just got their disks back"
+            if all(x.kind is Kind.DISK_STALLED and x.seconds < NOTICE_SECONDS for x in faults):
+                return "see in a few seconds whether the other nodes have the same fault"
+            if all(x.kind is Kind.DISK_STALLED and x.detail == "write" for x in faults):
+                return "repair the array first, because the next node that writes could hang too"
+        return self.objection(node) if self.objection else ""
+
+    def how_to_fence(self, node: int) -> str:
+        """`fence now` refuses the node on which it is run, and needs a device that works there."""
+        engine = self.state.engine
+        name, able = engine.name(node), self._fencers(node) if self.has_device else []
+        if not able:
+            others = engine.members - {node}
+            return f"power {name} off, then see ocfs2_ctl status on another node" if others else f"reset {name}"
+        where = "" if engine.local in able else f"on {engine.name(able[0])}, "
+        return f"{where}ocfs2_ctl fence now {shlex.quote(name)}"
+
+    def last_resort(self, node: int, purpose: str = "") -> str:
+        """The advice to fence a node, or what to do instead."""
+        name = self.state.engine.name(node)
+        return self.instead_of_fence(node) or f"fence {name}{purpose}: {self.how_to_fence(node)}"
+
+    def singled_out(self, node: int, problem: Problem) -> int:
+        """The node that timeouts.stuck would have fenced for this problem; 0 if none."""
+        if problem.kind in _CUTS:
+            suspects = [end for end in (node, problem.peer) if self._is_cut_off(end)]
+        elif problem.kind in {*DISK_FAULTS, Kind.JOURNAL_ABORTED} and self.sharers(node, problem.lockspaces):
+            suspects = [] if (problem.kind, problem.detail) == (Kind.DISK_STALLED, "write") else [node]
+        else:
+            return 0
+        return next((x for x in suspects if not self.instead_of_fence(x) and self._others_are_sound(x)), 0)
+
+    def _disk_faults(self, node: int) -> Iterator[Problem]:
+        return (problem for problem in self.problems.get(node, ()) if problem.kind in DISK_FAULTS)
+
+    def _is_spared(self, node: int) -> bool:
+        """Whether the others keep their quorum without this node. A cluster of one node has no others."""
+        engine = self.state.engine
+        configured = {each.number for each in engine.nodes} | engine.members
+        left = engine.members - {node}
+        return not left or engine.two_node or engine.votes.has_quorum(left, configured, with_device=True)
+
+    def _fencers(self, target: int) -> list[int]:
+        state = self.state
+        unable = {target, *state.fencing.unable, *([state.engine.local] if state.fencing.fence_obstacle else ())}
+        return sorted(node for node, daemon in state.present.items() if daemon.has_method and node not in unable)
+
+    def _cuts(self) -> set[frozenset[int]]:
+        found = self.problems.items()
+        return {frozenset({node, x.peer}) for node, problems in found for x in problems if x.kind in _CUTS}
+
+    def _is_cut_off(self, node: int) -> bool:
+        """A single broken link may be the fault of either end."""
+        others = self.sharers(node)
+        return len(others) > 1 and self._cuts() >= {frozenset({node, other}) for other in others}
+
+    def _others_are_sound(self, node: int) -> bool:
+        others = self.sharers(node)
+        aborted = any(x.kind is Kind.JOURNAL_ABORTED for other in others for x in self.problems.get(other, ()))
+        return not aborted and not any(cut <= others for cut in self._cuts())
