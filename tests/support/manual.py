@@ -117,7 +117,7 @@ NAMES = (
     *("o2cb", "fencing", "upgrading", "second-link"),
 )
 PAGES = [DOCS / f"{name}.md" for name in NAMES]
-BLOCKS = [block for page in PAGES for block in blocks(page)]
+BLOCKS = [block for page in (*PAGES, ROOT / "CHANGELOG.md") for block in blocks(page)]
 
 
 def snippets(info: str) -> list[str]:

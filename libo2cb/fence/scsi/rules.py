@@ -35,7 +35,7 @@ from libo2cb.status.reason import RebootHere
 from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
-STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/upgrading.md describes under "Migrating keys"'
+STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as CHANGELOG.md describes under "Migrating keys"'
 ONE_TO_MULTIPATH: Final = RebootHere(
     'set up multipath and reboot this node, as docs/recipes.md describes under "From one path to multipath"'
 )
