@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
@@ -127,8 +126,3 @@ def read(ledger: Path) -> list[SeriesRecord]:
 def present(ledger: Path) -> list[SeriesRecord]:
     """The series of the present release."""
     return [record for record in read(ledger) if record.release == VERSION]
-
-
-def deaths(records: Iterable[SeriesRecord]) -> int:
-    """Of all these series."""
-    return sum(record.deaths for record in records)

@@ -1,6 +1,7 @@
 """The published results of the present release: tables in the manual, and a sentence in the README."""
 
 import re
+import textwrap
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -8,8 +9,9 @@ from statistics import median
 from typing import Final
 
 from libo2cb.daemon.cli import VERSION
+from libo2cb.status.human import counted, listed
 from tests.failures import coverage
-from tests.failures.ledger import RoundRecord, SeriesRecord, deaths
+from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.plan import METHODS, SITE
 from tests.failures.rounds import ROUNDS, Family
 from tests.real.vm.lab.machine import SOURCE
@@ -89,38 +91,56 @@ def _long_pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
         yield f"`{name}`", len(found), "{:.0f} s (seed {})".format(*max(found)), why
 
 
+def _writes(records: Sequence[SeriesRecord]) -> str:
+    """What has become of the writes that were acknowledged."""
+    counts = {
+        "flushed writes to disk images": [(it.lost_image_writes, it.image_writes) for it in records],
+        "fsynced files": [(it.lost_files, it.files) for it in records],
+        "database commits": [(it.lost_commits, it.commits) for it in records],
+        "updates of a shared counter": [(it.lost_increments, it.increments) for it in records],
+    }
+    totals = [(*map(sum, zip(*pairs, strict=True)), what) for what, pairs in counts.items()]
+    totals = [(lost, made, what) for lost, made, what in totals if made]
+    if any(lost for lost, _, _ in totals):
+        parts = [f"{lost:,} of {made:,} {what}" for lost, made, what in totals]
+        return f"**acknowledged writes were lost:** {listed(parts)}"
+    return f"no acknowledged write was lost: {listed([f'{made:,} {what}' for _, made, what in totals])}"
+
+
 def summary(records: Sequence[SeriesRecord]) -> str:
     """The totals in a few sentences."""
     if not records:
         return f"No round has been recorded for release {VERSION} yet."
-    rounds = sum(len(it.played) for it in records)
+    played = [each for it in records for each in it.played]
     failed = [each for it in records for each in it.rounds if each.outcome == "failed"]
-    files = f"{sum(it.lost_files for it in records):,} of {sum(it.files for it in records):,} fsynced files"
-    updates = f"{sum(it.lost_increments for it in records):,} of {sum(it.increments for it in records):,} updates"
-    played = (
-        f"Release {VERSION} went through {rounds:,} such rounds, which brought down a node {deaths(records):,} times"
-    )
-    if writes := sum(it.image_writes for it in records):
-        files = f"{sum(it.lost_image_writes for it in records):,} of {writes:,} flushed writes to images, {files}"
-    if commits := sum(it.commits for it in records):
-        files = f"{sum(it.lost_commits for it in records):,} of {commits:,} database commits, {files}"
-    text = f"{played}. The cluster handled {sum(it.is_round for it in failed):,} of them wrongly."
-    if held := sum(each.held for it in records for each in it.played):
-        text += f" In {held:,} it kept a GFS2 volume stopped to protect it, and an operator had to reset its nodes."
-    else:
-        text += " None needed an operator."
-    text += f" It lost {files} and {updates} of a shared counter."
-    for name, what in (("start", "The setup failed"), ("fsck", "Afterwards fsck found errors")):
-        if count := sum(it.name == name for it in failed):
-            text += f" {what} on {count:,} of {len(records):,} clusters."
-    return text
+    sentences = [f"In {counted(len(played), 'round')} with release {VERSION}, {_writes(records)}."]
+    if wrong := sum(it.is_round for it in failed):
+        sentences.append(f"The cluster handled {counted(wrong, 'round')} wrongly.")
+    if held := sum(it.held for it in played):
+        sentences.append(f"In {counted(held, 'round')} with GFS2, an operator had to reset the nodes.")
+    elif not wrong:
+        sentences.append("No round needed an operator.")
+    checks = [it for it in failed if it.name == "fsck"]
+    for what, count in (
+        ("The setup failed", sum(it.name == "start" for it in failed)),
+        ("The cold start failed", sum(it.name == "cold start" for it in failed)),
+        ("Afterwards fsck found errors", sum(not it.has_only_leaked for it in checks)),
+        ("GFS2 leaked blocks", sum(it.has_only_leaked for it in checks)),
+    ):
+        if count:
+            sentences.append(f"{what} on {count:,} of {counted(len(records), 'cluster')}.")
+    return " ".join(sentences)
+
+
+def _paragraph(records: Sequence[SeriesRecord]) -> str:
+    return textwrap.fill(summary(records), 120, break_on_hyphens=False) + "\n"
 
 
 def tables(records: Sequence[SeriesRecord]) -> str:
     """All results, in Markdown."""
     outcomes = ("Failure", "Rounds passed", "Failed", "Spoiled", "Node deaths", "GFS2 kept stopped", "Lost data")
     parts = (
-        f"{summary(records)}\n",
+        _paragraph(records),
         _markdown(outcomes, _families(records) if records else ()),
         _markdown(("Rounds", "Played"), ((name, it.played) for name, it in coverage.quotas(records).items())),
         _markdown(("Method", "Rounds", "Detection", "Fence", "Median pause", "Longest pause"), _pauses(records)),
@@ -131,7 +151,7 @@ def tables(records: Sequence[SeriesRecord]) -> str:
 
 def publish(records: Sequence[SeriesRecord], page: Path = PAGE, readme: Path = README) -> None:
     """Replace what stands between the marks of both files."""
-    for file, new in ((page, f"\n{tables(records)}"), (readme, summary(records))):
-        text, found = _PLACE.subn(lambda it, new=new: f"{it[1]}{new}{it[2]}", file.read_text())
+    for file, new in ((page, tables(records)), (readme, _paragraph(records))):
+        text, found = _PLACE.subn(lambda it, new=new: f"{it[1]}\n{new}{it[2]}", file.read_text())
         assert found == 1, f"{file} has no place for the results"
         file.write_text(text)

@@ -164,10 +164,11 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
     page.write_text(tables.PAGE.read_text())
     readme.write_text(tables.README.read_text())
     tables.publish(ledger.present(file), page, readme)
-    assert "4 such rounds, which brought down a node 6 times" in readme.read_text()
-    assert "handled 2 of them wrongly. None needed an operator. It lost 6 of 2,000 fsynced files" in readme.read_text()
+    said = " ".join(readme.read_text().split())
+    assert f"In 4 rounds with release {VERSION}, **acknowledged writes were lost:** 6 of 2,000 fsynced files" in said
+    assert "The cluster handled 2 rounds wrongly. <!-- end -->" in said
     stopped = replace(SERIES, rounds=[ROUNDS[1]._replace(held=True)])
-    assert "In 1 it kept a GFS2 volume stopped to protect it, and an operator had" in tables.summary([stopped])
+    assert "In 1 round with GFS2, an operator had to reset the nodes." in tables.summary([stopped])
     assert set(page.read_text().splitlines()) >= {
         "| Partitions | 2 | 0 | 0 | 4 | 0 | 0 |",
         "| **All** | 2 | 2 | 2 | 6 | 0 | 2 |",
@@ -199,8 +200,17 @@ def test_the_pause_of_a_failed_round_is_not_excused_by_its_kind():
 def test_a_failed_fsck_is_not_counted_as_a_failed_round():
     rounds = [ROUNDS[1], ROUNDS[1]._replace(name="fsck", outcome="failed")]
     text = tables.summary([replace(SERIES, rounds=rounds)])
-    assert "handled 0 of them wrongly" in text
-    assert text.endswith("fsck found errors on 1 of 1 clusters.")
+    assert "wrongly" not in text
+    assert text.endswith("fsck found errors on 1 of 1 cluster.")
+
+
+def test_the_summary_says_plainly_that_nothing_was_lost_and_tells_a_leak_from_damage():
+    leak = RoundRecord("fsck", 0, "failed", ["fsck: /mnt/0 (gfs2) has leaked the blocks of interrupted creates"])
+    sound = replace(SERIES, rounds=[ROUNDS[1]], lost_files=0)
+    assert tables.summary([sound, replace(sound, rounds=[ROUNDS[1], leak])]) == (
+        f"In 2 rounds with release {VERSION}, no acknowledged write was lost: 2,000 fsynced files and 40 updates of a"
+        " shared counter. No round needed an operator. GFS2 leaked blocks on 1 of 2 clusters."
+    )
 
 
 def test_the_summary_counts_writes_to_images_once_there_are_any():
