@@ -16,7 +16,7 @@ CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.
 TESTED: Final = note(
     "engine",
     "the engine o2cb has been tested in virtual machines with Linux 6.1, and not on real hardware",
-    "try a power loss before you rely on it; docs/limits.md lists what was tested",
+    "try a power loss before you rely on it; docs/internals/failures.md lists what was tested",
 )
 NO_RESERVATIONS: Final = (
     "reservations do not work with the engine o2cb: a reserved disk refuses the heartbeat of a node without a key,"

@@ -80,6 +80,8 @@ def test_documented_limits_match_the_code() -> None:
         ("docs/limits.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MAX_FILESYSTEMS"),
         ("docs/limits.md", "a cluster {}.", "ocfs2_controld.core.table.MAX_GROUPS"),
         ("docs/limits.md", "up to {} mount points and tools", "ocfs2_controld.mount.requests.MAX_SERVICES"),
+        ("docs/limits.md", "A user can have {:,} POSIX", "ocfs2_controld.plugins.plocks.quota.MAX_PER_USER"),
+        ("docs/limits.md", "all users together {:,}", "ocfs2_controld.plugins.plocks.quota.MAX_PER_NODE"),
         ("docs/fencing.md", "last {} bytes of its output", "libo2cb.fence.runner.MAX_OUTPUT_BYTES"),
         ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MAX_NODES"),
         ("docs/operations.md", "does not answer in {} s", "protocol.grow.SECONDS"),

@@ -20,7 +20,7 @@ from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl fence setup scsi /dev/disk/by-id/wwn-0x5000
-ocfs2_ctl fence setup scsi --dry-run /dev/mapper/mpatha"""
+ocfs2_ctl fence setup scsi --dry-run /dev/disk/by-id/dm-uuid-mpath-35000"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
