@@ -68,16 +68,27 @@ def joining(lockspace: str) -> tuple[Place, Panics | None]:
 def options_for(
     devices: Collection[Path], commands: Iterable[list[str]], entries: Iterable[FstabLine]
 ) -> list[str] | None:
-    """The options with which one of these devices is being mounted, in their order; None if nothing names any."""
-    own = [entry for entry in entries if table.device_of(entry.source) in devices]
-    configured = [*max(own, key=lambda entry: entry.panics).options] if own else []
+    """The options with which one of these devices is being mounted, in their order; None if nothing names any.
+
+    The mount waits for this, and reading the units takes longer than all the rest. So `entries` is read only if no
+    command names both the device and a directory. A mount helper always does, and so does systemd's command.
+    """
+    incomplete = []
     for words in commands:
         has_device = any(table.device_of(word) in devices for word in words)
+        if has_device and any(word.startswith("/") and not word.startswith("/dev/") for word in words):
+            return _typed(words)  # with both, mount reads no fstab
+        incomplete.append((has_device, words))
+    own = [entry for entry in entries if table.device_of(entry.source) in devices]
+    configured = [*max(own, key=lambda entry: entry.panics).options] if own else []
+    for has_device, words in incomplete:
         if has_device or any(entry.mount_point in words for entry in own):
-            has_directory = any(word.startswith("/") and not word.startswith("/dev/") for word in words)
-            typed = [_FLAGS.get(option, option) for word in words for option in _OPTIONS.findall(word)]
-            return typed if has_device and has_directory else configured + typed  # with both, mount reads no fstab
+            return configured + _typed(words)
     return configured if own else None
+
+
+def _typed(words: Iterable[str]) -> list[str]:
+    return [_FLAGS.get(option, option) for word in words for option in _OPTIONS.findall(word)]
 
 
 def _panics(options: Sequence[str], *, is_ocfs2: bool) -> Panics:
@@ -122,8 +133,12 @@ def _entries() -> Iterator[FstabLine]:
 
 
 def _mount_commands() -> Iterator[list[str]]:
-    """The arguments of root's running mount commands. Reading those of any other process could hang."""
-    for process in PROC.glob("[0-9]*"):
+    """The arguments of root's running mount commands. Reading those of any other process could hang.
+
+    The highest pid comes first. That is nearly always the wanted one, which saves reading hundreds of others.
+    """
+    for pid in sorted(filter(str.isdecimal, os.listdir(PROC)), key=int, reverse=True):  # noqa: PTH208 (much faster)
+        process = PROC / pid
         with suppress(OSError):
             is_mounter = (process / "comm").read_bytes().strip() in _MOUNTERS
             if is_mounter and b"\nUid:\t0\t" in (process / "status").read_bytes():  # mount is setuid

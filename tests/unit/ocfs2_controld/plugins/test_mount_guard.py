@@ -195,6 +195,25 @@ def test_the_command_decides_before_fstab(monkeypatch, command, options, expecte
     assert kernel.options_for(["/dev/sdd"], [command.split()], entries) is None
 
 
+@pytest.mark.parametrize("commands", [["mount /srv", "mount.ocfs2 {}"], ["mount.ocfs2 {}", "mount /srv"], ["mount {}"]])
+def test_an_ordinary_mount_waits_neither_for_a_search_of_the_disks_nor_for_the_units(monkeypatch, tmp_path, commands):
+    """In counted guests the first takes 40 ms and the second 20, of a mount that needs 135."""
+    uuid, device = "AB" * 16, tmp_path / "sdb"
+    for pid, command in enumerate(commands, 99):
+        words = command.format("/dev/sdb /srv -o rw,errors=panic").split()
+        (process := tmp_path / str(pid)).mkdir()
+        (process / "comm").write_text(f"{words[0]}\n")
+        (process / "status").write_text("Name:\tmount\nUid:\t0\t0\t0\t0\n")
+        (process / "cmdline").write_text("\0".join(words))
+    monkeypatch.setattr(kernel, "PROC", tmp_path)
+    monkeypatch.setattr(kernel, "uuids_by_device", lambda: {device: uuid})
+    monkeypatch.setattr(table, "device_of", {"/dev/sdb": device}.get)
+    monkeypatch.setattr(kernel, "devices_of", lambda *_: pytest.fail("the disks are searched"))
+    monkeypatch.setattr(table, "read_table", lambda: pytest.fail("fstab and the units are read"))
+    place, panics = kernel.joining(uuid)
+    assert (place.device, panics) == ("/dev/sdb", Panics.ON_ERROR)
+
+
 @pytest.mark.parametrize("errno", [0, EUCLEAN])
 def test_a_join_waits_for_the_answer_to_that_very_join(errno):
     sim = DlmCheckedCluster(1)
