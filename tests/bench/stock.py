@@ -26,6 +26,7 @@ from itertools import count
 from pathlib import Path
 from statistics import mean, median
 from typing import Any
+from uuid import UUID
 
 from tests.bench.counted import CountedCluster, library
 from tests.real.vm.lab import cache
@@ -89,8 +90,9 @@ class Plan:
         return [(control, runs) for control, runs in turns if runs]
 
 
-def _timed(cluster: StockCluster, number: int, what: str, count: int) -> list[float]:
-    command = shlex.join((sys.executable, "-IS", str(Path(__file__).with_name("stopwatch.py")), what, str(count)))
+def _timed(cluster: StockCluster, number: int, what: str, count: int, *more: str) -> list[float]:
+    stopwatch = str(Path(__file__).with_name("stopwatch.py"))
+    command = shlex.join((sys.executable, "-IS", stopwatch, what, str(count), *more))
     output = cluster.run(number, f"echo pcmk >/sys/fs/ocfs2/cluster_stack; {command}").check()
     return [float(each) for each in output.split()]
 
@@ -112,12 +114,16 @@ def pauses(trace: str, *, joins: bool) -> Iterator[float]:
 def visits(cluster: StockCluster, runs: int) -> Samples:
     """The last node mounts and unmounts. Its first mount is not counted, because an emulator runs new code slowly."""
     *members, visitor = cluster.on
+    disk = cluster.disks[0]
+    # These guests have no udev, which every real node has. Without its link the daemon has to search the disks.
+    link = f"/dev/disk/by-uuid/{UUID(disk.uuid)}"
+    cluster.run(visitor, f"mkdir -p /dev/disk/by-uuid && ln -sf {disk.device} {link}").check()
     # How long the kernels' recovery sleeps depends on the phase between their timer ticks, which each boot draws anew.
     # Clocks that differ by some hundred ppm take it through all values within a few visits.
     for number in cluster.on:
         cluster.run(number, f"busybox adjtimex -q -f {(number * 370 % 1000 - 500) << 16}").check()
     cluster.each(lambda number: cluster.run(number, f": >{_TRACE}/trace").check(), members)
-    seconds = _timed(cluster, visitor, "visit", runs + 1)[2:]
+    seconds = _timed(cluster, visitor, "visit", runs + 1, disk.device, disk.point)[2:]
     traces = [cluster.run(number, f"cat {_TRACE}/trace").check() for number in members]
     found = {"mount": seconds[::2], "umount": seconds[1::2]}
     for row, joins in (("pause", True), ("pause for the leave", False)):

@@ -4,6 +4,9 @@ mount COUNT, umount COUNT     the first COUNT volumes, one after the other; seco
 write COUNT                   to the file "baton" on each of them, all at once; the time of day at which each returned
 visit COUNT                   mounts and unmounts the first volume COUNT times; seconds that each call took
 idle COUNT                    sleeps COUNT times; the percentage of each sleep in which the only processor was busy
+
+With DEVICE and DIRECTORY after COUNT, the process looks like the mount.ocfs2 that calls mount(2) on a real node. The
+daemon reads a mount's options from that command.
 """
 
 import ctypes
@@ -13,6 +16,7 @@ import threading
 import time
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
+_PR_SET_NAME = 15
 _REST = 0.5
 """Seconds after each call of a visit, in which the other nodes finish their recovery."""
 _IDLE = 4.0
@@ -73,4 +77,6 @@ def main(what: str, count: int) -> list[float]:
 
 
 if __name__ == "__main__":
+    if sys.argv[3:]:
+        _LIBC.prctl(_PR_SET_NAME, b"mount.ocfs2")
     print(*main(sys.argv[1], int(sys.argv[2])))
