@@ -12,10 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from tests.real.vm.lab import cache
-from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.machine import Hardware
 from tests.real.vm.lab.pool import VmLab
-from tests.real.vm.lab.qemu import accelerator
 from tests.real.vm.lab.stock import Rig, StockCluster
 
 _GUEST_BYTES = 64
@@ -36,8 +34,6 @@ class CountedCluster(StockCluster):
     """For `stock(rig, CountedCluster)`."""
 
     def __init__(self, lab: VmLab, rig: Rig) -> None:
-        if accelerator() == "kvm":
-            raise Unavailable("QEMU counts instructions only without KVM")
         self._library = library("counted")
         self._clock = lab.home / "clock"
         self._clock.write_bytes(bytes(mmap.PAGESIZE))
@@ -45,7 +41,8 @@ class CountedCluster(StockCluster):
 
     def _hardware(self, number: int) -> Hardware:
         environ = (f"LD_PRELOAD={self._library}", f"COUNTED_CLOCK={self._clock}", f"COUNTED_GUEST={number - 1}")
-        return replace(super()._hardware(number), devices=("-icount", "shift=0,sleep=on"), environ=environ)
+        counting = ("-icount", "shift=0,sleep=on")
+        return replace(super()._hardware(number), devices=counting, environ=environ, without_kvm=True)
 
     def _corosync(self, number: int) -> None:
         # corosync spins at real-time priority while its log thread writes. On Linux 6.12 a write to the host's files

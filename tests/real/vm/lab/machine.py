@@ -50,6 +50,7 @@ class Hardware:
         own_disk: an ext4 image that takes all changes to its root, which are otherwise in memory.
         kept: a directory of this machine that it has as /kept. Several guests may have the same.
         processors: QEMU: how many.
+        without_kvm: QEMU: it is emulated even where the host has KVM.
     """
 
     name: str
@@ -69,6 +70,7 @@ class Hardware:
     own_disk: Path | None = None
     kept: Path | None = None
     processors: int = 1
+    without_kvm: bool = False
 
 
 @dataclass(frozen=True, slots=True)

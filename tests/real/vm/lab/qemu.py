@@ -87,13 +87,14 @@ class QemuMachine(Machine):
         super().__init__(hardware, home)
         self._agent = home / "agent.sock"
         boot = boot or host(hardware, home)
+        runs_on = "tcg" if hardware.without_kvm else accelerator()
         command = [
-            *(QEMU, "-accel", ACCELERATION[accelerator()], "-machine", "q35", "-m", str(hardware.memory)),
+            *(QEMU, "-accel", ACCELERATION[runs_on], "-machine", "q35", "-m", str(hardware.memory)),
             *("-smp", str(hardware.processors)),
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
             *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
-            *("-append", f"{COMMAND_LINE}{KERNEL_OPTIONS[accelerator()]} {boot.words}"),
+            *("-append", f"{COMMAND_LINE}{KERNEL_OPTIONS[runs_on]} {boot.words}"),
             *boot.devices,
             *hardware.devices,
             *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
