@@ -111,14 +111,15 @@ def _is_cleared(local: Local) -> bool:
 
 
 def _prevents_renewal(state: State, fs: str) -> str:
-    """Return an ended lockspace whose member entries hold up this node's first join; empty if there is none.
+    """Return an ended lockspace whose record holds up this node's first join; empty if there is none.
 
     The end of the last lockspace can leave the kernel unable to send to a peer, until o2cb_controld has recreated that
-    peer's entry. It does so only when no node-entry lock is held, and member entries keep their locks.
+    peer's entry. It does so only when no node-entry lock is held. The record of an ended lockspace keeps locks for its
+    member entries, and for another node's join until the Leave has come back. They must not pass to the next one.
     """
     if any(local.usage is Usage.USED for local in state.locals.values()):
         return ""
-    return min((other for other, local in state.locals.items() if other != fs and local.links), default="")
+    return min(state.locals.keys() - {fs}, default="")
 
 
 def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
