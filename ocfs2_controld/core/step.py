@@ -20,6 +20,7 @@ class Step(machine.Step[State, Action]):
         refusals: joins that a member has refused in this step.
         dirty: the filesystems whose mount groups have to be looked at again before the step ends (group/phases.py).
         needs_changed: the set of needed node-entry locks may have changed.
+        read_until: this step has shown that all CPG events up to that time have been read (group/backlog.py).
     """
 
     def __init__(self, state: State, now: float) -> None:
@@ -28,6 +29,7 @@ class Step(machine.Step[State, Action]):
         self.refusals: list[Refuse] = []
         self.dirty: set[str] = set()
         self.needs_changed = False
+        self.read_until: float | None = None
 
     def local(self, fs: str) -> Local:
         """Return this node's record of a filesystem for changing, and have its group looked at before the step ends."""

@@ -8,7 +8,7 @@ from ocfs2_controld.core.events import BadMessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.fence import reconnect
-from ocfs2_controld.group import absence
+from ocfs2_controld.group import absence, backlog
 from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
 from ocfs2_controld.group.views import begin_exchange
 from protocol.frozen import replace
@@ -66,6 +66,8 @@ def settle_evictions(s: Step) -> None:
     own = (node for node in (*go, *needed) if state.evictions[node].fenced_here)
     for node in sorted({*own, *(go if state.is_leader else ())}):
         eviction = state.evictions[node]
+        if not backlog.has_read_until(s, eviction.due):
+            continue  # it may have left and booted again
         state.evictions = state.evictions.put(node, replace(eviction, due=s.now + state.settings.grace_seconds))
         s.do(
             log(Event.NODE_PUT_OUT, "warning", peer=state.engine.name(node), cause=eviction.why),
@@ -98,3 +100,10 @@ def expel(s: Step, member: ViewMember, cause: str) -> None:
     view = s.state.view
     if view is not None:
         s.send(Expel(view, member, cause))
+
+
+def expel_if_silent(s: Step, member: ViewMember, deadline: float, cause: str) -> None:
+    """Expel a member whose answer was due at this deadline, once it is certain that the answer does not lie unread."""
+    is_sent = any(isinstance(message, Expel) and message.member == member for message in s.state.in_flight)
+    if not is_sent and backlog.has_read_until(s, deadline):
+        expel(s, member, cause)

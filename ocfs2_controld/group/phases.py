@@ -16,7 +16,7 @@ from ocfs2_controld.core.start_conditions import may_run, start_obstacles
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.group import echo
-from ocfs2_controld.group.eviction import expel
+from ocfs2_controld.group.eviction import expel_if_silent
 from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.status.reasons import name_of, title
@@ -292,14 +292,14 @@ def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     for life in missing:
         here = state.present.get(life.node)
-        overdue = s.now >= answers.answer_deadline(state, fs, life.node, local.awaited_since)
-        if life != me and here is not None and here.life == life and overdue:
+        deadline = answers.answer_deadline(state, fs, life.node, local.awaited_since)
+        if life != me and here is not None and here.life == life and deadline <= s.now:
             if answers.expulsion_costs_quorum(state, life.node):
                 continue
             silent = s.now - local.awaited_since
             asked = "STOP" if stopping else "START"
             why = f"its ocfs2_controld has not answered the {asked} of {title(state, fs)} for {silent:.0f} s"
-            expel(s, here.member, why)
+            expel_if_silent(s, here.member, deadline, why)
 
 
 def _update_needed_locks(s: Step, fs: str, local: Local, g: Group) -> None:

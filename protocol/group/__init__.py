@@ -11,6 +11,7 @@ in little endian, at most 64 KiB. The bodies of all pieces with the same serial,
 Statement (the state exchange message) and Expel name the view that they respond to. Every other message is sent within
 a membership change and is valid only there. A Statement embeds its group table as a JSON string. An unknown message is
 never skipped, because the tables would diverge: it raises BadEnvelope, and its sender is removed from the CPG group.
+An envelope without messages means something only to its sender (ocfs2_controld/group/backlog.py).
 
 Version 1.1 has the messages of 1.0 and one more rule: a daemon that is not responding does not stop its groups. The
 rule applies to changes in which all members support 1.1. It uses two fields of a group, `absent` and `unstopped`, which

@@ -189,10 +189,10 @@ class Machines(CheckedModel):
                 super()._ocfs2_act(node)
 
     def _sent_message(self, node: SimNode, envelope: Envelope) -> SentMessage:
-        first = envelope.words[0]
+        first = envelope.words[0] if envelope.words else None
         if isinstance(first, Statement | Expel):
             view: View | None = first.view
-        elif isinstance(first, Goodbye):
+        elif first is None or isinstance(first, Goodbye):
             view = None  # valid in any view
         else:
             view = node.ocfs2.view if node.ocfs2 is not None else None

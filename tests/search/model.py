@@ -379,7 +379,7 @@ class SearchModel(Machines):
         self.nodes[number].ocfs2 = replace(state, away=away, locals=FrozenMap(owed), channel=channel)
         self.ocfs2(number, ocev.Tick())
         after = self.nodes[number].ocfs2
-        if after is not None:
+        if after is not None and after.channel.marker is None:  # or the deadline must still be over when that is back
             self.nodes[number].ocfs2 = replace(after, channel=replace(after.channel, since=0.0))
 
     def tidy(self) -> None:
