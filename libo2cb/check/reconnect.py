@@ -1,12 +1,15 @@
 """Whether timeouts.reconnect takes effect, is the same on all nodes, and is set where it is needed."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from libo2cb.config import Config
 from libo2cb.config.scope import why_unused
 from libo2cb.fence.stuck import fences_members
 from libo2cb.status.check_line import CheckLine, note, passed
+from libo2cb.status.human import listed
+from libo2cb.status.lockspaces import forbids_reconnect
+from libo2cb.status.schema import Group
 
 ON_PROXMOX: Final = 45
 """The seconds that suit Proxmox VE. Its HA manager resets a node that has been without quorum for about 50 s."""
@@ -17,7 +20,9 @@ def is_undecided(config: Config) -> bool:
     return "reconnect" not in config.timeouts.model_fields_set and not why_unused(config, "timeouts.reconnect")
 
 
-def check_reconnect(config: Config, *, two_node: bool, on_proxmox: bool) -> Iterator[CheckLine]:
+def check_reconnect(
+    config: Config, groups: Iterable[Group] = (), *, two_node: bool, on_proxmox: bool
+) -> Iterator[CheckLine]:
     """Yield a line on the time to reconnect. If the file itself makes it void, the lines about the file say so."""
     seconds = config.timeouts.reconnect
     if why_unused(config, "timeouts.reconnect"):
@@ -25,6 +30,13 @@ def check_reconnect(config: Config, *, two_node: bool, on_proxmox: bool) -> Iter
     if seconds and two_node:
         what = "timeouts.reconnect has no effect with two_node, where both sides of a cut keep quorum"
         yield note("fencing", what, "remove it, or replace two_node with a quorum device")
+    elif seconds and (shared := [group for group in groups if forbids_reconnect(group.fs, len(group.members))]):
+        nodes = listed(sorted({member.name for group in shared for member in group.members}))
+        what = (
+            f"timeouts.reconnect has no effect for {nodes}: three or more of them share"
+            f" {listed([group.fs for group in shared])}, which may be GFS2, and a second cut could keep that stopped"
+        )
+        yield note("fencing", what, "to let them ride out a short cut, give corosync a second link")
     elif seconds:
         what = f"a node that falls silent has {seconds:g} s to reconnect; a stuck or expelled one has no such time"
         yield passed("fencing", what)

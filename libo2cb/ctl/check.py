@@ -136,7 +136,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
     yield from check_detour(config, facts.o2cb)
     yield from check_stuck(config)
     on_proxmox = not in_sandbox(config) and proxmox.is_installed()
-    yield from check_reconnect(config, two_node=bool(engine and engine.two_node), on_proxmox=on_proxmox)
+    yield from check_reconnect(config, facts.groups, two_node=bool(engine and engine.two_node), on_proxmox=on_proxmox)
     yield from () if in_sandbox(config) else check_paths(config.fencing, local)
     yield from _check_volumes(config, engine, facts)
 

@@ -71,6 +71,15 @@ def owner(name: str, *, gfs2: bool = False, program: bool = False) -> str:
     return "tool" if program else "OCFS2" if is_volume(name) else "unknown"
 
 
+def forbids_reconnect(name: str, members: int, *, gfs2: bool = False) -> bool:
+    """Whether the members of this lockspace get no time to reconnect (ocfs2_controld/fence/reconnect.py).
+
+    The node that fences need not be a member, and then knows only the name. So any lockspace counts that may be GFS2's.
+    """
+    peers = members - 1
+    return peers > 1 and owner(name, gfs2=gfs2) in {"GFS2", "unknown"}
+
+
 def counted_on(count: LockCount, lines: Iterable[bytes]) -> LockCount:
     """The count after some more lines of debugfs."""
     locks = filter(None, map(_LOCK.match, lines))

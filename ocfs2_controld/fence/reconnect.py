@@ -5,12 +5,17 @@ the later of the two. Nothing else is needed for a node that returns in time: as
 a member of its groups, because no fence has begun.
 
 Each daemon measures the time by its own setting, and only that of the fencer counts.
+
+A node that shares a GFS2 volume with two or more others gets no time. After its return, the kernels' recovery can wait
+half a minute for TCP to retransmit. A survivor whose own connections work has erased its slots by then
+(libo2cb/kernel/dlm/slots.py), so a second cut would keep that volume stopped until all its nodes are reset.
 """
 
 from collections.abc import Iterable, Sequence
 from typing import Final
 
 from libo2cb.events import Event, log
+from libo2cb.status.lockspaces import forbids_reconnect
 from ocfs2_controld.core.fencing import NO_RECONNECTS, Reconnects, Silence
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -99,6 +104,9 @@ def change_completed(s: Step, statements: Sequence[Statement], before: GroupTabl
             needed = node in awaited and (hold is None or hold.until <= s.now)
             _returned(s, node, used=needed and present.life.boot == silence.boot)
     _adopt(s, statements)
+    # The time may have begun under an earlier daemon or table, which did not show the node's volumes.
+    for node, silence in state.fencing.reconnects.silent.items():
+        _note(s, node, silence)
 
 
 def _returned(s: Step, node: int, *, used: bool) -> None:
@@ -140,7 +148,17 @@ def _uses(state: State, node: int, now: float) -> tuple[float, ...]:
     return tuple(at for at in state.fencing.reconnects.uses.get(node, ()) if now < at + USES_SECONDS)
 
 
+def _shares_gfs2(state: State, node: int) -> bool:
+    for fs, group in state.table.groups.items() if state.table else ():
+        nodes = {life.node for life in (*group.members, *group.lost) if not life.unknown}
+        if node in nodes and forbids_reconnect(fs, len(nodes), gfs2=state.local(fs).gfs2):
+            return True
+    return False
+
+
 def _note(s: Step, node: int, silence: Silence) -> None:
+    if silence.until > s.now and _shares_gfs2(s.state, node):
+        silence = Silence(silence.since, s.now)
     reconnects = s.state.fencing.reconnects
     _store(s, replace(reconnects, silent=reconnects.silent.put(node, silence)))
 

@@ -10,6 +10,7 @@ from libo2cb.config.scope import reconnect_seconds, unused_keys
 from libo2cb.ctl.setup import proxmox
 from libo2cb.ctl.setup.changes import edit_configuration
 from libo2cb.ctl.setup.stuck import with_reconnect, with_stuck
+from libo2cb.status.schema_groups import Group, Member
 from tests.support.manual import DOCS
 
 BASE = 'engine.kind = "corosync"\nkernel.driver = "dlm"\n'
@@ -92,3 +93,14 @@ def test_only_a_first_setup_on_proxmox_writes_it(tmp_path, monkeypatch, *, text,
 def test_the_manual_shows_the_value_that_the_setup_writes():
     (block,) = re.findall(r"(?s)```toml.*?\n(.*?)```", (DOCS / "proxmox.md").read_text())
     assert reconnect_seconds(parse(BASE + SCSI + block)) == 45
+
+
+@pytest.mark.parametrize(
+    ("name", "size", "grade"), [("web", 3, "note"), ("web", 2, "fine"), ("lvm_vg", 3, "fine"), ("AB" * 16, 3, "fine")]
+)
+def test_check_names_the_nodes_that_gfs2_costs_their_time(name, size, grade):
+    members = tuple(Member(name=f"n{n}", number=n, life=f"{n}/boot") for n in range(1, size + 1))
+    groups = [Group(fs=name, state="running", members=members)]
+    [line] = check_reconnect(parse(BASE + SCSI + SET), groups, two_node=False, on_proxmox=False)
+    assert line.grade == grade
+    assert ("no effect for n1, n2 and n3" in line.what) == ("GFS2" in line.what) == (grade == "note")

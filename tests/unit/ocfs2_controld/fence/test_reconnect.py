@@ -2,9 +2,10 @@
 
 import pytest
 
+from libo2cb.status.lockspaces import owner
 from ocfs2_controld.status.waits import waits
 from tests.cluster.hosts import Method
-from tests.cluster.previous_release import MixedReleases, released
+from tests.cluster.previous_release import WITHOUT_ELECTION, MixedReleases, released
 from tests.cluster.simulated import CLUSTER, OCFS2, uuid
 from tests.cluster.votequorum import QuorumDevice
 from tests.simulation.administration import Administration
@@ -21,7 +22,7 @@ class Cluster(Administration):
         if device:
             cluster.engine = QuorumDevice(cluster.configuration, name=CLUSTER)
         cluster.reconnect = seconds if isinstance(seconds, dict) else dict.fromkeys(cluster.nodes, seconds)
-        cluster.outdated = frozenset(outdated)
+        cluster.release, cluster.outdated = WITHOUT_ELECTION, frozenset(outdated)
         super().__init__(cluster, self.log.append)
         begin(cluster)
         for n in mounted or cluster.nodes:
@@ -237,12 +238,36 @@ def test_the_value_of_the_fencer_counts(values, due):
 
 
 @pytest.mark.parametrize(("outdated", "due"), [(1, 0), (2, 45), (3, 45)])
-def test_the_last_release_only_shortens_the_wait(outdated, due):
+def test_a_release_without_the_key_only_shortens_the_wait(outdated, due):
     try:
-        released()
+        released(WITHOUT_ELECTION)
     except NoHistory:
         pytest.skip("the repository has no history")
     cluster = Cluster(outdated=(outdated,))
     cluster.on_partition((3,))
     assert cluster.seconds_until_a_fence() == due
     cluster.on_repair()
+
+
+@pytest.mark.parametrize("restarted", [(), (1, 2, 3)], ids=["seen", "while no daemon runs"])
+@pytest.mark.parametrize(
+    ("name", "sharers", "gets_time"),
+    [
+        ("web", (2, 3, 4), False),
+        ("web", (3, 4), True),
+        ("web", (1, 2, 3), True),
+        ("lvm_vg", (1, 2, 3, 4), True),
+    ],
+)
+def test_a_node_that_shares_gfs2_with_two_others_gets_no_time(monkeypatch, name, sharers, gets_time, restarted):
+    monkeypatch.setattr("libo2cb.status.lockspaces.owner", lambda fs, **_: owner(name if fs == uuid("G") else fs))
+    cluster = Cluster(4)
+    for n in sharers:
+        cluster.on_mount(n, "G", hold=False)
+        cluster.on_seconds(1)
+    for n in restarted:
+        cluster.cluster.kill_ocfs2(n)
+    cluster.on_partition((4,))
+    for n in restarted:
+        cluster.cluster.start_ocfs2(n)
+    assert cluster.seconds_until_a_fence() == (45 if gets_time else 30 if restarted else 0)
