@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ocfs2_controld.core import answers, crossing
+from ocfs2_controld.core import answers, crossing, turns
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.fence import self_check, storage
@@ -27,6 +27,8 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     yield from state.driver.deadlines(state)
     for fence in state.fences.values():
         yield fence.due
+        if fence.turn.awaited:
+            yield turns.waits_until(fence.due, state.settings)
     yield from state.fencing.calls.orphans.values()
     for since in state.away.values():
         yield since + grace

@@ -167,7 +167,8 @@ def _fence_reason(facts: Facts, lost: Lost, *, unseen: bool = False) -> Reason:
     off = facts.setup.switch_off(lost.name, unseen=unseen)
     if facts.ocfs2 is None or not (facts.ocfs2.fencing.alone or lost.by):
         return action(FENCE_MANUAL, f"fencing is manual: an operator must confirm that {lost.name} is off", off)
-    attempt = f"{facts.ocfs2.fencing.attempt} for {lost.name}" + (f" on {lost.by}" if lost.by else "")
+    caller = facts.ocfs2.local_name if lost.passed_on else lost.by
+    attempt = f"{facts.ocfs2.fencing.attempt} for {lost.name}" + (f" on {caller}" if caller else "")
     if not lost.attempts:
         # What keeps another node from beginning is known only there.
         elsewhere = lost.by and lost.by != facts.ocfs2.local_name
@@ -177,6 +178,8 @@ def _fence_reason(facts: Facts, lost: Lost, *, unseen: bool = False) -> Reason:
         why = f"{attempt}: attempt {lost.attempts} is in progress"
         return waiting(FENCE_RUNNING, why, "nothing yet: fencing is in progress")
     coming = "" if lost.next_try is None else f"; next attempt in {until(lost.next_try)}"
+    if lost.passed_on:
+        coming = f"; it is {lost.by}'s turn now"
     why = f'{attempt}: attempt {lost.attempts} failed, "{lost.last_error}"{coming}'
     return action(FENCE_FAILED, why, off)
 

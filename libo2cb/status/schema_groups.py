@@ -94,6 +94,7 @@ class Lost(Part):
         deferred: nothing waits for the fence. The next first mount of a volume starts it.
         code: of the reason in held.
         needs_operator: whether that reason does not end by itself.
+        passed_on: `attempts` and `last_error` are those of this node, which has left the fence to `by` for now.
     """
 
     name: Text
@@ -109,6 +110,7 @@ class Lost(Part):
     deferred: bool = False
     code: Text | None = None
     needs_operator: bool | None = None
+    passed_on: bool = False
 
 
 class Holder(Part):

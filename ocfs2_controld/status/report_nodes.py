@@ -35,6 +35,7 @@ def lost_node(state: State, life: Life, now: float, facts: Facts) -> Lost:
         failures, acts = facts.failures.get(life, 0), life in table.begun
         attempts = failures + acts
         error = f"see the log of {state.engine.name(actor)}" if failures and not acts else None
+    passed_on = fence is not None and fence.phase is FencePhase.FAILED and actor not in (0, state.engine.local)
     fenced = table is not None and life in table.fenced
     hold = None if fenced else fence_delay(state, life, now)
     return Lost(
@@ -45,12 +46,13 @@ def lost_node(state: State, life: Life, now: float, facts: Facts) -> Lost:
         by=state.engine.name(actor) if actor else None,
         attempts=attempts,
         last_error=error,
-        next_try=due,
+        next_try=None if passed_on else due,
         deferred=is_deferred(state, life, now),
         code=hold.code if hold else None,
         needs_operator=hold.needs_operator if hold else None,
         held=hold.why if hold else None,
         do=(hold.do or None) if hold else None,
+        passed_on=passed_on,
     )
 
 

@@ -1,6 +1,12 @@
-"""Mutations that harm no data, but leave the volumes frozen. simulation/test_survivors.py finds them by seeds alone."""
+"""Mutations that harm no data, but leave the volumes frozen, or cost a healthy node.
+
+simulation/test_survivors.py finds the first two by seeds alone.
+"""
 
 from tests.mutation.edit import Mutation
+
+_COORDINATOR, _TURNS = "ocfs2_controld/fence/coordinator.py", "ocfs2_controld/core/turns.py"
+_STUCK, _BACKLOG = "ocfs2_controld/plugins/stuck/machine.py", "ocfs2_controld/group/backlog.py"
 
 OF_SURVIVORS: tuple[Mutation, ...] = (
     Mutation(
@@ -16,5 +22,32 @@ OF_SURVIVORS: tuple[Mutation, ...] = (
         "ocfs2_controld/core/state.py",
         "return any(peer.has_method and n not in self.evictions for n, peer in self.present.items())",
         "return False",
+    ),
+    Mutation("a-failing-fence-is-not-passed-on", "invariant 27", _COORDINATOR, " and not has_passed_on", ""),
+    Mutation("a-stuck-fence-is-not-passed-on", "invariant 26", _STUCK, " and not self._turn.awaited", ""),
+    Mutation("a-fence-never-comes-back", "invariant 27", _TURNS, "max(0, self.awaited - 1)", "self.awaited"),
+    Mutation("a-hung-daemon-keeps-a-fence", "invariant 27", _COORDINATOR, "if is_overdue or not", "if not"),
+    Mutation("each-node-has-its-own-back-off", "invariant 27", _TURNS, "- 1), shared=True)", "- 1))"),
+    Mutation(
+        "a-daemon-judges-before-it-reads",
+        "invariant 24",
+        _BACKLOG,
+        "if s.read_until is not None and deadline <= s.read_until:",
+        "if True:",
+    ),
+    Mutation("a-late-marker-counts", "invariant 24", _BACKLOG, "if not is_outdated(state, sent, s.now):", "if True:"),
+    Mutation(
+        "gfs2-gets-time-to-reconnect",
+        "invariant 27",
+        "ocfs2_controld/fence/reconnect.py",
+        "if silence.until > s.now and _shares_gfs2(s.state, node):",
+        "if False:",
+    ),
+    Mutation(
+        "the-last-lockspace-passes-its-locks-on",
+        "invariant 27",
+        "ocfs2_controld/drivers/dlm/lockspaces.py",
+        "min(state.locals.keys() - {fs},",
+        "min((x for x in state.locals.keys() - {fs} if state.locals[x].links),",
     ),
 )

@@ -54,7 +54,7 @@ _SKIPPED = {
     "Session": {"since", "peer"},
     "Service": {"pid", "started"},
     "Locks": {"why", "queued"},
-    "Fence": {"since", "attempts", "text"},
+    "Fence": {"since", "text"},
     "Eviction": {"why"},
     "DlmState": {"refused_joins"},
     "WaitingJoin": {"ahead"},  # it only moves the deadline

@@ -5,15 +5,19 @@ from dataclasses import replace
 
 from libo2cb.sandbox.engine.model import Activity as Power
 from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.cluster import Fence
+from ocfs2_controld.core.events import Tick
 from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.core.turns import ATTEMPTS
 from ocfs2_controld.core.votes import votes_lowered
 from protocol.frozen import FrozenMap
 from tests.cluster.own_devices import FABRICS, SwitchPorts
 from tests.cluster.previous_release import WITHOUT_ELECTION, released
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.simulated import Choice, SimNode
+from tests.releases import PREVIOUS
 from tests.search.checks import InvariantViolation
 from tests.search.dlm import DlmSearchModel, Gfs2SearchModel, ReplaySearchModel
 from tests.search.model import SearchModel
@@ -170,7 +174,9 @@ class PortsModel(SwitchPorts, OperatorModel):
 
 
 class UnequalModel(OperatorModel):
-    """Some nodes have no fence method, and some run release 0.6.0. No operator acknowledges anything."""
+    """Some nodes have no fence method, and some run an earlier release. No operator acknowledges anything."""
+
+    release = WITHOUT_ELECTION
 
     def _begin(self, node: SimNode, settings: Settings) -> State:
         manual = node.number in self.scenario.manual
@@ -178,11 +184,11 @@ class UnequalModel(OperatorModel):
         settings = replace(settings, fencing=kind, fence_agents=agents)
         if node.number not in self.scenario.outdated:
             return super()._begin(node, settings)
-        old = released(WITHOUT_ELECTION)
+        old = released(self.release)
         return old.controller.begin(replace(settings, driver=old.driver.DLM))
 
     def _controller(self, state: State):
-        return super()._controller(state) if isinstance(state, State) else released(WITHOUT_ELECTION).controller
+        return super()._controller(state) if isinstance(state, State) else released(self.release).controller
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]
@@ -191,10 +197,48 @@ class UnequalModel(OperatorModel):
         super()._ocfs2_act(node)
 
 
+class TurnsModel(UnequalModel):
+    """The calls of some nodes always fail, so the cluster settles only if the fence goes round."""
+
+    release = PREVIOUS
+
+    def __init__(self, scenario: Scenario) -> None:
+        self.without_device = frozenset(scenario.refused)
+        super().__init__(scenario)
+
+    def _due(self, node: SimNode) -> bool:
+        return super()._due(node) or any(fence.turn.awaited for fence in self._own_fences(node).values())
+
+    def _take(self, choice: Choice) -> None:
+        """A node that has passed a fence on may lose patience whenever no call is running."""
+        node = self.nodes[int(choice[1])]
+        if choice[0] == "due" and not super()._due(node):
+            past = -node.ocfs2.settings.max_fence_retry
+            fences = {life: replace(fence, due=past) for life, fence in node.ocfs2.fences.items()}
+            node.ocfs2 = replace(node.ocfs2, fences=FrozenMap(fences))
+            self.ocfs2(node.number, Tick())
+        else:
+            super()._take(choice)
+        for each in self.nodes.values():
+            if fences := self._own_fences(each):
+                each.ocfs2 = replace(each.ocfs2, fences=FrozenMap({x: _bounded(it) for x, it in fences.items()}))
+
+    def _own_fences(self, node: SimNode):
+        return node.ocfs2.fences if isinstance(node.ocfs2, State) else {}
+
+
+def _bounded(fence: Fence) -> Fence:
+    """Later turns are like the second, and it only matters whether an attempt is due. That keeps the model finite."""
+    attempts = fence.attempts if fence.attempts <= 2 * ATTEMPTS else fence.attempts - ATTEMPTS
+    return replace(fence, attempts=attempts, due=min(fence.due, 1.0))
+
+
 def model_of(scenario: Scenario) -> SearchModel:
     """Return the model of a scenario, in its initial state."""
     if scenario.budget.readdress:
         return MoveModel(scenario)
+    if scenario.refused:
+        return TurnsModel(scenario)
     if scenario.manual:
         return UnequalModel(scenario)
     if scenario.ports:

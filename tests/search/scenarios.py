@@ -447,6 +447,12 @@ def _manual(name: str, about: str, size: int, budget: Budget, **more: Any) -> Sc
     return _fencing(f"manual{name}", about, size, budget, tuple(range(2, size + 1)), **more)
 
 
+def _turns(name: str, about: str, size: int, budget: Budget, **more: Any) -> Scenario:
+    """The calls of n1 always fail. The last node dies, and has shared its volume with n1."""
+    more = {"refused": (1,), "victims": (size,), "fast_network": True, **more}
+    return _fencing(f"turns{name}", about, size, budget, (1, size), **more)
+
+
 def _reconnect(name: str, about: str, budget: Budget, size: int = 3, **more: Any) -> Scenario:
     """All nodes have a mount, and timeouts.reconnect."""
     more = {"reconnect": "in time", "fast_network": True, **more}
@@ -515,6 +521,14 @@ FENCING = (
             ("one-old", "n2 runs 0.6.0, and n3 leaves the fence to it", 4, (2,)),
         )
     ),
+    _turns("", "n1 cannot reach the fence device, so n2 takes over", 3, Budget(off=1), fast_network=False),
+    _turns("-round", "n2 fails too for a while, so the fence goes round", 3, Budget(off=1, fail=3), fast_network=False),
+    _turns("-cut", "the same with a partition, which may heal", 3, Budget(cut=1, fail=2)),
+    _turns("-killed", "the same, and a daemon is killed", 3, Budget(off=1, fail=2, kill_c=1), killed=(1, 2)),
+    _turns("-four", "only the third of four nodes reaches the device", 4, Budget(off=1, fail=2), refused=(1, 2)),
+    _turns("-beside-old", "n2 runs the previous release", 3, Budget(off=1, fail=3), outdated=(2,), fast_network=False),
+    _turns("-old-last", "so does the third of four", 4, Budget(off=1, fail=3), refused=(1, 2), outdated=(3,)),
+    _turns("-old-killed", "n2 does, and a daemon is killed", 3, Budget(off=1, kill_c=1), outdated=(2,), killed=(1, 2)),
     _reconnect("", "one of three is cut off, and is back in time", Budget(cut=1), luns=1),
     _reconnect("-orders", "the same, with all orders of the messages", Budget(cut=1), fast_network=False, **_N3),
     _reconnect("-killed", "the same, and a daemon is killed", Budget(cut=1, kill_c=1)),
@@ -674,7 +688,7 @@ SHORT = (
     "group4-halves",
     *("dlm-gfs2-join", "dlm-replay-killed"),
     *("fencing-now", "fencing-now-storage", "fencing-unfence", "fencing-manual", "o2cb-death", "o2cb-removed"),
-    "fencing-reconnect",
+    *("fencing-reconnect", "fencing-turns-cut"),
     "move-unmount",
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),

@@ -1,6 +1,7 @@
 """The administration simulation's episodes with faults of disks and DLM links. cluster/stuck.py checks each fence."""
 
-from tests.cluster.hosts import CONNECT_TIMEOUT, MSGWAIT, Method
+from ocfs2_controld.core.turns import ATTEMPTS
+from tests.cluster.hosts import CALL_TIMEOUT, CONNECT_TIMEOUT, MSGWAIT, Method
 from tests.cluster.invariants import InvariantViolation
 from tests.cluster.simulated import O2CB
 from tests.cluster.stuck import HARMLESS, LIMIT, LOST, StuckNodes
@@ -50,12 +51,14 @@ class StuckFaults:
         """In a sound cluster the others must be rid of it in time, and run again."""
         w = self.cluster
         others = w.sharers(n) if n in w.configured else set()
-        has_faults = w.disk_faults or w.cuts or w.aborted or w.array_refuses or w.failure_rate or w.without_device
+        has_faults = w.disk_faults or w.cuts or w.aborted or w.array_refuses or w.failure_rate
         is_sound = self._is_whole() and not self._is_busy() and not has_faults
         is_on = all(map(w._watcher, w.configured)) and len({w.hosts[x].in_force for x in w.configured}) == 1
-        if not (is_sound and is_on and others and (len(w.configured) > 2 or w.nodes[n].ocfs2.engine.two_node)):
+        callers = others - w.without_device
+        if not (is_sound and is_on and callers and (len(w.configured) > 2 or w.nodes[n].ocfs2.engine.two_node)):
             return False
         life, seconds = w.life(n), LIMIT + 30 + (MSGWAIT if w.hosts[n].in_force is Method.SBD else 16)
+        seconds += ATTEMPTS * (CALL_TIMEOUT + 15) * len(others & w.without_device)
         if condition == "aborted":
             self.on_journal_aborts(n, "FG", False, seconds)
         elif condition:

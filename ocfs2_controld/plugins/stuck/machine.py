@@ -5,6 +5,8 @@ evidence from a later sample that gives the same verdict. So evidence that has w
 
 That also keeps two fences apart. A and B each propose one. If B's Proposal is delivered before A has all answers, it
 cancels A's. Otherwise A has begun, and says so in its answer to B.
+
+A node whose attempts fail passes the fence on (core/turns.py), by saying in its evidence that it is not able to fence.
 """
 
 from collections.abc import Iterator
@@ -15,7 +17,7 @@ from libo2cb.events import Event, Log, log
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.events import FenceStuck, FencingReadiness, NoLongerStuck
 from ocfs2_controld.core.state import State
-from ocfs2_controld.fence.coordinator import MAX_DOUBLINGS
+from ocfs2_controld.core.turns import FIRST_TURN, waits_until
 from ocfs2_controld.fence.stuck import can_fence, unrest
 from ocfs2_controld.plugins.health.problems import Observation
 from ocfs2_controld.plugins.stuck import rule
@@ -81,6 +83,8 @@ class Machine:
         self._target: Life | None = None
         self._asked_at = self._retry_at = 0.0
         self._failures = 0
+        self._turn = FIRST_TURN
+        self._successors: tuple[int, ...] = ()
         self._fenced: dict[int, _Fenced] = {}
 
     def observe(self, seen: Observation) -> bool:
@@ -91,7 +95,7 @@ class Machine:
                 return True
         if seen.at < self._fault_until or self._target is not None:
             return True
-        self._failures = 0
+        self._failures, self._turn = 0, FIRST_TURN
         return False
 
     def testify(self, state: State, now: float, seen: Observation, details: Details) -> list[Action]:
@@ -99,7 +103,9 @@ class Machine:
         if now - seen.at > FRESH_SECONDS:
             return []
         self._device_votes = details.device_votes
-        actions = [*self._follow_fence(state, now), self._own_evidence(state, now, seen, details)]
+        actions = list(self._follow_fence(state, now))
+        self._take_fence_back(state, now)
+        actions.append(self._own_evidence(state, now, seen, details))
         is_open = self._last_proposal[0] and now < self._last_proposal[1] + FRESH_SECONDS
         is_sent = self._proposed and now < self._proposed.at + FRESH_SECONDS
         if not is_open and not is_sent and now >= self._retry_at and (verdict := self._due_here(state, now, LEAD)):
@@ -149,6 +155,7 @@ class Machine:
         match message:
             case Evidence():
                 self._follow_jams(now, sender, message)
+                self._follow_other_attempt(state, now, sender, message)
                 self._evidence[sender], self._received[sender] = message, now
                 if message.has_fault:
                     self._fault_until = now + FRESH_SECONDS
@@ -194,6 +201,7 @@ class Machine:
         if (verdict := self._due_here(state, now)) and verdict.node == proposed.node:
             life = state.present[verdict.node].life
             self._proposed, self._target, self._asked_at = None, life, now
+            self._successors = verdict.successors
             self.attempts += 1
             message = Fencing(life.node, life.boot, verdict.cause, verdict.aborted)
             yield from (_logged(message), message, FenceStuck(life, proposed.change))
@@ -205,13 +213,33 @@ class Machine:
             return
         is_member = life.node in state.present and state.present[life.node].life == life
         if (fence := state.fences.get(life)) is None:
-            pause = min(
-                settings.max_fence_retry, settings.fence_retry_seconds * 2 ** min(self._failures, MAX_DOUBLINGS)
-            )
-            self._target, self._retry_at = None, now + pause
-            self._failures = self._failures + 1 if is_member else 0
+            self._target, self._retry_at = None, now + self._turn.pause(self._failures + 1, settings)
+            if is_member:
+                self._failures += 1
+                self._turn = self._turn.after_own_failure(self._failures, len(self._successors))
+            else:
+                self._failures, self._turn = 0, FIRST_TURN
         elif fence.phase is FencePhase.RUNNING and life.node not in {x.node for x in self.verdicts(state, now)}:
             yield NoLongerStuck(life)
+
+    def _follow_other_attempt(self, state: State, now: float, sender: int, evidence: Evidence) -> None:
+        """Count the failure of another node's attempt, if this node has tried before."""
+        before = self._evidence.get(sender)
+        has_failed = before is not None and evidence.failures > before.failures
+        if has_failed and self._failures and sender != state.engine.local:
+            self._retry_at = self._turn.postponed(self._failures, self._retry_at, now, state.settings)
+            self._turn = self._turn.after_other_attempt()
+
+    def _take_fence_back(self, state: State, now: float) -> None:
+        """Stop waiting for the higher nodes' attempts if none of those nodes is left, or if none makes an attempt."""
+        if not self._turn.awaited:
+            return
+        successors = [it for node, it in self.evidence(state, now).items() if node in self._successors]
+        if any(evidence.fencing for evidence in successors):
+            return
+        is_overdue = waits_until(self._retry_at, state.settings) <= now
+        if is_overdue or not any(evidence.able for evidence in successors):
+            self._turn = self._turn.taken_back()
 
     def _remember(self, message: Fencing, now: float) -> None:
         last = self._fenced.get(message.node)
@@ -225,7 +253,7 @@ class Machine:
             self._limit,
             {},
             {},
-            able=can_fence(state),
+            able=can_fence(state) and not self._turn.awaited,
             unrest=unrest(state, now),
             fencing=self._target.node if self._target else 0,
             failures=self._failures,

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from libo2cb.status.human import listed
 from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, StuckNode
 from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.stuck.machine import Machine
@@ -29,13 +30,16 @@ def _nodes(machine: Machine, situation: Situation, now: float) -> Iterator[Stuck
     state = situation.state
     evidence, name = machine.evidence(state, now), state.engine.name
     running = {each.fencing: node for node, each in evidence.items()}
+    failed = sorted(node for node, each in evidence.items() if each.failures)
     limit = max((each.limit for each in evidence.values()), default=0.0)
     for verdict in machine.verdicts(state, now):
         fencer = running.get(verdict.node, verdict.fencer)
         obstacle = "" if fencer else verdict.obstacle
         do = _remedy(verdict, situation) if obstacle else None
-        if fencer and evidence[fencer].failures:
-            obstacle = f"the fence has failed, and {name(fencer)} keeps trying; see the log there"
+        if fencer and failed:
+            where = listed([name(node) for node in failed])
+            outlook = f"{name(fencer)} keeps trying" if failed == [fencer] else f"it is {name(fencer)}'s turn"
+            obstacle = f"the fence has failed on {where}, and {outlook}; see the log there"
             do = f"repair the fault or the fence device; or power {name(verdict.node)} off, then see ocfs2_ctl status"
         elif not obstacle and verdict.cause is Cause.DISK and verdict.remaining >= limit:
             continue  # no other node has used the disk since the fault began, as in the first seconds of an outage

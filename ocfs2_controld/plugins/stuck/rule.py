@@ -40,6 +40,7 @@ class Verdict:
         remaining: the seconds for which the evidence still has to hold.
         fencer: the node that fences it.
         aborted: the fault is an aborted journal. This also counts with an obstacle.
+        successors: the further nodes that are able to fence it.
     """
 
     node: int
@@ -49,6 +50,7 @@ class Verdict:
     remaining: float = 0.0
     fencer: int = 0
     aborted: bool = False
+    successors: tuple[int, ...] = ()
 
 
 @frozen
@@ -122,13 +124,14 @@ class _Case:
                 self._require_replayed_journals()
                 lockspaces = self._with_space(lockspaces)
             faults = self._network_faults() if of_network else self._disk_faults(lockspaces, aborted=aborted)
-            fencer = self._fencer()
+            fencer, *successors = self._fencers()
         except _Forbidden as obstacle:
             return Verdict(self._node, cause, lockspaces, str(obstacle), aborted=aborted)
         together = _overlap([*healthy, Span(float("-inf"), self._known.now)])
         lasted = max(span.until - span.since for span in (_overlap([together, fault]) for fault in faults))
         limit = max(self._evidence[node].limit for node in (self._node, *self._survivors))
-        return Verdict(self._node, cause, lockspaces, "", max(0.0, limit - max(0.0, lasted)), fencer, aborted)
+        remaining = max(0.0, limit - max(0.0, lasted))
+        return Verdict(self._node, cause, lockspaces, "", remaining, fencer, aborted, tuple(successors))
 
     def _require_rest(self) -> None:
         state = self._known.state
@@ -227,12 +230,15 @@ class _Case:
         spans = [min(self._proved(node, path.fails, "has no fault") for node, path in cut) for cut in cuts]
         return [_overlap([*spans, jam]) for jam in jams]
 
-    def _fencer(self) -> int:
+    def _fencers(self) -> list[int]:
+        found = []
         for node in self._survivors:
             evidence = self._evidence[node]
             if evidence.able and not evidence.troubled and set(evidence.unreached) <= {self._node}:
-                return node
-        raise _Forbidden("no healthy node that shares a lockspace with it is able to fence")
+                found.append(node)
+        if not found:
+            raise _Forbidden("no healthy node that shares a lockspace with it is able to fence")
+        return found
 
     def _disk(self, node: int, lockspace: str) -> Path:
         return self._evidence[node].disks.get(lockspace, _UNKNOWN)

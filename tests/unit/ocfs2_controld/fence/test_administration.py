@@ -205,7 +205,7 @@ def test_sbd_does_not_count_for_a_later_boot_of_a_fenced_node():
     cluster.on_switch_reboots(5)
     cluster.on_seconds(10)
     cluster.on_mount(1, "G", hold=False)
-    cluster.on_seconds(100)
+    cluster.on_seconds(110)
     assert "it has not said that it runs sbd" in cluster.waits(1)
 
 

@@ -1,0 +1,69 @@
+"""A fence that keeps failing goes round the members. Pure.
+
+The fault may be the caller's own, such as a dead management port or an old password. So after two failures a node tells
+the others that it cannot fence, which makes the next one the fencer, also if that runs an earlier release. It takes
+the fence back when the higher nodes have had two attempts each. The highest never passes, so some node always tries.
+
+In its first turn each node retries at once. Afterwards all calls are the longest pause apart, whoever makes them,
+because a BMC locks its account after too many failed logins.
+
+fence/coordinator.py applies this to lost nodes, and plugins/stuck to stuck ones.
+"""
+
+from typing import Final
+
+from ocfs2_controld.core.settings import Settings
+from protocol.frozen import frozen
+
+ATTEMPTS: Final = 2
+"""The attempts of one turn."""
+MAX_DOUBLINGS: Final = 64
+"""Cap on the backoff exponent: a power switch can be down for a weekend, and 2**1024 overflows a float."""
+
+
+@frozen
+class Turn:
+    """Where a node that has tried a fence stands in the round.
+
+    Attributes:
+        awaited: how many more attempts of other nodes it waits for; 0 if it has not passed the fence on.
+        shared: another node has tried since this one's first attempt.
+    """
+
+    awaited: int = 0
+    shared: bool = False
+
+    def pause(self, failures: int, settings: Settings) -> float:
+        """Return the seconds from this node's last failure to its next attempt."""
+        doublings = MAX_DOUBLINGS if self.shared else min(failures - 1, MAX_DOUBLINGS)
+        return min(settings.max_fence_retry, settings.fence_retry_seconds * 2.0**doublings)
+
+    def after_own_failure(self, failures: int, successors: int) -> "Turn":
+        """Pass the fence on if this turn is over. `successors` is the number of higher nodes that are able to fence."""
+        return Turn(ATTEMPTS * successors if failures % ATTEMPTS == 0 else 0, self.shared)
+
+    def after_other_attempt(self) -> "Turn":
+        """Count an attempt of another node."""
+        return Turn(max(0, self.awaited - 1), shared=True)
+
+    def taken_back(self) -> "Turn":
+        """Stop waiting for the other nodes."""
+        return Turn(0, self.shared)
+
+    def postponed(self, failures: int, due: float, now: float, settings: Settings) -> float:
+        """Return when this node's next attempt is due, now that one of another node has failed.
+
+        Release 0.7.0 begins each of its turns with short pauses. After the first round, this node makes up for those.
+        """
+        makes_up = self.awaited > 0 and failures > ATTEMPTS
+        if makes_up:
+            return max(due, now) + settings.max_fence_retry
+        return max(due, now + settings.max_fence_retry)
+
+
+FIRST_TURN: Final = Turn()
+
+
+def waits_until(due: float, settings: Settings) -> float:
+    """Return when a node takes a fence back that nobody else is trying, as when the next node's daemon hangs."""
+    return due + settings.max_fence_retry
