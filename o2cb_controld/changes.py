@@ -110,11 +110,9 @@ def wait(s: Step, number: int, _: Input, cause: Cause) -> None:
     unawaited = number in s.state.difference().renewed() and not asked
     if cause != slot.cause:
         s.do(_queued_log(s.state, number, cause))
-    slot.phase, slot.cause, slot.retry_at = (
-        Phase.PINNED,
-        cause,
-        s.now + (IDLE_RETRY_SECONDS if unawaited else RETRY_SECONDS),
-    )
+    slot.phase = Phase.PINNED
+    slot.cause = cause
+    slot.retry_at = s.now + (IDLE_RETRY_SECONDS if unawaited else RETRY_SECONDS)
     reason = _wait_message(s.state, number, describe_cause(cause))
     if number != ORPHANS and reason != slot.last_reason and not unawaited:
         slot.last_reason = reason
@@ -169,7 +167,9 @@ def back_off(s: Step, number: int, _: Input, cause: Cause) -> None:
             _queued_log(s.state, number, cause),
         )
     slot.backoff = min(slot.backoff * 2 or RETRY_SECONDS, MAX_BACKOFF_SECONDS)
-    slot.phase, slot.cause, slot.retry_at = Phase.REFUSED, cause, s.now + slot.backoff
+    slot.phase = Phase.REFUSED
+    slot.cause = cause
+    slot.retry_at = s.now + slot.backoff
     if cause.errno != EBUSY:  # our view of configfs is out of date
         s.do(ReadKernel(s.state.engine.cluster))
 

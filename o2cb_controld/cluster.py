@@ -48,12 +48,16 @@ def handle_read(s: Step, event: KernelRead) -> None:
         if state.tree is Tree.READING:
             names = [state.display_name(n.name) for n in entries]
             s.do(log(Event.CLUSTER_ADOPTED, cluster=cluster, nodes=names))
-        state.tree, state.entries, state.errno = Tree.EXISTS, entries, 0
+        state.tree = Tree.EXISTS
+        state.entries = entries
+        state.errno = 0
         state.retrying = False
     elif event.clusters:
         refuse_to_start(s, _other_cluster_error(cluster, event.clusters))
     else:
-        state.tree, state.entries, state.errno = Tree.MAKING, (), 0
+        state.tree = Tree.MAKING
+        state.entries = ()
+        state.errno = 0
         state.retrying = False
         s.do(MakeCluster(cluster))
 
@@ -69,7 +73,9 @@ def handle_read_failure(s: Step, event: KernelReadFailed) -> None:
 def handle_created(s: Step) -> None:
     """Record that the cluster directory was created."""
     if s.state.tree is Tree.MAKING:
-        s.state.tree, s.state.errno, s.state.retrying = Tree.EXISTS, 0, False
+        s.state.tree = Tree.EXISTS
+        s.state.errno = 0
+        s.state.retrying = False
         s.do(log(Event.CLUSTER_MADE, cluster=s.state.engine.cluster))
     else:
         s.surprise(s.state.tree.name, "a cluster was created")
@@ -101,7 +107,10 @@ def deadlines(state: State) -> list[float]:
 
 
 def _schedule_retry(s: Step, errno: int, why: str = "") -> None:
-    s.state.errno, s.state.error_text, s.state.retry_at, s.state.retrying = errno, why, s.now + RETRY_SECONDS, False
+    s.state.errno = errno
+    s.state.error_text = why
+    s.state.retry_at = s.now + RETRY_SECONDS
+    s.state.retrying = False
 
 
 def _failing(state: State) -> bool:

@@ -288,7 +288,9 @@ def _forget_readdressed(s: Step) -> None:
 def _report_readiness(s: Step) -> None:
     """Report a change of readiness, or of the reason for not being ready (invariant 16)."""
     state, obstacle = s.state, why_not_ready(s.state)
-    was, ready, reason = state.ready, obstacle is None, obstacle.why if obstacle else ""
+    was = state.ready
+    ready = obstacle is None
+    reason = obstacle.why if obstacle else ""
     if (ready, reason) == (was, state.unready):
         return
     state.ready, state.unready = ready, reason

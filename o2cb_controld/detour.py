@@ -104,7 +104,9 @@ def step(way: Way, peer: PeerLinks, devices: Mapping[str, str], replies: Mapping
 
 def _choose_hop(way: Way, peer: PeerLinks, devices: Mapping[str, str]) -> tuple[Hop | None, Obstacle | None]:
     """Prefer a link that is up, then the one that was chosen before, and then the lowest."""
-    others = [x for x in peer.links if x.address != peer.address and (":" in x.address) == (":" in peer.address)]
+    is_ipv6 = ":" in peer.address
+    same_family = [link for link in peer.links if (":" in link.address) == is_ipv6]
+    others = [link for link in same_family if link.address != peer.address]
     local = [link for link in others if link.address in devices]
     if not local:
         if not others:

@@ -66,7 +66,8 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     slot = state.slots.get(number)
     if DRIVERS[state.driver].keeps_local(state, number) and not difference.exists(wanted):
         return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.restart_all}")
-    if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
+    is_pinned_by_a_group = slot is not None and slot.cause is not None and slot.cause.pin is not Pin.KERNEL
+    if number in state.readdressed and is_pinned_by_a_group:
         # A reload changed B's address while B is running and linked. Its kernel still uses the old address, so the
         # change must wait until B has left the mount groups here. Another mount would make it wait forever.
         return Never(

@@ -29,7 +29,9 @@ _SET_UP_SCSI: Final = "on every node: ocfs2_ctl fence setup scsi DEVICE"
 
 
 def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iterator[CheckLine]:
-    """Only what is wrong. The tests of the devices report a disk or an agent that cannot be used at all.
+    """Yield a line for each fault of this node's fence disks.
+
+    A disk or an agent that cannot be used at all is left to the tests of the devices.
 
     Args:
         node: this node's name.

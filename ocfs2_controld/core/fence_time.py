@@ -20,7 +20,8 @@ def due_at(state: State, life: Life, now: float) -> float:
     """
     engine, settings = state.engine, state.settings
     due = max(now, state.grace_ends(life.node, now), state.reconnect_ends(life.node))
-    if life.unknown and engine.quorate_since is not None and not (engine.two_node and left_a_quorum(state, life.node)):
+    peer_was_seen_leaving = engine.two_node and left_a_quorum(state, life.node)
+    if life.unknown and engine.quorate_since is not None and not peer_was_seen_leaving:
         due = max(due, engine.quorate_since + settings.join_delay_seconds)
     if (hold := state.hold_on(life.node)) is not None:
         due = max(due, hold.until)

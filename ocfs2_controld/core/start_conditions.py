@@ -49,5 +49,4 @@ def may_run(state: State, g: Group) -> bool:
     """
     if state.has_quorum:
         return True
-    same_ring = state.engine.ring == state.channel.ring is not None
-    return same_ring and not g.lost and g.joiner is None and bool(excused_by(state))
+    return state.rings_agree and not g.lost and g.joiner is None and bool(excused_by(state))

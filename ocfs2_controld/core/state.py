@@ -163,7 +163,12 @@ class State:
     @property
     def has_quorum(self) -> bool:
         """The START conditions *ring* and *quorum*: there is quorum, and it is for the CPG group's current ring."""
-        return self.engine.up and self.engine.quorate and self.engine.ring == self.channel.ring is not None
+        return self.engine.up and self.engine.quorate and self.rings_agree
+
+    @property
+    def rings_agree(self) -> bool:
+        """Whether the quorum service and the CPG group have reported the same ring."""
+        return self.channel.ring is not None and self.engine.ring == self.channel.ring
 
     @property
     def leader(self) -> int:

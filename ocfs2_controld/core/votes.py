@@ -18,7 +18,8 @@ def excused_by(state: State) -> list[int]:
     The remaining nodes may then keep their volumes running (group/quorum.py).
     """
     engine = state.engine
-    if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or not state.features.clean_shutdowns:
+    may_run_on = state.driver.rules.stop_freezes and state.features.clean_shutdowns
+    if engine.quorate or not engine.up or not may_run_on:
         return []
     configured = {n.number for n in engine.nodes}
     gone = (state.clean & configured) - engine.members
@@ -120,7 +121,9 @@ def unacknowledged(state: State, fs: str) -> tuple[Life, ...]:
 
     The result is empty as soon as every possible quorum contains a node that knows of the join.
     """
-    echo, g, engine = state.local(fs).echo, state.group(fs), state.engine
+    echo = state.local(fs).echo
+    g = state.group(fs)
+    engine = state.engine
     if echo is None or (g.phase, g.start, g.joiner) != (Phase.START, echo.start, state.me):
         return ()
     know = echo.by | {x.node for x in g.members}

@@ -123,9 +123,10 @@ def _adopt(s: Step, statements: Sequence[Statement]) -> None:
     """
     state = s.state
     own = state.channel.statements[state.member]
+    may_have_missed_events = own.doubt or own.table is None
     for each in (each for x in statements for each in x.reconnecting if each.node not in state.present):
         until, known = s.now + min(each.seconds, _seconds(state)), state.fencing.reconnects.silent.get(each.node)
-        if known is None or ((own.doubt or own.table is None) and known.until <= s.now):
+        if known is None or (may_have_missed_events and known.until <= s.now):
             _note(s, each.node, Silence(s.now, until))
 
 

@@ -55,8 +55,11 @@ def asks_first(state: State) -> bool:
     The wait ends as soon as the returning nodes have reported that they have no mount, or no table. So neither a boot
     nor an update depends on the devices.
     """
-    engine, channel, table = state.engine, state.channel, state.table
-    if channel.statement_sent or table is None or not (engine.two_node or engine.votes.device):
+    engine = state.engine
+    channel = state.channel
+    table = state.table
+    either_side_may_have_quorum = engine.two_node or engine.votes.device
+    if channel.statement_sent or table is None or not either_side_may_have_quorum:
         return False
     if (view := state.view) is None or state.fencing.self_check.asked_first_in == view.ring or not _has_to_know(state):
         return False

@@ -23,7 +23,9 @@ def must_wait(s: Step, fs: str) -> bool:
     This also sends the request for that. It is sent again after a membership change or a leave, because a node that had
     acknowledged, or knew of the join as a member, may be gone.
     """
-    state, local, g = s.state, s.state.local(fs), s.state.group(fs)
+    state = s.state
+    local = s.state.local(fs)
+    g = s.state.group(fs)
     joining = local.usage in (Usage.JOINING, Usage.WITHDRAWING) and not local.running
     if not joining or state.engine.members <= {x.node for x in g.members}:
         return False
@@ -45,7 +47,9 @@ def handle_message(s: Step, sender: Life, message: Stopped | Started) -> None:
 
     The request is a Stopped and the acknowledgement a Started, at a time when they do not change the table.
     """
-    state, table, fs = s.state, s.state.table, message.fs
+    state = s.state
+    table = s.state.table
+    fs = message.fs
     g, echo = state.group(fs), state.local(fs).echo
     if table is None or (g.phase, g.start) != (Phase.START, message.start):
         return

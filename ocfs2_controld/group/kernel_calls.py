@@ -41,7 +41,10 @@ def kernel_done(s: Step, event: KernelDone) -> None:
             local.region = True
             s.do(log(Event.REGION_MADE, fs=event.fs))
         case KernelCall.REMOVE_REGION:
-            local.region, local.running, local.started, local.stopped_at = False, False, NO_START, None
+            local.region = False
+            local.running = False
+            local.started = NO_START
+            local.stopped_at = None
             s.do(log(Event.REGION_REMOVED, fs=event.fs))
         case KernelCall.LINK:
             life = _life_of(s.state, event.fs, number)
@@ -90,7 +93,10 @@ def mark_running(s: Step, fs: str, g: Group) -> None:
     if g.lost and state.last_death is not None and state.last_death[0] in g.lost:
         stopped = None if local.stopped_at is None else s.now - local.stopped_at
         state.last_death = (state.last_death[0], state.last_death[1], stopped)
-    local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
+    local.running = True
+    local.started = g.start
+    local.stopped_at = None
+    local.stop_cause = ""
     local.echo = None
     members = {x.node: x for x in g.members}
     local.links = FrozenMap({n: members[n] for n in local.links})

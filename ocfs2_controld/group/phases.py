@@ -81,7 +81,10 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
     # A node that has left meanwhile stays linked until the START for its leave.
     if wanted.keys() == local.links.keys() or (g.gone and wanted.keys() < local.links.keys()):
         local.found_running = False
-        local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
+        local.running = True
+        local.started = g.start
+        local.stopped_at = None
+        local.stop_cause = ""
         local.links = FrozenMap({n: wanted.get(n) for n in local.links})
         s.do(log(Event.GROUP_RAN_ON, fs=fs, start=str(g.start), members=[str(x) for x in g.members]))
     else:
@@ -95,15 +98,11 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
     state, me = s.state, s.state.me
     inside = me in g.members and g.joiner != me
     # The START of C's join was overtaken by one that C has not made. The older must not complete C's mount.
-    if inside and g.phase not in (Phase.START, Phase.RECOVER) and local.running and local.started == g.start:
+    has_made_last_start = local.running and local.started == g.start
+    is_listed = me in g.members or me in g.queue or g.joiner == me
+    if inside and g.phase not in (Phase.START, Phase.RECOVER) and has_made_last_start:
         s.state.driver.mount_event(s, MountEvent.JOINED, fs)
-    elif (
-        local.usage is Usage.WITHDRAWING
-        and me not in g.members
-        and me not in g.queue
-        and g.joiner != me
-        and not {Join(fs), Withdraw(fs)} & state.in_flight
-    ):
+    elif local.usage is Usage.WITHDRAWING and not is_listed and state.in_flight.isdisjoint((Join(fs), Withdraw(fs))):
         s.state.driver.mount_event(s, MountEvent.WITHDRAWN, fs)
 
 

@@ -37,7 +37,8 @@ def reset_without_key(s: Step) -> None:
     """
     state, since = s.state, s.state.fencing.without_quorum_since
     safe = state.engine.quorate or bool(excused_by(state))
-    if safe != (since is None):
+    was_safe = since is None
+    if safe != was_safe:
         state.fencing = replace(state.fencing, without_quorum_since=None if safe else s.now)
     due = storage.keyless_deadline(state)
     if due is not None and due <= s.now and any(local.region for local in state.locals.values()):

@@ -360,7 +360,9 @@ def _what_groups_become(
 
 def _advanced(table: GroupTable, view: View) -> GroupTable:
     """Advance each group through the phases in which no answer is outstanding."""
-    groups, named, newest = {}, table.named, table.newest
+    groups = {}
+    named = table.named
+    newest = table.newest
     for fs, g in table.groups.items():
         groups[fs] = advance(g, table.fenced, named.following(view.ring))
         named = max(named, groups[fs].start)

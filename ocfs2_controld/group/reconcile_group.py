@@ -241,7 +241,8 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
         lost |= {x for x in known.linked_by(claims.keys() & members, fs) if x.node in awaited}
     if g.members or g.lost or g.queue or members:
         lost |= {x for x in known.doubted if x.node not in known.boots}
-    if (g.joiner or g.queue or g.lost) and set(members) <= {g.joiner}:
+    awaits_first_mount = bool(g.joiner or g.queue or g.lost) and set(members) <= {g.joiner}
+    if awaits_first_mount:
         lost |= known.before_first_mount
     after = replace(
         g,

@@ -21,7 +21,9 @@ def stop_group(s: Step, fs: str, cause: str) -> None:
         s.local(fs).found_running = False
     if runs:
         local = s.local(fs)
-        local.running, local.stopped_at, local.stop_cause = False, s.now, cause
+        local.running = False
+        local.stopped_at = s.now
+        local.stop_cause = cause
         s.do(log(Event.GROUP_STOPPED, fs=fs, label=local.label or None, cause=cause))
 
 

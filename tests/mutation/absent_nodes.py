@@ -179,7 +179,7 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
         "an-updated-survivor-loses-its-head-start",
         "invariant 23",
         "ocfs2_controld/core/fence_time.py",
-        " and not (engine.two_node and left_a_quorum(state, life.node))",
+        " and not peer_was_seen_leaving",
         "",
     ),
     Mutation(
