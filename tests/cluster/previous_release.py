@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 from libo2cb.fence.proof import ASKABLE
 from ocfs2_controld.core.fencing import NO_HANDOVER
+from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.runtime import handover_file
 from protocol.frozen import replace
@@ -120,6 +121,20 @@ class MixedReleases(HealthyNodes):
     def _remembering(self, node, recoverers):
         """A boot of 0.3.0 leaves no record, although its version of the group protocol is the same."""
         return super()._remembering(node, [x for x in recoverers if x not in self._without_record])
+
+    @property
+    def _lacks_election(self):
+        return RELEASES.index(self.release) <= RELEASES.index(WITHOUT_ELECTION)
+
+    def can_fence(self, node, life):
+        """An earlier release passes no fence on. Up to 0.6.0 it also waits for a lower node that has no method."""
+        for lower in (self.nodes[n] for n in self.engine.engines[node.number].members if n < node.number):
+            state = lower.ocfs2
+            if _is_old(state) and lower.number not in state.fencing.unable and not super().can_fence(lower, life):
+                has_method = state.settings.fencing is FencingKind.COMMAND
+                if has_method or (_is_old(node.ocfs2) and self._lacks_election):
+                    return False
+        return super().can_fence(node, life)
 
     def _fences_serially(self, number):
         return _is_old(self.nodes[number].ocfs2)
