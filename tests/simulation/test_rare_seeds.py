@@ -5,7 +5,9 @@ import pytest
 from tests.simulation.administration import AdministrationRun
 from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
+from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.o2cb import O2cbRun
+from tests.simulation.one_victim import with_one_victim
 from tests.simulation.scheduler import Run
 from tests.simulation.validation import ValidationRun
 
@@ -26,6 +28,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ValidationRun, 139944239, id="a node withdraws, asks to join again, and cancels that"),
         pytest.param(O2cbRun, 139944224, id="a paused daemon reads at once that its peer's has come and gone"),
         pytest.param(O2cbRun, 139944319, id="a paused daemon reads of its join's progress long after the deadline"),
+        pytest.param(with_one_victim(Gfs2Run), 810000044, id="one member keeps GFS2 stopped, and answers its START"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )

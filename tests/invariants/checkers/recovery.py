@@ -182,6 +182,7 @@ class Overtaken(Rule):
             (_D, Event.LIFE_LOST): self.lost,
             (_D, Event.LEFT): self.left,
             (_D, Event.GROUP_STARTED): self.started,
+            (_D, Event.GROUP_HELD): self.held,
             (_D, Event.GROUP_FINISHED): self.finished,
         }
 
@@ -209,6 +210,11 @@ class Overtaken(Rule):
                     group.started,
                     fact.order,
                 )
+
+    def held(self, fact: Fact) -> Iterator[Violation]:
+        """A node that keeps GFS2 stopped answers the START all the same. No kernel recovers without it."""
+        self._made.add((fact.node or "", fact.fs, fact.text("start")))
+        return iter(())
 
     def finished(self, fact: Fact) -> Iterator[Violation | Doubt]:
         node, name = self.cluster.node(fact.node or ""), fact.text("start")
