@@ -1,18 +1,21 @@
 """The fence methods, each set up with the commands of the manual and the product's default time-outs."""
 
+import shlex
+import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from libo2cb.fence.scsi import iscsi_wait
 from tests.failures.plan import Plan
 from tests.real.fence.agents import PACKAGES as AGENTS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.sbd import SYSTEMCTL
 
 AGENT: Final = Path(__file__).with_name("agent.sh")
-_FILES: Final = "/etc/ocfs2/controld.toml /etc/default/sbd /etc/multipath/conf.d"
+_FILES: Final = "/etc/ocfs2/controld.toml /etc/ocfs2/iscsi-wait /etc/default/sbd /etc/multipath/conf.d"
 """What the setups write."""
 
 
@@ -40,6 +43,8 @@ def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> s
 
 def before_corosync(plan: Plan) -> str:
     """The script for a later boot. As on a real node, sbd starts late, and corosync after it."""
+    if plan.method == "scsi":  # in place of udev, which runs this after the login
+        return f"{shlex.quote(sys.executable)} -I -m {iscsi_wait.__name__}"
     return f"{SYSTEMCTL}\nDELAY=yes systemctl start sbd" if plan.sbd_disks else "true"
 
 

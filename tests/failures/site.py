@@ -5,8 +5,7 @@ docs/storage.md and docs/install.md once. After that only its units log in, star
 
 A node that resets boots again at once, whatever is still broken. One that panics does so only if kernel.panic says so.
 
-Three things differ from a real site. The packages are unpacked and their units enabled by the lab, with the product
-taken from the checkout. The daemons log JSON into a file of the host. The storage network is as slow as the guests.
+tests/real/vm/lab/README.md lists where it differs from a real site, and why.
 """
 
 import threading
@@ -22,7 +21,7 @@ from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.own_disks import OwnDisk, install_as_in_the_manual
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.site import ask_systemd
-from tests.real.vm.lab.stock import Rig, StockCluster
+from tests.real.vm.lab.stock import DLM, Rig, StockCluster
 from tests.real.vm.scsi import lio
 from tests.real.vm.scsi.lab import Storage, of_storage_page
 from tests.real.vm.scsi.lio_setup import IQN
@@ -37,9 +36,9 @@ PATH_MEGABITS: Final = 40
 _MANUALS_DISK: Final = "/dev/disk/by-id/wwn-0x5000"
 _PACKAGE_SCRIPTS: Final = f"""
     set -e; cd /lib/systemd/system
-    rm /etc/systemd/system/iscsid.service
+    rm /etc/systemd/system/iscsid.service /etc/lvm/lvm.conf
     sed -i /^ConditionVirtualization/d multipathd.service
-    systemctl --root / enable iscsid.service open-iscsi.service multipathd.service
+    systemctl --root / enable iscsid.socket open-iscsi.service multipathd.service
     mkdir -p /etc/iscsi; echo InitiatorName={IQN}:$(hostname) >/etc/iscsi/initiatorname.iscsi
     printf '[log]\\nformat = "json"\\n' >>/etc/ocfs2/controld.toml
     for unit in {O2CB} {OCFS2}; do
@@ -54,6 +53,11 @@ class WithIscsi(OwnDisk):
     def install(self, cluster: StockCluster, number: int) -> None:
         super().install(cluster, number)
         cluster.run(number, _PACKAGE_SCRIPTS).check()
+
+    def prepare(self, cluster: StockCluster, number: int) -> None:
+        """The lab has loaded the modules, which is up to the package."""
+        cluster.run(number, f"modprobe -r {' '.join(reversed(DLM.modules))}").check()
+        super().prepare(cluster, number)
 
 
 class Cables(Storage):
@@ -133,10 +137,9 @@ class BusySite(Cluster):
 
     def _set_up_storage(self, number: int) -> None:
         self.wait(number, "systemctl is-active multi-user.target")
-        self.run(number, "set -e\n" + of_storage_page("iscsi")).check()
+        self.run(number, f"set -e\n{of_storage_page('iscsi')}\nsystemctl start open-iscsi").check()
         self.wait(number, "test -b /dev/sdb && udevadm settle")
         self.run(number, "set -e\n" + of_storage_page("multipath")).check()
-        self.run(number, of_storage_page("san-login")).check()
         self.wait(number, f"test -b {self.disks[0].device}")
 
     # Up.

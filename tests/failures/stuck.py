@@ -15,20 +15,11 @@ set -e; modprobe dummy; ip link add void up type dummy; ip route add default dev
 ip rule add ipproto 6 dport 7777 table 9; ip rule add ipproto 6 sport 7777 table 9; ip route flush cache
 """
 _STUCK: Final = "The node stays in corosync, and is fenced only after `timeouts.stuck`."
-_QUEUE: Final = """
-grep -q no_path_retry /etc/multipath.conf || printf 'overrides {\\nno_path_retry queue\\n}\\n' >>/etc/multipath.conf
-multipathd reconfigure; until multipathd show maps raw format %Q | grep -qx on; do sleep 0.5; done
-"""
 
 
 def _limit(context: RoundContext) -> float:
     text = context.cluster.run(context.nodes[-1].number, "cat /etc/ocfs2/controld.toml").check()
     return tomllib.loads(text)["timeouts"]["stuck"]
-
-
-def _queue_without_paths(context: RoundContext) -> None:
-    if context.plan.paths > 1:
-        context.cluster.each(lambda boot: context.cluster.run(boot.number, _QUEUE).check(), context.nodes)
 
 
 def _await_the_fence(context: RoundContext, others: list[Boot]) -> None:
@@ -50,7 +41,6 @@ def _await_the_fence(context: RoundContext, others: list[Boot]) -> None:
 @_round(lambda plan: plan.paths, weight=2, family=Family.STORAGE, prolonged=_STUCK)
 def loss_of_the_disks(context: RoundContext) -> None:
     boot, *others = context.nodes
-    _queue_without_paths(context)
     context.harm([boot])
     context.cluster.target.cut([boot.number])
     _await_the_fence(context, others)
@@ -66,11 +56,13 @@ def loss_of_the_dlm_network(context: RoundContext) -> None:
 
 @_round(lambda plan: plan.paths and not plan.sbd_disks, family=Family.STORAGE, prolonged="The array is away.")
 def array_returns_node_by_node(context: RoundContext) -> None:
-    """The last node has then stalled for twice timeouts.stuck, but only briefly while the others could work."""
+    """The last node has then stalled for twice timeouts.stuck, but only briefly while the others could work.
+
+    Only the setup of reservations makes I/O wait for longer than open-iscsi's 120 s.
+    """
     target, (last, *others) = context.cluster.target, [boot.number for boot in context.nodes]
-    _queue_without_paths(context)
     target.cut([last, *others])
-    time.sleep(60)
+    time.sleep(150 if context.plan.reservations else 60)
     target.repair(others)
     time.sleep(12)
     target.repair([last])

@@ -107,6 +107,7 @@ def test_errors_panic_costs_the_node_when_the_whole_array_fails():
             cluster.run(number, f"mount -t gfs2 -o errors={errors} {disk} /mnt/0; date >/mnt/0/{number}; sync").check()
         cluster.target.cut((1, 2))
         for number in (1, 2):
+            cluster.run(number, "multipathd disablequeueing maps").check()  # as when the setup's 15 minutes are over
             cluster.begin(number, f"dd if=/dev/zero of=/mnt/0/{number} count=1 conv=notrunc,fsync", "write")
         cluster.until("n1 is down", lambda: 1 not in cluster.on)
         cluster.run(2, "until dmesg | grep 'about to withdraw'; do sleep 1; done").check()
