@@ -140,6 +140,12 @@ def test_guests_wait_only_for_the_unit_that_has_a_time_limit(before, guests):
     assert ours == {"ocfs2-mounts.service", "ocfs2-mount-retry.service"}  # the second starts without the cluster
 
 
+def test_a_slow_boot_does_not_give_up_the_retry_together_with_the_disk():
+    """The default for both is 90 s. The limit stays finite, because guests wait for this unit."""
+    text = (SOURCE / "libo2cb/system/units/ocfs2-mount-retry.service").read_text()
+    assert 60 * int(re.search(r"(?m)^TimeoutStartSec=(\d+)min$", text)[1]) > 90
+
+
 @pytest.mark.parametrize("fstab", [FSTAB, ""])
 def test_containers_wait_like_guests_if_fstab_has_a_volume(fstab):
     services = ("docker.service", "podman.service", "podman-restart.service")
