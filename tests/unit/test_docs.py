@@ -232,6 +232,13 @@ def test_every_named_module_and_make_target_exists(page: Path) -> None:
     assert set(re.findall(r"(?:`|^)make ([a-z-]+)", text, re.MULTILINE)) <= made
 
 
+@pytest.mark.parametrize("page", [*sorted(ROOT.glob("*.md")), *sorted(DOCS.rglob("*.md"))], ids=lambda page: page.name)
+def test_prose_is_wrapped_at_120_columns(page: Path) -> None:
+    """The package installs the pages as text, so they are read in a terminal. Tables and code cannot be wrapped."""
+    prose = re.sub(r"(?s)```.*?```", "", page.read_text())
+    assert [line for line in prose.splitlines() if len(line) > 120 and not line.lstrip().startswith("|")] == []
+
+
 def test_every_page_that_a_message_or_unit_names_exists() -> None:
     files = [path for top in (*PACKAGES, "debian") for path in (ROOT / top).rglob("*") if path.is_file()]
     texts = (path.read_text(errors="replace").replace("\\-", "-") for path in files if path.suffix != ".pyc")
