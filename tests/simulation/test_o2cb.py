@@ -45,7 +45,7 @@ def test_rule_10_a_stalled_log_costs_a_healthy_node_unless_the_grace_time_is_lon
     begin(cluster)
     for node in cluster.nodes:
         cluster.join(node, "F")
-        cluster.settle()
+        cluster.wait(1)
     cluster.held.add("n2 ocfs2_controld.channel")  # the log blocks just before n2 reads that n3 leaves
     cluster.umount(3, "F", silent=True)
     cluster.wait(LONGEST_STALL)
