@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ocfs2_controld.core.cluster import Comeback
+from ocfs2_controld.core.fence_time import left_a_quorum
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from protocol.frozen import replace
@@ -29,11 +30,19 @@ def daemon_left(s: Step, node: int) -> None:
 
 
 def daemon_joined(s: Step, node: int) -> None:
-    """Note that a node's daemon has rejoined the CPG group, but keep the time of its exit in case it crashes again."""
+    """Note that a node's daemon has rejoined the CPG group, but keep the time of its exit in case it crashes again.
+
+    If the node has left the ring meanwhile, that was a restart of corosync, and no crash of the daemon.
+    """
     state = s.state
-    if node in state.away:
+    if node in state.away and not left_a_quorum(state, node):
         state.comebacks = state.comebacks.put(node, Comeback(state.away[node]))
-        state.away = state.away.without(node)
+    state.away = state.away.without(node)
+
+
+def corosync_left(s: Step, node: int) -> None:
+    """Forget a daemon's earlier exit when the quorum service reports its node gone, which may be after its return."""
+    s.state.comebacks = s.state.comebacks.without(node)
 
 
 def statement_received(s: Step, node: int) -> None:
