@@ -84,6 +84,9 @@ def test_all_volumes_are_mounted_after_a_join_was_refused_at_boot(cluster):
 
 
 def test_a_stop_of_corosync_kills_nothing_and_can_be_taken_back_for_a_shutdown(cluster):
+    # While a logical volume is active, lvmlockctl waits until its unit's time of six minutes is over.
+    limit = "printf '[Service]\\nTimeoutStopSec=60\\n' >$_/short.conf"
+    typed(cluster, 2, f"mkdir -p /run/systemd/system/lvmlocks.service.d; {limit}; systemctl daemon-reload")
     leave_behind(cluster, "job", "cd /srv/lvm")
     typed(cluster, 2, "systemctl stop corosync", fails=True)
     typed(cluster, 2, "grep -qx job /proc/[0-9]*/comm; systemctl start /srv/lvm")
