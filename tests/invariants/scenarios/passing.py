@@ -555,7 +555,32 @@ def mount_behind_a_leave() -> Scenario:
     return s
 
 
+def one_member_keeps_gfs2_stopped() -> Scenario:
+    """n2 logs that in place of its START, which it has answered all the same."""
+    s = mounted_pair()
+    s.stop(1)
+    s.stop(2)
+    s.start(1, s.lives(1, 2), count=2)
+    s.daemon_logs("n2", OCFS2, Event.GROUP_HELD, fs=F, start=s.start_name(F, 2), members=s.lives(1, 2), lost=[])
+    s.finish(1, s.lives(1, 2), count=2)
+    return s
+
+
+def a_queued_removal_becomes_a_renewal() -> Scenario:
+    """With dlm, the entry of a node that is back is recreated only when something needs that."""
+    s = mounted_pair()
+    s.mono = 0
+    s.daemon_logs("n1", O2CB, Event.STARTING, driver="dlm")
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[F], cause="linked")
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
+    s.mono = 35 * SECOND
+    s.daemon_logs("n1", O2CB, Event.CHANGE_CANCELLED, number=2, name="n2")
+    return s
+
+
 KEEPS: tuple[ScenarioFactory, ...] = (
+    one_member_keeps_gfs2_stopped,
+    a_queued_removal_becomes_a_renewal,
     mount_behind_a_leave,
     classic_removal,
     classic_beats_at_rest,
