@@ -116,7 +116,7 @@ def _stale(g: Group, _sender: Life, _message: TaggedMessage) -> Group:
 
 
 def _enqueue(g: Group, sender: Life, _message: TaggedMessage) -> Group:
-    if sender in g.members or sender in g.queue or sender == g.joiner:
+    if g.lists(sender):
         return g
     return replace(g, queue=(*g.queue, sender))
 

@@ -157,11 +157,16 @@ def _shares_gfs2(state: State, node: int) -> bool:
     return False
 
 
-def _note(s: Step, node: int, silence: Silence) -> None:
+def _ended_by_gfs2(s: Step, node: int, silence: Silence) -> Silence:
+    """Return the silence with no time left if the node's GFS2 volumes allow it none, and otherwise as it is."""
     if silence.until > s.now and _shares_gfs2(s.state, node):
-        silence = Silence(silence.since, s.now)
+        return Silence(silence.since, s.now)
+    return silence
+
+
+def _note(s: Step, node: int, silence: Silence) -> None:
     reconnects = s.state.fencing.reconnects
-    _store(s, replace(reconnects, silent=reconnects.silent.put(node, silence)))
+    _store(s, replace(reconnects, silent=reconnects.silent.put(node, _ended_by_gfs2(s, node, silence))))
 
 
 def _store(s: Step, reconnects: Reconnects) -> None:

@@ -99,10 +99,9 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
     inside = me in g.members and g.joiner != me
     # The START of C's join was overtaken by one that C has not made. The older must not complete C's mount.
     has_made_last_start = local.running and local.started == g.start
-    is_listed = me in g.members or me in g.queue or g.joiner == me
     if inside and g.phase not in (Phase.START, Phase.RECOVER) and has_made_last_start:
         s.state.driver.mount_event(s, MountEvent.JOINED, fs)
-    elif local.usage is Usage.WITHDRAWING and not is_listed and state.in_flight.isdisjoint((Join(fs), Withdraw(fs))):
+    elif local.usage is Usage.WITHDRAWING and not g.lists(me) and state.in_flight.isdisjoint((Join(fs), Withdraw(fs))):
         s.state.driver.mount_event(s, MountEvent.WITHDRAWN, fs)
 
 
@@ -126,12 +125,11 @@ def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
     if local.usage not in _MEMBERLESS:
         return
     state, me = s.state, s.state.me
-    known = me in g.members or me in g.queue or g.joiner == me
     # C withdraws while it is a member in a START that waits for a fence. That is too late, and the end of the START
     # decides. A Withdraw would have no effect, be resent after each delivery, and flood the CPG group until then.
     waits = me in g.queue or (g.joiner == me and g.phase is not Phase.RECOVER)
     match local.usage:
-        case Usage.JOINING if not known and not local.region and state.service is True:
+        case Usage.JOINING if not g.lists(me) and not local.region and state.service is True:
             ready = state.fencing.join_obstacle is None and not state.fencing.awaits_disk_test(local.since)
             if ready and Withdraw(fs) not in state.in_flight and s.send(Join(fs)):
                 s.do(log(Event.JOIN_ASKED, fs=fs))

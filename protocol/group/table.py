@@ -71,6 +71,10 @@ class Group:
         """Whether the group can be removed from the table."""
         return not (self.members or self.lost or self.queue or self.joiner)
 
+    def lists(self, life: Life) -> bool:
+        """Whether this boot is a member, is joining, or waits to join."""
+        return life in self.members or life == self.joiner or life in self.queue
+
 
 @frozen
 class GroupTable:
