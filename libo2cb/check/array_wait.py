@@ -76,7 +76,7 @@ def _check_volume(config: Config, source: str, point: str, limit: _Limit) -> Ite
     what = f"I/O to {point} fails if the array is away for {time} ({limit.cause}), which can crash this node"
     is_for_the_setup = not any(map(sets_keys, reservations)) if reservations else config.fencing.mode == "manual"
     if watchdog := _watchdog(config):
-        yield note("volumes", f"{what}. A longer wait is no remedy: {watchdog} resets a node that loses its disk")
+        yield note("volumes", f"{what}. A longer wait does not help: {watchdog} resets a node that loses its disk")
     elif limit.by_setup and is_for_the_setup and not tgt.serves(source):
         do = f"on every node: ocfs2_ctl fence setup scsi {shlex.quote(stable_path(source))}"
         yield note("volumes", what, f"{do}; it keeps a value that you have set for this disk, so remove that first")
