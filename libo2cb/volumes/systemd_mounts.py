@@ -23,6 +23,7 @@ _COROSYNC, _QDEVICE = "corosync.service", "corosync-qdevice.service"
 _PREREQUISITES: Final = frozenset({_COROSYNC, _QDEVICE, "sbd.service"})
 """They give up if an address, a name server or their disk is late."""
 _ALL_MOUNTS: Final = "remote-fs.target"
+_FIRST_JOBS: Final = Path("/run/ocfs2-mount-retry/jobs")
 _MAX_UNIT_NAME: Final = 255
 _STARTS: Final = ("Wants", "Requires", "BindsTo", "Upholds", "Triggers")
 _WANTED_BY: Final = ("WantedBy", "RequiredBy", "BoundBy")
@@ -43,7 +44,8 @@ class SystemdMounts:
     """
 
     def __init__(self, volumes: Mapping[str, FstabLine]) -> None:
-        jobs = {unit for unit in _start_jobs() if len(_marker(unit)) <= _MAX_UNIT_NAME}
+        jobs = _start_jobs(systemd.run("systemctl", "list-jobs", "--no-legend", "--full"))
+        jobs |= _given_up(_first_jobs() - jobs, volumes.keys())
         mounts = {unit for unit in jobs & volumes.keys() if not volumes[unit].noauto}
         if not mounts or not (CLUSTER_UNIT in jobs or _is_booting()):
             jobs = mounts = set()
@@ -227,6 +229,25 @@ def _is_booting() -> bool:
     return systemd.run("systemctl", "show", "--value", "--property=SystemState").strip() in {"initializing", "starting"}
 
 
-def _start_jobs() -> set[str]:
-    rows = map(str.split, systemd.run("systemctl", "list-jobs", "--no-legend", "--full").splitlines())
-    return {row[1] for row in rows if row[2:3] in (["start"], ["restart"])}
+def _given_up(ended: set[str], volumes: Collection[str]) -> set[str]:
+    """Of the units whose jobs have already ended, the boot's mounts that have failed, and the units never tried.
+
+    Outside a boot it is more likely an administrator who has ended a job.
+    """
+    if ended.isdisjoint(volumes) or not _is_booting():
+        return set()
+    shown = systemd.show(ended, _ACTIVE_AT, _BEGUN_AT)
+    return {name for name, unit in shown.items() if unit[_ACTIVE_AT if name in volumes else _BEGUN_AT] == "0"}
+
+
+def _first_jobs() -> set[str]:
+    """The units that were queued when this service began. Its unit lists them before it starts this program."""
+    try:
+        return _start_jobs(_FIRST_JOBS.read_text())
+    except FileNotFoundError:
+        return set()
+
+
+def _start_jobs(listing: str) -> set[str]:
+    rows = (row for row in map(str.split, listing.splitlines()) if row[2:3] in (["start"], ["restart"]))
+    return {row[1] for row in rows if len(_marker(row[1])) <= _MAX_UNIT_NAME}

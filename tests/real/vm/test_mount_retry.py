@@ -66,6 +66,27 @@ def test_a_late_disk_is_mounted_and_its_services_start_in_their_order_unless_the
 
 
 @pytest.mark.apart
+def test_a_disk_that_systemd_gives_up_before_the_retry_has_started_is_mounted():
+    """In a slow boot, Python can take longer to start than systemd waits for a disk."""
+    slow = "[Service]\nExecStartPre=sh -c 'while systemctl list-jobs | grep -q srv-vm.mount; do sleep 1; done'"
+    folder = "/etc/systemd/system/ocfs2-mount-retry.service.d"
+    with site(nodes=1) as cluster:
+        typed(cluster, 1, f"mkdir -p {folder}; echo {shlex.quote(slow)} >{folder}/slow.conf")
+        typed(cluster, 1, f"echo LABEL=vm /srv/vm ocfs2 {FSTAB_OPTIONS},x-systemd.device-timeout=20 >>/etc/fstab")
+        enable(
+            cluster,
+            writer=service("/srv/vm", "echo writer >>/run/ran"),
+            early=service("/", "echo early >>/run/ran", "Requires=corosync.service"),
+        )
+        cluster.reboot(1)
+        cluster.wait(1, "journalctl -u writer | grep 'Dependency failed' && systemctl is-active ocfs2-cluster")
+        assert typed(cluster, 1, "systemctl is-active ocfs2-mount-retry || true").strip() == "active"
+        typed(cluster, 1, f"{MKFS} -L vm {cluster.disks[0].device}; udevadm trigger {cluster.disks[0].device}")
+        cluster.wait(1, "grep writer /run/ran && ! systemctl is-active ocfs2-mount-retry")
+        assert typed(cluster, 1, "cat /run/ran").split() == ["early", "writer"]
+
+
+@pytest.mark.apart
 def test_the_retry_undoes_nothing_that_an_administrator_has_done():
     on = "RequiresMountsFor=/srv/vm\n"
     enabled = {
