@@ -184,6 +184,9 @@ class Faults:
         self.never.clear()
         self.cluster.manual_fences = False
 
+    def restore_access(self, n: int) -> None:
+        """Hook for what an operator must do before a survivor's own devices can answer it; does nothing here."""
+
     def help_out(self, n: int) -> None:
         """Hook for what an operator must do on a running node after all faults have ended; does nothing here."""
 

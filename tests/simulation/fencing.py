@@ -50,6 +50,12 @@ class StorageFaults(DlmFaults):
         w.poll(n, operator=True)
         return True
 
+    def restore_access(self, n):
+        """Disks without keys cannot tell a node that was away whether it is fenced. Status says to unfence it."""
+        state = self._node(n).ocfs2
+        if self.cluster.san.wiped and state is not None and state.fencing.self_check.silence:
+            self.on_unfence(n)
+
     def help_out(self, n):
         """What status advises: unfence a node that has lost its key, and reboot one for which that is refused."""
         w = self.cluster

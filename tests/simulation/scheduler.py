@@ -189,6 +189,7 @@ def outlast(run: Run | Replay) -> None:
             if w.is_survivor(w.nodes[n]) and w.engine.engines[n].state is Activity.UP:
                 _unblock(w, n)
                 _start_daemons(w, n)
+                run.faults.restore_access(n)
         settle(w, r, seconds)
 
     expect_progress(w, wait)

@@ -23,6 +23,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(Run, 900120, id="a daemon is killed while its LOCK is being granted"),
         pytest.param(Run, 951899, id="a node that was wrongly declared off unmounts while it is cut off, and rejoins"),
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
+        pytest.param(ReservationsRun, 820000059, id="the array loses its keys just before a partition that heals"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
         pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
         pytest.param(ValidationRun, 139944239, id="a node withdraws, asks to join again, and cancels that"),
