@@ -222,6 +222,7 @@ class LongWaitsAreLogged(Rule):
         self._logged_leaves: set[At] = set()
         return {
             (_D, Event.WAITING): self.waiting,
+            (_D, Event.GROUP_HELD): self.held,
             (_D, Event.NODE_WANTED): self.wanted,
             (_D, Event.STARTING): self.over,
             (_D, Process.KILLED): self.over,
@@ -285,6 +286,12 @@ class LongWaitsAreLogged(Rule):
             self._logged_leaves |= {(node.name, fs) for fs in {*node.groups, *node.regions} - node.mounts.keys()}
         if not fact.text("what") or not fact.text("cause"):
             yield self.violation(f"{fact.daemon} on {fact.node} waits and does not say for what, or why", fact.order)
+
+    def held(self, fact: Fact) -> Iterator[Violation]:
+        """This error is the reason: GFS2 stays stopped, because it would skip a journal."""
+        if wait := self._of(fact).get(("stopped group", fact.fs)):
+            wait.named = True
+        return iter(())
 
     def over(self, fact: Fact) -> Iterator[Violation]:
         self._of(fact).clear()

@@ -566,6 +566,17 @@ def one_member_keeps_gfs2_stopped() -> Scenario:
     return s
 
 
+def gfs2_stays_stopped_until_its_node_leaves() -> Scenario:
+    """The error that says so is the reason for that wait."""
+    s = mounted_pair()
+    s.mono = 0
+    s.stop(2)
+    s.daemon_logs("n2", OCFS2, Event.GROUP_HELD, fs=F, start=s.start_name(F, 2), members=s.lives(1, 2), lost=[])
+    s.mono = 35 * SECOND
+    s.daemon_logs("n2", OCFS2, Event.REGION_REMOVED, fs=F)
+    return s
+
+
 def a_queued_removal_becomes_a_renewal() -> Scenario:
     """With dlm, the entry of a node that is back is recreated only when something needs that."""
     s = mounted_pair()
@@ -580,6 +591,7 @@ def a_queued_removal_becomes_a_renewal() -> Scenario:
 
 KEEPS: tuple[ScenarioFactory, ...] = (
     one_member_keeps_gfs2_stopped,
+    gfs2_stays_stopped_until_its_node_leaves,
     a_queued_removal_becomes_a_renewal,
     mount_behind_a_leave,
     classic_removal,
