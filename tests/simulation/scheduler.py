@@ -172,6 +172,7 @@ def pass_time(cluster: CheckedCluster, most: float) -> None:
     wake = min((x for x in cluster.wakes() if x > cluster.now), default=None)
     if wake is not None:
         cluster.now = min(wake, cluster.now + most)
+        cluster.record_stalls()
         cluster.tick()
         cluster.check_invariants()
         cluster.check_waits()
