@@ -256,10 +256,17 @@ class Administration(StuckFaults, StorageFaults):
         w.power_on(n, singleton=True)
         return True
 
+    def _wait_for_survivors(self, seconds):
+        w = self.cluster
+        for n in w.configured:
+            if w.uses_reservations(n) and w.is_survivor(w.nodes[n]):
+                self.restore_access(n)
+        self.on_seconds(seconds)
+
     def on_repair(self):
         """Once the survivors have gone on, the operator repairs the network, and does what status asks for."""
         w = self.cluster
-        expect_progress(w, self.on_seconds)
+        expect_progress(w, self._wait_for_survivors)
         w.without_device = frozenset()
         for n in w.configured:
             self.on_resume(n, singleton=False)

@@ -9,6 +9,7 @@ from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
 from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.one_victim import with_one_victim
+from tests.simulation.reconnect import ReconnectRun
 from tests.simulation.scheduler import Run
 from tests.simulation.validation import ValidationRun
 
@@ -25,6 +26,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(Run, 951899, id="a node that was wrongly declared off unmounts while it is cut off, and rejoins"),
         pytest.param(ReservationsRun, 900260, id="a restarted daemon dies again before its first state exchange"),
         pytest.param(ReservationsRun, 820000059, id="the array loses its keys just before a partition that heals"),
+        pytest.param(ReconnectRun, 820000047, id="the array loses its keys while corosync restarts"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
         pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
         pytest.param(CopiesRun, 820000044, id="a daemon stands still between the actions that end a leave"),
