@@ -90,7 +90,8 @@ class Local:
         stop_cause: why.
         awaited: the group's phase, START and confirmations when `awaited_since` was set. If they change, the wait
             begins anew.
-        awaited_since: since when the group has waited only for members to confirm its STOP or START.
+        awaited_since: since when the group has waited only for members to confirm its STOP or START. It is moved
+            forward by the length of each state exchange.
         slow: by member, the START for which it has reported a slow call to its kernel.
         needs: the nodes (id, address and port) whose node-entry lock this filesystem needs now.
         echo: the confirmations that this node's join waits for (group/echo.py).

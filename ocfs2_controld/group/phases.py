@@ -267,7 +267,7 @@ def _report_slow_call(s: Step, fs: str, local: Local, g: Group) -> None:
 def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
     """Expel the members that have not confirmed a STOP or START within the grace time.
 
-    That time runs only while nothing else, such as a fence or quorum, holds the group up.
+    That time runs only while nothing else, such as a fence, quorum or a state exchange, holds the group up.
     """
     state, me = s.state, s.state.me
     if me not in g.members or fs not in state.locals:

@@ -35,6 +35,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(O2cbRun, 139944319, id="a paused daemon reads of its join's progress long after the deadline"),
         pytest.param(with_one_victim(Gfs2Run), 810000044, id="one member keeps GFS2 stopped, and answers its START"),
         pytest.param(with_one_victim(Gfs2Run), 820000006, id="a member keeps GFS2 stopped until it unmounts"),
+        pytest.param(with_one_victim(DlmRun), 820000332, id="a paused daemon holds up two exchanges during a START"),
         pytest.param(with_one_victim(DlmRun), 10016, id="a daemon dies right after a restart of its corosync"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],

@@ -1,4 +1,4 @@
-"""A daemon that has stood still reads what has arrived before it expels or evicts anybody."""
+"""A daemon expels or evicts only a node that could have answered, and first reads what has arrived."""
 
 import pytest
 
@@ -11,9 +11,9 @@ WAKES = "hold n1 ocfs2.channel; hold n1 ocfs2.membership; unpause n1 ocfs2; wait
 READS = "release n1 ocfs2.channel; release n1 ocfs2.membership"
 
 
-def play(*parts):
+def play(*parts, nodes=3):
     scenario = Interpreter()
-    for line in "; ".join(("set driver dlm; running 3 F n1 n2 n3", *parts)).split(";"):
+    for line in "; ".join((f"set driver dlm; running {nodes} F n1 n2 n3", *parts)).split(";"):
         scenario.command(line)
     return scenario.cluster
 
@@ -47,3 +47,13 @@ def test_a_marker_that_is_read_late_is_sent_again():
     reboots = "fail n2; release n2 ocfs2.channel; boot n2; wait 10"
     cluster = play(STOP, marker_is_back, reboots, WAKES, READS)
     assert cluster.engine.engines[1].members == (1, 2, 3)
+
+
+@pytest.mark.parametrize("exchanges", [1, 3])
+def test_the_time_of_a_state_exchange_does_not_count_against_a_member(exchanges):
+    """n2 owes its START for 10 s, and then nobody may answer for 24 s, because n4's daemon sends no Statement."""
+    owes = "fail n3; refuse n2 UNLINK n3; fenced n3; wait 10; pause n4 ocfs2"
+    held_up = [f"kill n5 ocfs2; start n5 ocfs2; wait {24 / exchanges}"] * exchanges
+    story = (owes, *held_up, "unpause n4 ocfs2")
+    assert expulsions(play(*story, "wait 19.9", nodes=5)) == []
+    assert "n2 is expelled" in expulsions(play(*story, "wait 20.1", nodes=5))[0]
