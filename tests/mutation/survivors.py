@@ -37,6 +37,13 @@ OF_SURVIVORS: tuple[Mutation, ...] = (
     ),
     Mutation("a-late-marker-counts", "invariant 24", _BACKLOG, "if not is_outdated(state, sent, s.now):", "if True:"),
     Mutation(
+        "an-exchange-counts-against-a-member",
+        "invariant 24",
+        "ocfs2_controld/group/views.py",
+        " + s.now - s.state.channel.since",
+        "",
+    ),
+    Mutation(
         "gfs2-gets-time-to-reconnect",
         "invariant 27",
         "ocfs2_controld/fence/reconnect.py",

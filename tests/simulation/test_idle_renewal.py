@@ -52,15 +52,3 @@ def test_no_seed_violates_an_invariant(seeds):
     results = [(failure_of(run), any(line.startswith("-- idle") for line in run.trace)) for run in runs]
     assert [failure for failure, _ in results if failure] == []
     assert any(was_idle for _, was_idle in results)
-
-
-def test_the_locks_of_the_last_lockspace_do_not_pass_to_the_next():
-    """n2 keeps them for n3's join until its Leave comes back, which it reads together with its next Join."""
-    scene = Interpreter()
-    story = (
-        "set driver dlm; running 3 F n1 n2 G n1; hold n2 ocfs2.channel; join n3 F;"
-        " step n2 ocfs2.channel until link F/n3; umount n2 F; join n2 G; read n2 all; release n2 ocfs2.channel; wait 5"
-    )
-    for line in story.split(";"):
-        scene.command(line)
-    assert scene.cluster.nodes[2].mounts["G"]

@@ -9,6 +9,7 @@ from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.status.waits import waits
 from tests.cluster.dlm.checked import DlmCheckedCluster
+from tests.transcripts.cluster_commands import Interpreter
 
 
 def cluster(*on, **options):
@@ -133,3 +134,15 @@ def test_no_lockspace_is_made_while_the_daemons_have_to_move_to_a_new_address():
     sim.wait(10)
     assert mounter.answered == []
     assert any("former id or address" in wait.why for wait in waits(sim.nodes[3].ocfs2, sim.now))
+
+
+def test_the_locks_of_the_last_lockspace_do_not_pass_to_the_next():
+    """n2 keeps them for n3's join until its Leave comes back, which it reads together with its next Join."""
+    scene = Interpreter()
+    story = (
+        "set driver dlm; running 3 F n1 n2 G n1; hold n2 ocfs2.channel; join n3 F;"
+        " step n2 ocfs2.channel until link F/n3; umount n2 F; join n2 G; read n2 all; release n2 ocfs2.channel; wait 5"
+    )
+    for line in story.split(";"):
+        scene.command(line)
+    assert scene.cluster.nodes[2].mounts["G"]
