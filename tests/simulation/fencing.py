@@ -53,7 +53,8 @@ class StorageFaults(DlmFaults):
     def restore_access(self, n):
         """Disks without keys cannot tell a node that was away whether it is fenced. Status says to unfence it."""
         state = self._node(n).ocfs2
-        if self.cluster.san.wiped and state is not None and state.fencing.self_check.silence:
+        check = state and getattr(state.fencing, "self_check", None)  # an early release asks no device
+        if self.cluster.san.wiped and check and check.silence:
             self.on_unfence(n)
 
     def help_out(self, n):
