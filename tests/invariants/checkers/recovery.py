@@ -263,6 +263,7 @@ class DeadDaemon(Rule):
             (_D, Event.AWAY): self.away,
             (_D, Event.STARTING): self.back,
             (_D, Process.STARTED): self.back,
+            (_D, Event.CHANGE_COMPLETE): self.heard,
             (_D, Event.GROUP_STARTED): self.started,
         }
 
@@ -286,6 +287,12 @@ class DeadDaemon(Rule):
         if fact.daemon == OCFS2:
             node = self.cluster.node(fact.node or "")
             self._away = {key: o for key, o in self._away.items() if key[0] != node.name and key[1] != node.life}
+        return iter(())
+
+    def heard(self, fact: Fact) -> Iterator[Violation]:
+        """After a restart of corosync, a daemon is back without having been started."""
+        for life in self.cluster.lives(fact, "members"):
+            self._away.pop((fact.node or "", life), None)
         return iter(())
 
     def started(self, fact: Fact) -> Iterator[Violation]:

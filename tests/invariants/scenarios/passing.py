@@ -172,6 +172,18 @@ def daemon_comes_back() -> Scenario:
     return s
 
 
+def daemon_is_heard_again_and_then_dies() -> Scenario:
+    """Only n2's corosync was away. n1 makes its START before it reads of the daemon's end."""
+    s = mounted_pair()
+    s.daemon_logs("n1", OCFS2, Event.AWAY, life=s.life(2))
+    s.stop(1)
+    s.daemon_logs("n1", OCFS2, Event.CHANGE_COMPLETE, change="c", ring=s.ring, members=s.lives(1, 2))
+    s.stop(2)
+    s.process("n2", OCFS2, Process.KILLED)
+    s.start(1, s.lives(1, 2), count=2)
+    return s
+
+
 def replaced_under_mount() -> Scenario:
     s = mounted_pair()
     s.daemon_logs("n1", OCFS2, Event.REPLACED)
@@ -612,6 +624,7 @@ KEEPS: tuple[ScenarioFactory, ...] = (
     assumed_and_true,
     acknowledged,
     daemon_comes_back,
+    daemon_is_heard_again_and_then_dies,
     replaced_under_mount,
     signals_answered,
     lost_client_that_mounted,
