@@ -76,6 +76,15 @@ class InvariantCluster(SimulatedCluster):
         """Whether a fence of this boot would succeed if this node's daemon tried it."""
         return node.ocfs2.settings.fencing is not FencingKind.MANUAL and node.number not in self.without_device
 
+    def _has_met_only_outdated_tables(self, life, observer):
+        """Whether reason 6 to lose a node applies to this boot in the observer's last state exchange."""
+        statements = observer.ocfs2.channel.statements.values()
+        if not any(x.life == life and x.table is None for x in statements):
+            return False
+        made = max((start for (maker, _), start in self.made.items() if maker == life), default=NO_START)
+        known = [x.table.newest for x in statements if x.table is not None]
+        return bool(known) and max(known) < made
+
     # Messages of the daemons.
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:

@@ -9,9 +9,10 @@ class OneVictim(Alarms):
     """A mixin, to be listed before a checked cluster."""
 
     victim = 0
+    _also_lost = frozenset()
 
     def is_survivor(self, node):
-        return node.number != self.victim
+        return node.number not in {self.victim, *self._also_lost}
 
     def go_on(self, number, daemon):
         """An expired timer comes before the unread messages, which is the worse order."""
@@ -20,10 +21,20 @@ class OneVictim(Alarms):
 
     def _ocfs2_act(self, node):
         match node.ocfs2_todo[0]:
-            case Reset(why) if node.number != self.victim:
-                raise InvariantViolation(f"invariant 24: n{node.number} is healthy, and resets itself: {why}")
-            case RunFence(life) if life.node != self.victim:
-                raise InvariantViolation(f"invariant 24: n{life.node} is healthy, and n{node.number} fences it")
-            case Evict(target, why) if target != self.victim:
-                raise InvariantViolation(f"invariant 24: n{target} is healthy, and n{node.number} evicts it: {why}")
+            case Reset(why):
+                self._check_harm(node.number, node, f"resets itself: {why}")
+            case RunFence(life):
+                self._check_harm(life.node, node, f"n{node.number} fences it")
+            case Evict(target, why):
+                self._check_harm(target, node, f"n{node.number} evicts it: {why}")
         super()._ocfs2_act(node)
+
+    def _check_harm(self, number, actor, harm):
+        """Reason 6 to lose a node applies if the victim returns from a pause while the others' daemons restart."""
+        if not self.is_survivor(self.nodes[number]):
+            return
+        statements = actor.ocfs2.channel.statements.values()
+        victim_is_back = any(it.life.node == self.victim and it.doubt for it in statements)
+        if not (victim_is_back and self._has_met_only_outdated_tables(self.life(number), actor)):
+            raise InvariantViolation(f"invariant 24: n{number} is healthy, and {harm}")
+        self._also_lost |= {number}

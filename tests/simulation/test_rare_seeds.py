@@ -10,6 +10,7 @@ from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.one_victim import with_one_victim
 from tests.simulation.reconnect import ReconnectRun
+from tests.simulation.replays import ReplayRun
 from tests.simulation.scheduler import Run
 from tests.simulation.validation import ValidationRun
 
@@ -37,6 +38,9 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(Gfs2Run), 820000006, id="a member keeps GFS2 stopped until it unmounts"),
         pytest.param(with_one_victim(DlmRun), 820000332, id="a paused daemon holds up two exchanges during a START"),
         pytest.param(with_one_victim(DlmRun), 10016, id="a daemon dies right after a restart of its corosync"),
+        pytest.param(with_one_victim(DlmRun), 830000112, id="a daemon that is heard again dies before the START"),
+        pytest.param(with_one_victim(ReplayRun), 830000114, id="two restarted daemons meet only an outdated table"),
+        pytest.param(AdministrationRun, 830000110, id="reservations are set up after a failed node's id was reused"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )
