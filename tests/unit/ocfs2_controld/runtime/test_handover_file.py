@@ -108,11 +108,19 @@ def test_a_file_that_cannot_be_updated_is_removed_and_reported_once(tmp_path):
     assert len(lines) == 1
 
 
-def test_the_rings_of_the_last_starts_are_handed_over():
+def test_the_last_starts_are_handed_over():
     state = mounted().nodes[1].ocfs2
     notes = handover.leave(state)
-    assert dict(notes.start_rings) == {fs: local.started.ring for fs, local in state.locals.items()} != {}
+    assert dict(notes.starts) == {fs: local.started for fs, local in state.locals.items()} != {}
     assert decode(encode(notes, "b", 0.0).encode(), "b", 0.0) == notes
+
+
+def test_a_handover_without_counters_still_gives_the_rings():
+    notes = handover.leave(mounted().nodes[1].ocfs2)
+    content = json.loads(encode(notes, "b", 0.0))
+    del content["start_counts"]
+    starts = decode(json.dumps(content).encode(), "b", 0.0).starts
+    assert dict(starts) == {fs: replace(start, count=0) for fs, start in notes.starts.items()}
 
 
 RECORD_1 = b"""{"version": 1, "cluster": "demo",
