@@ -390,6 +390,7 @@ NOTICED: dict[str, str] = {
     "a-daemon-judges-before-it-reads": "unit ocfs2_controld/group/test_backlog",
     "a-late-marker-counts": "unit ocfs2_controld/group/test_backlog",
     "an-exchange-counts-against-a-member": "unit ocfs2_controld/group/test_backlog",
+    "a-restart-loses-the-start-counter": "unit ocfs2_controld/fence/test_handover",
     "gfs2-gets-time-to-reconnect": "unit ocfs2_controld/fence/test_reconnect",
     "the-last-lockspace-passes-its-locks-on": "unit ocfs2_controld/drivers/dlm/test_admission",
 }

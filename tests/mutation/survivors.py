@@ -44,6 +44,13 @@ OF_SURVIVORS: tuple[Mutation, ...] = (
         "",
     ),
     Mutation(
+        "a-restart-loses-the-start-counter",
+        "invariant 24",
+        "ocfs2_controld/fence/handover.py",
+        "s.local(fs).started = start\n",
+        "pass\n",
+    ),
+    Mutation(
         "gfs2-gets-time-to-reconnect",
         "invariant 27",
         "ocfs2_controld/fence/reconnect.py",

@@ -36,6 +36,7 @@ UNITS = (
     "ocfs2_controld/drivers/dlm/test_copies",
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
+    "ocfs2_controld/fence/test_handover",
     "ocfs2_controld/fence/test_reconnect",
     "ocfs2_controld/fence/test_turns",
     "ocfs2_controld/fence/test_unequal_nodes",
