@@ -260,7 +260,13 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "statements",
     ),
     Mutation("a-reboot-takes-a-recovered-boot-back", "invariant 9", HANDOVER, "    if not machines:", "    if True:"),
-    Mutation("a-new-daemon-loses-to-an-old-table", "invariant 24", HANDOVER, "StartName(ring, 0)", "NO_START"),
+    Mutation(
+        "a-new-daemon-loses-to-an-old-table",
+        "invariant 24",
+        HANDOVER,
+        "started = StartName(start.ring, 0)",
+        "started = NO_START",
+    ),
     Mutation(
         "a-new-daemon-takes-a-recovered-boot-back", "invariant 9", HANDOVER, "fenced_boots=inherited.fenced_boots,", ""
     ),
