@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb import systemd
+from libo2cb.volumes import pending
 from libo2cb.volumes.dependencies import Unit, obstacle
 from libo2cb.volumes.fstab import CLUSTER_UNIT, LVM_UNIT, FstabLine
 from libo2cb.volumes.retry import Attempt, Role, Watch
@@ -23,7 +24,7 @@ _COROSYNC, _QDEVICE = "corosync.service", "corosync-qdevice.service"
 _PREREQUISITES: Final = frozenset({_COROSYNC, _QDEVICE, "sbd.service"})
 """They give up if an address, a name server or their disk is late."""
 _ALL_MOUNTS: Final = "remote-fs.target"
-_FIRST_JOBS: Final = Path("/run/ocfs2-mount-retry/jobs")
+_FIRST_JOBS: Final = pending.FILE.with_name("jobs")
 _MAX_UNIT_NAME: Final = 255
 _STARTS: Final = ("Wants", "Requires", "BindsTo", "Upholds", "Triggers")
 _WANTED_BY: Final = ("WantedBy", "RequiredBy", "BoundBy")
