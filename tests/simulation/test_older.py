@@ -52,8 +52,7 @@ def test_the_rules_of_version_1_1_apply_with_a_daemon_of_that_version(
         ),
     ):
         trace = Interpreter()
-        for line in f"set version n2 1.1; {lines}".split(";"):
-            trace.command(line)
+        trace.play(f"set version n2 1.1; {lines}")
         assert not trace.cluster.nodes[1].power
 
 
@@ -78,8 +77,7 @@ def test_the_rules_of_version_1_3_apply_with_a_daemon_of_that_version(tmp_path, 
         "running 3 F n1 n2; fail n3; kill n1 ocfs2; kill n2 ocfs2; start n1 ocfs2; start n2 ocfs2",
     ):
         trace = Interpreter()
-        for line in f"set driver dlm; set fencing manual; set version n1 1.3; {lines}".split(";"):
-            trace.command(line)
+        trace.play(f"set driver dlm; set fencing manual; set version n1 1.3; {lines}")
     for run in map(DlmRun, range(3)):
         run.cluster.versions = {1: Version(1, 3)}
         run.go()

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from errno import ENOMEM
-from typing import Final
+from typing import Final, Self
 
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.proof import OPAQUE
@@ -61,6 +61,12 @@ class Interpreter:
         method(words[1:])
         if self.cluster_ is not None:
             self.cluster_.settle()
+
+    def play(self, *stories: str) -> Self:
+        """Run the lines of each story, which are separated by semicolons."""
+        for line in ";".join(stories).split(";"):
+            self.command(line)
+        return self
 
     # the cluster
 

@@ -19,6 +19,5 @@ ONLY_THE_JOINER_STARTS = (
 def test_a_joiner_outlasts_the_return_of_a_node_that_has_missed_its_start(restarts):
     scene = Interpreter()
     story = (ALL_STOP, ONLY_THE_JOINER_STARTS, *["kill n3 ocfs2; start n3 ocfs2"] * restarts, "heal")
-    for line in ";".join(story).split(";"):
-        scene.command(line)
+    scene.play(*story)
     assert [line.split()[0] for line in scene.cluster.lines if "resets this node" in line] == ["n1"]

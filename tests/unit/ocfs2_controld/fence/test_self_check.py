@@ -14,11 +14,6 @@ from tests.transcripts.cluster_commands import Interpreter
 
 
 class Scene(Interpreter):
-    def play(self, lines):
-        for line in lines.split(";"):
-            self.command(line)
-        return self
-
     def runs(self, n):
         self.cluster.settle()
         return self.cluster.nodes[n].kernel.runs(uuid("F"))

@@ -10,10 +10,7 @@ BEFORE_ITS_START = "hold n2 ocfs2 reads; start n2 ocfs2; kill n2 ocfs2; release 
 
 
 def play(lines, cluster="running 3 F n1 n2 n3"):
-    scenario = Interpreter()
-    for line in f"set driver dlm; set grace 30; {cluster}; {lines}".split(";"):
-        scenario.command(line)
-    return scenario.cluster
+    return Interpreter().play(f"set driver dlm; set grace 30; {cluster}; {lines}").cluster
 
 
 def lost(cluster):

@@ -12,10 +12,7 @@ READS = "release n1 ocfs2.channel; release n1 ocfs2.membership"
 
 
 def play(*parts, nodes=3):
-    scenario = Interpreter()
-    for line in "; ".join((f"set driver dlm; running {nodes} F n1 n2 n3", *parts)).split(";"):
-        scenario.command(line)
-    return scenario.cluster
+    return Interpreter().play(f"set driver dlm; running {nodes} F n1 n2 n3", *parts).cluster
 
 
 def expulsions(cluster):

@@ -143,6 +143,5 @@ def test_the_locks_of_the_last_lockspace_do_not_pass_to_the_next():
         "set driver dlm; running 3 F n1 n2 G n1; hold n2 ocfs2.channel; join n3 F;"
         " step n2 ocfs2.channel until link F/n3; umount n2 F; join n2 G; read n2 all; release n2 ocfs2.channel; wait 5"
     )
-    for line in story.split(";"):
-        scene.command(line)
+    scene.play(story)
     assert scene.cluster.nodes[2].mounts["G"]

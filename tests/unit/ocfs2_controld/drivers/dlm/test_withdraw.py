@@ -23,8 +23,7 @@ def play(lines, withdrawing=()):
         return carry_out(node, call)
 
     cluster._carry_out = spy
-    for line in lines.split(";"):
-        scenario.command(line)
+    scenario.play(lines)
     return cluster, asked[True], asked[False]
 
 
