@@ -42,6 +42,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(ReplayRun), 830000114, id="two restarted daemons meet only an outdated table"),
         pytest.param(AdministrationRun, 830000110, id="reservations are set up after a failed node's id was reused"),
         pytest.param(with_one_victim(DlmRun), 830000353, id="only a restarted joiner has made the newest START"),
+        pytest.param(Gfs2Run, 850000124, id="a node makes a START after its unmount, leaves, and fails"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )

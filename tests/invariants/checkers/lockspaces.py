@@ -60,7 +60,8 @@ class DeathBeforeLocks(Rule):
         node, fs = self.cluster.node(fact.node or ""), fact.fs
         if not fact.done or fs not in node.lockspaces:
             return
-        self._inside.add((node.life, fs))
+        if node.lockspaces[fs].waits != "leave":  # the daemon may start it before it has read that request
+            self._inside.add((node.life, fs))
         try:
             self._barriers[fs] = self._of(fs).start(node.number, node.linked(fs))
         except UnsafeCall:

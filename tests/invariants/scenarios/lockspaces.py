@@ -59,6 +59,17 @@ def leaver_keeps_its_entry() -> Scenario:
     return s
 
 
+def leaver_makes_a_last_start() -> Scenario:
+    s = running()
+    for n in (1, 2):
+        call(s, n, Kernel.STOP)
+    call(s, 2, Kernel.ASK, what="leave")
+    for n in (1, 2):
+        call(s, n, Kernel.START)
+    call(without_n2(s), 1, Kernel.START)
+    return s
+
+
 def a_closed_monitor_is_a_stop() -> Scenario:
     s = running()
     s.kernel("n2", Kernel.CLOSE_MONITOR)
@@ -119,7 +130,12 @@ def stop_after_the_leave() -> Scenario:
     return s
 
 
-KEEPS: tuple[ScenarioFactory, ...] = (forgotten_and_back, leaver_keeps_its_entry, a_closed_monitor_is_a_stop)
+KEEPS: tuple[ScenarioFactory, ...] = (
+    forgotten_and_back,
+    leaver_keeps_its_entry,
+    leaver_makes_a_last_start,
+    a_closed_monitor_is_a_stop,
+)
 BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     5: (monitor_was_not_parked,),
     19: (start_on_the_old_entry, one_sided_start, joiner_starts_alone, unlink_before_the_stop),
