@@ -107,9 +107,10 @@ class InvariantCluster(SimulatedCluster):
         if self._lacks_quorum(node) and (fields["lost"] or not self._only_drops_leavers(node, fs, members)):
             raise InvariantViolation(f"invariant 6: n{node.number} starts {fs} without quorum")
         for other in predicates.left_out(self.nodes.values(), node, fs, members, self.falsely_fenced):
-            raise InvariantViolation(
-                f"invariant 11: n{node.number} starts {fs} without n{other.number}, which can write"
-            )
+            if not self._is_outdated_and_fenced(me, fs, other.life):
+                raise InvariantViolation(
+                    f"invariant 11: n{node.number} starts {fs} without n{other.number}, which can write"
+                )
         if node.writes(fs):
             self._check_stops(node, fs, start)
         for life in members:
@@ -117,14 +118,18 @@ class InvariantCluster(SimulatedCluster):
                 self.recovered = {x for x in self.recovered if x[0] != life}
             recoverers = [y for x, f, y in self.recovered if (x, f) == (life, fs)]
             by = predicates.recovered_by(recoverers, self.nodes.values()) or self._remembering(node, recoverers)
-            if by is not None and life == me and me in self.falsely_fenced and start < self.made[by, fs]:
-                continue  # a daemon that was paused makes an old START before it reads that its node was fenced
+            if by is not None and life == me and self._is_outdated_and_fenced(me, fs, by):
+                continue
             # With two_node, a node that was falsely declared off can fence its peer as well. Both are excused then.
             if by is not None and not {me, by} <= self.falsely_fenced:
                 raise InvariantViolation(
                     f"invariant 9: n{node.number} starts {fs} with {life}, which {by} has recovered"
                 )
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
+
+    def _is_outdated_and_fenced(self, starter: Life, fs: str, other: Life) -> bool:
+        """A daemon that was paused makes an old START before it reads that its node was fenced. It cannot write."""
+        return starter in self.falsely_fenced and self.made[starter, fs] < self.made.get((other, fs), NO_START)
 
     def _meets(self, node: SimNode, members: list[Life]) -> None:
         """A boot that has unmounted everything before it meets those that recovered it may mount anew.

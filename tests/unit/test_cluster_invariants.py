@@ -234,6 +234,19 @@ def test_a_start_without_quorum_is_excused_only_until_the_loss_is_read(had_quoru
         starts(cluster, 1, LIVES[:1], LIVES[1:])
 
 
+@pytest.mark.parametrize(("fenced", "count", "excused"), [(True, 8, True), (True, 10, False), (False, 8, False)])
+def test_a_start_without_a_writer_is_excused_only_if_it_is_outdated_and_its_node_is_fenced(fenced, count, excused):
+    cluster = three_nodes_up()
+    cluster.client(3, "F")
+    cluster.settle()
+    stop(cluster, 3)
+    starts(cluster, 3, LIVES[2:], [], 9)
+    if fenced:
+        cluster.falsely_fenced.add(Life(1, "boot1"))
+    with nullcontext() if excused else pytest.raises(InvariantViolation, match="n3, which can write"):
+        starts(cluster, 1, LIVES[:2], [], count)
+
+
 def with_a_recovered_boot(*, mounted):
     """n2 has recovered n3 on F, although n3 still runs. It may have another filesystem mounted."""
     cluster = three_nodes_up()
