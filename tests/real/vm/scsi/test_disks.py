@@ -102,4 +102,4 @@ def test_the_steps_for_iscsi_and_multipath():
         typed(cluster, 1, f"test ! -e {storage.device(0)}")
         typed(cluster, 1, of_storage_page("multipath").replace("/dev/sdb", "$(ls /dev/sd? | head -n 1)"))
         cluster.until("the device", lambda: cluster.run(1, "multipath -ll").out.count("active ready") == 2)
-        typed(cluster, 1, f"test -b /dev/mapper/3{lio.wwn(0)} -a -b {storage.device(0)}")
+        cluster.wait(1, f"test -b /dev/mapper/3{lio.wwn(0)} -a -b {storage.device(0)}")  # udev makes the links
