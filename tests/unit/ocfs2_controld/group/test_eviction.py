@@ -64,7 +64,9 @@ def test_a_fenced_node_that_stays_is_evicted_by_its_fencer(cluster):
     cluster.kill_ocfs2(3)
     cluster.settle()
     cluster.fence_now(2, 3)
-    cluster.wait(DETECTION + 3)
+    cluster.wait(DETECTION - 1)
+    assert cluster.evictions == [], "it may still reset, and the request would then reach its next boot"
+    cluster.wait(4)
     assert cluster.evictions == [(2, 3)]
 
 
