@@ -128,7 +128,10 @@ class InvariantCluster(SimulatedCluster):
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
 
     def _is_outdated_and_fenced(self, starter: Life, fs: str, other: Life) -> bool:
-        """A daemon that was paused makes an old START before it reads that its node was fenced. It cannot write."""
+        """A daemon that was paused makes an old START before it reads that its node was fenced.
+
+        After a fence at the storage it cannot write. After a false acknowledgement no protocol can help.
+        """
         return starter in self.falsely_fenced and self.made[starter, fs] < self.made.get((other, fs), NO_START)
 
     def _meets(self, node: SimNode, members: list[Life]) -> None:
