@@ -279,7 +279,12 @@ class LongWaitsAreLogged(Rule):
             )
 
     def waiting(self, fact: Fact) -> Iterator[Violation]:
-        for wait in self._of(fact).values():
+        waits = self._of(fact)
+        if daemon := self.cluster.node(fact.node or "").daemon_up(fact.daemon):
+            # A queued renewal becomes a removal when its node goes, without a further CHANGE_QUEUED.
+            for number in daemon.queued - daemon.wanted.keys():
+                waits.setdefault(("change of node", str(number)), _Wait(fact.order, self._now))
+        for wait in waits.values():
             wait.named = True
         if fact.text("what").startswith("leave of "):
             node = self.cluster.node(fact.node or "")

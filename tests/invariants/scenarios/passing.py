@@ -589,6 +589,22 @@ def gfs2_stays_stopped_until_its_node_leaves() -> Scenario:
     return s
 
 
+def a_renewal_becomes_a_removal_and_is_queued_again() -> Scenario:
+    s = Scenario()
+    s.mono = 0
+    s.cluster(1)
+    s.daemon_logs("n1", O2CB, Event.STARTING, driver="dlm")
+    s.daemon_logs("n1", O2CB, Event.NODE_WANTED, number=2, name="n2")
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[], cause="EBUSY")
+    s.daemon_logs("n1", O2CB, Event.NODE_UNWANTED, number=2, name="n2")
+    s.mono = 5 * SECOND
+    s.daemon_logs("n1", O2CB, Event.WAITING, what="removal of n2", seconds=5, cause="EBUSY")
+    s.daemon_logs("n1", O2CB, Event.CHANGE_QUEUED, number=2, name="n2", links=[], cause="EBUSY")
+    s.mono = 20 * SECOND
+    s.daemon_logs("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2")
+    return s
+
+
 def a_queued_removal_becomes_a_renewal() -> Scenario:
     """With dlm, the entry of a node that is back is recreated only when something needs that."""
     s = mounted_pair()
@@ -604,6 +620,7 @@ def a_queued_removal_becomes_a_renewal() -> Scenario:
 KEEPS: tuple[ScenarioFactory, ...] = (
     one_member_keeps_gfs2_stopped,
     gfs2_stays_stopped_until_its_node_leaves,
+    a_renewal_becomes_a_removal_and_is_queued_again,
     a_queued_removal_becomes_a_renewal,
     mount_behind_a_leave,
     classic_removal,
