@@ -45,6 +45,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(Gfs2Run, 850000124, id="a node makes a START after its unmount, leaves, and fails"),
         pytest.param(with_one_victim(ReservationsRun), 850000120, id="a fenced daemon wakes after a further join"),
         pytest.param(with_one_victim(Gfs2Run), 152338012, id="a refused renewal becomes a removal"),
+        pytest.param(ArrayRun, 258404301, id="an operator registers the key of a node whose corosync hangs"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )
