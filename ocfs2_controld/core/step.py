@@ -21,6 +21,7 @@ class Step(machine.Step[State, Action]):
         dirty: the filesystems whose mount groups have to be looked at again before the step ends (group/phases.py).
         needs_changed: the set of needed node-entry locks may have changed.
         read_until: this step has shown that all CPG events up to that time have been read (group/backlog.py).
+        urgent: the lockspaces that start before the others, once they have been looked for (drivers/dlm/stagger.py).
     """
 
     def __init__(self, state: State, now: float) -> None:
@@ -30,6 +31,7 @@ class Step(machine.Step[State, Action]):
         self.dirty: set[str] = set()
         self.needs_changed = False
         self.read_until: float | None = None
+        self.urgent: list[str] | None = None
 
     def local(self, fs: str) -> Local:
         """Return this node's record of a filesystem for changing, and have its group looked at before the step ends."""

@@ -20,7 +20,7 @@ from operator import attrgetter
 from typing import TypeAlias
 
 from libo2cb.daemon.machine import Move, Table
-from protocol.frozen import FrozenMap, replace
+from protocol.frozen import FrozenMap, cached_for_last, replace
 from protocol.group import (
     NOBODY,
     CanFence,
@@ -331,6 +331,7 @@ def lost_lives(table: GroupTable) -> set[Life]:
     return set(chain.from_iterable(map(_LOST, table.groups.values())))
 
 
+@cached_for_last
 def needs_fence(table: GroupTable) -> tuple[Life, ...]:
     """Return the unfenced boots that some group's START waits for, sorted."""
     lost = lost_lives(table)

@@ -12,6 +12,8 @@ The entries to remove are taken from the table, not from the kernel's member lis
 A's daemon is killed. Its successor no longer finds B there, but B's old entry still exists.
 """
 
+from collections.abc import Mapping, Sequence
+
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import MAX_DLM_NODE, MIN_NODE
 from ocfs2_controld.core.actions import SendOrdering
@@ -22,7 +24,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm.state import dlm_state, since_start, update
 from ocfs2_controld.group import node_locks
 from ocfs2_controld.group.kernel_calls import ask_kernel
-from protocol.frozen import replace
+from protocol.frozen import cached_for_last, replace
 from protocol.group import Group, GroupTable, Phase
 from protocol.identity import UNKNOWN_BOOT, Life
 from protocol.ordering import Forget, Forgotten
@@ -70,10 +72,23 @@ def keep_dropped(s: Step, old: GroupTable) -> None:
 
 def _co_member(state: State, node: int) -> Life | None:
     """Return the boot of `node` that is a member of some group together with this node."""
-    if node not in state.present and node not in state.away:
+    if state.table is None or (node not in state.present and node not in state.away):
         return None
-    groups = (state.group(fs).members for fs in state.locals)
-    return next((x for members in groups if state.me in members for x in members if x.node == node), None)
+    for members, names in _by_members(state.table).items():
+        if state.me in members and not state.locals.keys().isdisjoint(names):
+            for x in members:
+                if x.node == node:
+                    return x
+    return None
+
+
+@cached_for_last
+def _by_members(table: GroupTable) -> Mapping[tuple[Life, ...], Sequence[str]]:
+    """Return the groups of each list of members. Each recovering lockspace searches the lists, and few differ."""
+    found: dict[tuple[Life, ...], list[str]] = {}
+    for fs, g in table.groups.items():
+        found.setdefault(g.members, []).append(fs)
+    return found
 
 
 def unforgotten(state: State, fs: str) -> list[Life]:

@@ -34,7 +34,7 @@ def must_wait(s: Step, fs: str, g: Group) -> bool:
     """
     state = s.state
     if len(g.members) == 1:
-        if not _gives_way(state, fs, g):
+        if not _gives_way(s, fs, g):
             return False
     elif min(x.node for x in g.members) != state.engine.local:
         return False
@@ -47,18 +47,22 @@ def must_wait(s: Step, fs: str, g: Group) -> bool:
     return s.now < delayed.until
 
 
-def _gives_way(state: State, fs: str, g: Group) -> bool:
+def _gives_way(s: Step, fs: str, g: Group) -> bool:
     """Whether, on the survivor of two nodes, this lockspace lets a more urgent one start first.
 
     It does if it was only stopped as a precaution, and another one, of which the failed node was a member, has yet to
     start.
     """
+    state = s.state
     if not state.engine.two_node or not g.lost or lives_to_forget(state, fs):
         return False
-    return any(
-        local.started != state.group(other).start and lives_to_forget(state, other)
-        for other, local in state.locals.items()
-    )
+    if s.urgent is None:
+        s.urgent = [other for other in state.locals if _is_urgent(state, other)]
+    return any(_is_urgent(state, other) for other in s.urgent)  # some may have started since
+
+
+def _is_urgent(state: State, fs: str) -> bool:
+    return state.local(fs).started != state.group(fs).start and bool(lives_to_forget(state, fs))
 
 
 def deadlines(state: State) -> Iterator[float]:
