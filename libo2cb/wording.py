@@ -91,7 +91,8 @@ def switch_off(name: str, *, unseen: bool, by: str = "", start: str = "") -> str
     """
     power = f"power {name} off:  {by}" if by else f"power {name} off, make sure that it is off"
     off = f"{power}, then:  ocfs2_ctl fence ack {shlex.quote(name)}"
-    here = f"start ocfs2_controld on {name}{f':  {start}' if start else ''}"
+    # A daemon that hangs, or that has ignored its expulsion, is unseen although it runs.
+    here = f"start ocfs2_controld on {name}:  {start}" if start else f"start or restart ocfs2_controld on {name}"
     return f"{here}; or {off}" if unseen else off
 
 

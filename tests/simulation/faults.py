@@ -10,6 +10,8 @@ from errno import EINVAL
 from libo2cb.sandbox.engine.model import Activity, ShutdownVerdict
 from o2cb_controld import events as o2ev
 from ocfs2_controld.core import events as ev
+from ocfs2_controld.core.state import State
+from ocfs2_controld.status.waits import waits
 from protocol.client import ClientMessage, Fenced, Mount, Unmount
 from tests.cluster.checked import O2CB, OCFS2, CheckedCluster, InvariantViolation
 from tests.cluster.simulated import CLUSTER, Client, SimNode, uuid
@@ -189,6 +191,17 @@ class Faults:
 
     def help_out(self, n: int) -> None:
         """Hook for what an operator must do on a running node after all faults have ended; does nothing here."""
+
+    def restart_if_told(self, n: int) -> None:
+        """Restart a daemon that has ignored its expulsion, if a peer waits for a manual fence and advises that."""
+        w, state = self.cluster, self._node(n).ocfs2
+        for peer in (node.ocfs2 for node in w.nodes.values() if node.ocfs2 is not None):
+            if state is None or not isinstance(peer, State) or state.member not in peer.channel.ignoring:
+                continue
+            if any(f"restart ocfs2_controld on n{n};" in wait.do for wait in waits(peer, w.now)):
+                w.kill_ocfs2(n)
+                w.start_ocfs2(n)
+                return
 
     # Power and processes.
 

@@ -251,6 +251,7 @@ def _revive(run: Run | Replay, n: int) -> None:
     for connection, client in list(node.clients.items()):
         if client.hold or client.answered:
             w.client_dies(n, connection)
+    run.faults.restart_if_told(n)
     run.faults.help_out(n)
 
 

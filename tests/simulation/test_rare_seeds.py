@@ -46,6 +46,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(ReservationsRun), 850000120, id="a fenced daemon wakes after a further join"),
         pytest.param(with_one_victim(Gfs2Run), 152338012, id="a refused renewal becomes a removal"),
         pytest.param(ArrayRun, 258404301, id="an operator registers the key of a node whose corosync hangs"),
+        pytest.param(CopiesRun, 920000026, id="a daemon ignores its expulsion by a restarted one; fencing is manual"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
     ],
 )
