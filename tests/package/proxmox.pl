@@ -88,7 +88,10 @@ sub PVE::Storage::DirPlugin::receive { $_[0]->volume_import($_[2], $_[1], \*STDI
 sub PVE::Storage::DirPlugin::finish_task {
     my ($class, $id, $scfg) = @_;
     my $settings = decode_json($ENV{SETTINGS});
-    local $SIG{TERM} = sub { die "interrupted\n" };
+    # With SA_RESTART every signal is as unlucky as one that comes just before a read: Perl defers it until that ends.
+    my $action = POSIX::SigAction->new(sub { die "interrupted\n" }, POSIX::SigSet->new, POSIX::SA_RESTART());
+    $action->safe(1);
+    POSIX::sigaction(POSIX::SIGTERM(), $action);
     eval { $class->deactivate_volume($id, $scfg, $settings->{volume}, undef, {}) };
     return "$@";
 }

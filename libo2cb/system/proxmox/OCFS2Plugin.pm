@@ -386,11 +386,14 @@ sub sync_image {
 sub flush_volume {
     my ($class, $storeid, $scfg, $volname) = @_;
     my $reader = start_detached(sub { sync_image(scalar $class->filesystem_path($scfg, $volname)) });
-    if (!IO::Select->new($reader)->can_read($ANSWER_SECONDS)) {
+    my $answer = IO::Select->new($reader);
+    if (!$answer->can_read($ANSWER_SECONDS)) {
         my $why = known_obstacle($scfg, mount_of($scfg->{path})->[1]) || 'the disk is busy, or does not answer';
         print "waiting until $storeid:$volname is flushed, so that a power loss cannot damage it: $why;"
             . " see: ocfs2_ctl status\n";
     }
+    # Perl handles a signal that comes just before a system call only after that call, so none may block for long.
+    1 until $answer->can_read(1);
     result_in(scalar <$reader>) or die "the process that flushes $storeid:$volname has ended without an answer\n";
     return;
 }
