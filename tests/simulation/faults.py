@@ -195,13 +195,13 @@ class Faults:
     def restart_if_told(self, n: int) -> None:
         """Restart a daemon that has ignored its expulsion, if a peer waits for a manual fence and advises that."""
         w, state = self.cluster, self._node(n).ocfs2
-        for peer in (node.ocfs2 for node in w.nodes.values() if node.ocfs2 is not None):
-            if state is None or not isinstance(peer, State) or state.member not in peer.channel.ignoring:
-                continue
-            if any(f"restart ocfs2_controld on n{n};" in wait.do for wait in waits(peer, w.now)):
-                w.kill_ocfs2(n)
-                w.start_ocfs2(n)
-                return
+        if state is None:
+            return
+        peers = (node.ocfs2 for node in w.nodes.values() if isinstance(node.ocfs2, State))
+        advice = (wait.do for peer in peers if state.member in peer.channel.ignoring for wait in waits(peer, w.now))
+        if any(f"restart ocfs2_controld on n{n};" in text for text in advice):
+            w.kill_ocfs2(n)
+            w.start_ocfs2(n)
 
     # Power and processes.
 
