@@ -19,7 +19,7 @@ import sys
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from libo2cb.config import ConfigError
 from libo2cb.config.reading import parse_toml, read_text
@@ -31,6 +31,7 @@ SUN_PATH: Final = 108
 TIMEOUT: Final = 10.0
 """Seconds to wait for killed processes to exit, for a lock, or for the hub to answer."""
 POLL_SECONDS: Final = 0.005
+RECORD_ERRORS: Final = (OSError, ValueError, KeyError, TypeError)
 
 
 class SandboxError(Exception):
@@ -243,27 +244,26 @@ def register_process(home: Path, program: str = "client", process: Process | Non
             raise SandboxError(f"node {node.name} is off; power it on with: o2cb_sandbox start {node.name}")
         who = process or Process.current()
         for path in node.processes.glob("*.json"):
-            known = read_record(path)
-            if known is not None and not known.alive() and not _leads_session(path):
-                path.unlink(missing_ok=True)
+            with contextlib.suppress(*RECORD_ERRORS):
+                fields, known = load_record(path)
+                # A daemon's record is kept until power-off, as children may survive in its session.
+                if not known.alive() and not fields["session"]:
+                    path.unlink()
         write_record(node.processes / f"{program}-{who.pid}.json", who, program, session=False)
+
+
+def load_record(path: Path) -> tuple[dict[str, Any], Process]:
+    """Return a record's fields and its process, from one read. Raises one of RECORD_ERRORS if it cannot."""
+    fields = json.loads(path.read_bytes())
+    return fields, Process(int(fields["pid"]), int(fields["started"]))
 
 
 def read_record(path: Path) -> Process | None:
     """Return the process in a record, or None if the record is missing or invalid."""
     try:
-        raw = json.loads(path.read_bytes())
-        return Process(int(raw["pid"]), int(raw["started"]))
-    except (OSError, ValueError, KeyError, TypeError):
+        return load_record(path)[1]
+    except RECORD_ERRORS:
         return None
-
-
-def _leads_session(path: Path) -> bool:
-    """Return whether this is a daemon's record. It is kept until power-off, as children may survive in its session."""
-    try:
-        return bool(json.loads(path.read_bytes())["session"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return False
 
 
 def write_record(path: Path, process: Process, program: str, *, session: bool) -> None:

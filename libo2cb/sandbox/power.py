@@ -6,7 +6,6 @@ time, is gone along with its children. It can be repeated, even after being kill
 
 import contextlib
 import fcntl
-import json
 import os
 import signal
 import socket
@@ -23,10 +22,12 @@ from libo2cb.sandbox import store
 from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import (
     POLL_SECONDS,
+    RECORD_ERRORS,
     TIMEOUT,
     NodeHome,
     Sandbox,
     SandboxError,
+    load_record,
     power_lock,
     read_record,
     write_record,
@@ -307,11 +308,13 @@ def _node_processes(node: NodeHome) -> set[Process]:
 def _records(node: NodeHome) -> list[tuple[Json, Process]]:
     result = []
     for path in sorted(node.processes.glob("*.json")):
-        process = read_record(path)
-        if process is None:
+        try:
+            result.append(load_record(path))
+        except FileNotFoundError:  # another command has just removed it, which it does only once the process is gone
+            continue
+        except RECORD_ERRORS as error:
             raise SandboxError(
                 f"{path} does not identify its process, so node {node.name} cannot be verified to be off; find that"
                 " process, kill it, and remove the file"
-            )
-        result.append((json.loads(path.read_bytes()), process))
+            ) from error
     return result
