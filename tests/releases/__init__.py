@@ -22,6 +22,7 @@ RELEASES: Final = (
     Release("1b34cb61", "0.5.0", 5),
     Release("62ae38af", "0.6.0", 5),
     Release("68fca10b", "0.7.0", 5),
+    Release("ae4f8b66", "0.8.0", 5),
 )
 """The oldest first."""
 PREVIOUS: Final = RELEASES[-1]
