@@ -57,9 +57,6 @@ def test_a_gone_disk_is_dropped_and_a_clone_does_not_register():
         cluster.reboot(2)
         for node in (2, 1):
             cluster.wait(node, "ocfs2_ctl status | grep 'both reach the shared disks with the iSCSI initiator name'")
-        # As open-iscsi.service does, which these guests lack. Otherwise n1 takes the session back once iscsid has
-        # ended, and the kernel's last flush waits 15 minutes for it.
-        cluster.run(2, "iscsiadm -m node --logoutall=all")
         cluster.shut_down(2)
         cluster.wait(1, f"sg_persist -n -i -k {kept}")
         assert set(re.findall(r"(?m)^ *0x.*", keys)) == set(
