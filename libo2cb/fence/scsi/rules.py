@@ -35,6 +35,7 @@ from libo2cb.status.reason import RebootHere
 from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
+NO_SUCH_DEVICE: Final = "there is no such device"
 STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as CHANGELOG.md describes under "Migrating keys"'
 ONE_TO_MULTIPATH: Final = RebootHere(
     'set up multipath and reboot this node, as docs/recipes.md describes under "From one path to multipath"'
@@ -345,8 +346,19 @@ def unreadable(readings: Sequence[Reading]) -> Blocked | None:
             return Blocked(each.error, each.remedy)
         if each.error:
             why = f"cannot read the reservation of {each.disk}: {each.error}"
-            return Blocked(why, f"check this node's connection to the disk; {if_gone(each.disk)}")
+            return Blocked(why, _remedy_for_silence(each, readings))
     return None
+
+
+def _remedy_for_silence(silent: Reading, readings: Sequence[Reading]) -> str:
+    """Return what to do about a disk that cannot be read. One whose array is only away must not be dropped."""
+    do = "check this node's connection to the disk"
+    if silent.error != NO_SUCH_DEVICE:
+        return f"{do}, and that the array is running"
+    # All disks are missing after a boot without the array, and after an outage on Fibre Channel.
+    if all(reading.error for reading in readings):
+        return f"{do}, and that the array is running; docs/copies.md covers a fence disk that is gone for good"
+    return f"{do}; {if_gone(silent.disk)}"
 
 
 def if_gone(disk: str) -> str:

@@ -11,6 +11,7 @@ from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import outstanding
 from libo2cb.fence.scsi.parallel import NotStarted
+from libo2cb.fence.scsi.rules import NO_SUCH_DEVICE
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.programs import find_program
 from protocol.frozen import frozen
@@ -193,7 +194,7 @@ def run(
         if answer.outcome is Outcome.NOT_INSTALLED:
             return answer._replace(text=f"{command[0]} is not installed (package {tool.package})")
         if answer.outcome is Outcome.FAILED and not Path(path).exists():
-            return answer._replace(text="there is no such device")
+            return answer._replace(text=NO_SUCH_DEVICE)
         if answer.outcome not in passing:
             break
     return answer

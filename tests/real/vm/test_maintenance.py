@@ -39,6 +39,7 @@ def the_array_is_away_for_five_minutes_and_boots(cluster):
     assert later_processes <= processes
     assert later_memory < memory + 2048
     assert "fence now" not in status
+    assert "fence drop" not in status
 
 
 def the_only_switch_restarts(cluster):

@@ -6,6 +6,7 @@ import pytest
 
 from libo2cb.fence.scsi import abort, paths
 from libo2cb.fence.scsi.rules import (
+    NO_SUCH_DEVICE,
     Blocked,
     Done,
     Fenced,
@@ -197,6 +198,20 @@ def test_no_reservation_before_every_node_with_a_mount_has_registered(n2, keys):
 
 def test_no_reservation_without_quorum():
     assert isinstance(unfence(OWN, disks({1}, reserved=False), cluster(quorate=False)), Blocked)
+
+
+@pytest.mark.parametrize(
+    ("errors", "drop"),
+    [
+        (("no answer", "no answer"), False),
+        (("", "no answer"), False),
+        ((NO_SUCH_DEVICE, NO_SUCH_DEVICE), False),
+        (("", NO_SUCH_DEVICE), True),
+    ],
+)
+def test_a_drop_is_advised_only_for_a_disk_that_is_missing_while_another_answers(errors, drop):
+    readings = [replace(disk, error=error) for disk, error in zip(disks({1}), errors, strict=True)]
+    assert ("fence drop" in unfence(OWN, readings, cluster()).do) == drop
 
 
 def test_unreadable_disk_does_not_keep_a_registered_node_from_fencing():
