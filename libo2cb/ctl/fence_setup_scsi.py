@@ -2,6 +2,7 @@
 
 import argparse
 import shlex
+import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import TypeAlias
 
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import changes, conditions, scsi
+from libo2cb.ctl.setup import array_wait, changes, conditions, scsi
 from libo2cb.ctl.setup.detour import advise_detour
 from libo2cb.ctl.setup.reservations import Plan
 from libo2cb.ctl.setup.restart import with_restart
@@ -25,7 +26,21 @@ Planner: TypeAlias = Callable[[Config, Path, Sequence[str], EngineUp | None], Pl
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, and change."""
-    return set_up(options, "scsi", scsi.plan)
+    return set_up(options, "scsi", partial(scsi.plan, wants_wait=partial(_wants_wait, options)))
+
+
+def _wants_wait(options: argparse.Namespace, disks: Sequence[str]) -> bool:
+    """Return whether I/O is to wait for these disks in spite of their volatile cache. --yes does not answer that."""
+    if options.wait_for_array:
+        return True
+    if options.yes or options.dry_run or sys.stdin is None or not sys.stdin.isatty():
+        return False
+    common.print_result(clean(f"{array_wait.choice(disks)}."))
+    try:
+        changes.confirm("Say yes only if this array's cache survives a crash. Make I/O wait for the array?")
+    except common.Failure:
+        return False
+    return True
 
 
 def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
@@ -46,7 +61,7 @@ def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: l
     steps, then = with_restart(steps, config, path)
     if changes.apply(steps, yes=options.yes, dry_run=options.dry_run, made=made) and made:
         common.print_result(
-            f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join(plan.disks)}\n"
+            f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join((*plan.flags, *plan.disks))}\n"
             f"Then on every node:    {then}\n"
             f"Then on one node:      {COMMAND} validate\n"
             "If the cluster is in use already, also test a real fence. That ends all programs on NODE.\n"

@@ -1,6 +1,6 @@
-"""Whether a volume's disk may have a volatile write cache, and the note of status on GFS2 without barriers."""
+"""Whether a volume's disk may have a volatile write cache, and what setups and status say about that."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -11,6 +11,11 @@ from libo2cb.volumes.fstab import FstabLine
 
 NO_BARRIERS: Final = "nobarrier"
 """How the kernel lists a mount of GFS2 without them."""
+CRASH_RISK: Final = (
+    "a crash of the array can damage the volume, because the nodes go on without the writes that it has lost"
+)
+"""Linux never resends a write that has completed, and the next flush succeeds."""
+SAFE_ARRAY: Final = 'an array that keeps what it has acknowledged; see "Arrays with a write cache" in docs/storage.md'
 
 
 class Cache(NamedTuple):
@@ -40,6 +45,12 @@ def volatile_cache(device: Path) -> Cache | None:
     if lower := block.below(device):
         return next(filter(None, map(volatile_cache, lower)), None)
     return None if block.attribute(device, "queue/write_cache") == "write through" else _OF_ARRAY
+
+
+def warning_of_wait(disks: Sequence[str]) -> str:
+    """Return a setup's warning for disks that report a volatile cache, and whose I/O waits for the array."""
+    what = f"I/O to {some(disks)} waits for an array that reports a volatile write cache"
+    return f"WARNING: {what}. Unless that cache survives it, {CRASH_RISK}. The cure is {SAFE_ARRAY}"
 
 
 def status_notes(mounts: Iterable[FstabLine]) -> Iterator[str]:

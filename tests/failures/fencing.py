@@ -37,7 +37,7 @@ def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> s
     if plan.sbd_disks:
         script += f"{SYSTEMCTL}\nours ocfs2_ctl fence setup sbd --yes {' '.join(sbd)}\n"
     if plan.reservations:
-        script += f"ours ocfs2_ctl fence setup scsi --yes {' '.join(data)}\n"
+        script += f"ours ocfs2_ctl fence setup scsi --yes --wait-for-array {' '.join(data)}\n"
     return script + f"tar --ignore-failed-read -cf {saved}.part {_FILES}; mv {saved}.part {saved}"
 
 

@@ -18,6 +18,7 @@ import pytest
 import yaml
 
 from libo2cb.check import corosync
+from libo2cb.ctl.setup.array_wait import warning_of_no_wait
 from libo2cb.kernel import identifiers
 from libo2cb.system.install import HERE
 from tests.support.manual import DOCS, blocks, snippets
@@ -468,6 +469,12 @@ def test_a_setup_shows_each_warning_once_and_leaves_its_check_to_the_end():
     assert results.setup_outcome(loop, shown=loop)["notes"] == []
 
 
+def test_a_warning_that_names_the_flag_for_the_wait_names_the_variable_too():
+    loop = {"results": [{"stdout": "{}", "stderr": warning_of_no_wait([DISK])}]}
+    (note,) = results.setup_outcome(loop)["notes"]
+    assert "ocfs2_wait_for_array: true" in note
+
+
 @pytest.mark.parametrize(
     ("line", "formats", "in_use", "stops"),
     [
@@ -511,6 +518,7 @@ def test_the_manuals_inventory_is_understood(example, tmp_path):
         ({"volumes": [{"device": DISK, "path": "/srv/vm", "fromat": True}]}, "fromat"),
         ({"volumes": [{"device": DISK, "path": path} for path in ("/a", "/b")]}, "same device"),
         ({"disks": DISK}, "must be a list"),
+        ({"wait_for_array": "false"}, "ocfs2_wait_for_array must be true or false"),
         ({"package": "none.deb"}, "matches 0 files"),
         ({"package": "tree/DEBIAN/control"}, "as a Debian package"),
     ],

@@ -1,4 +1,8 @@
-"""Plans how I/O to SCSI disks waits while all their paths are down. OCFS2 panics at the first error of its journal."""
+"""Plans how I/O to SCSI disks waits while all their paths are down. OCFS2 panics at the first error of its journal.
+
+That panic also protects the volume if the array has lost its cache. So a disk that reports a volatile cache begins to
+wait only if the operator asks for it.
+"""
 
 import re
 import sys
@@ -11,12 +15,16 @@ from libo2cb.config import system_files
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.fence.scsi import iscsi_wait, multipath
 from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
+from libo2cb.fence.stuck import OUTAGE_SECONDS
 from libo2cb.kernel import block
 from libo2cb.programs import run_program
+from libo2cb.status.human import some
+from libo2cb.volumes.write_cache import CRASH_RISK, SAFE_ARRAY, volatile_cache, warning_of_wait
 from protocol.frozen import EMPTY, FrozenMap, frozen
 
 ISCSID_CONF: Final = Path("/etc/iscsi/iscsid.conf")
 HEADER: Final = "# Written by ocfs2_ctl fence setup scsi.\n"
+FLAG: Final = "--wait-for-array"
 _WAITS: Final = f"waits for {WAIT_SECONDS // 60} minutes while the array is away"
 _REPLACEMENT_TIMEOUT: Final = re.compile(r"(?m)^\s*node\.session\.timeo\.replacement_timeout\s*=\s*(-?\d{1,10})")
 
@@ -29,14 +37,18 @@ class Waiting:
         retries: no_path_retry of the multipath devices, by their WWIDs.
         iscsi: the names of the disks with one iSCSI path.
         notes: for the operator, also on the disks that are left alone.
+        undecided: the disks whose volatile cache keeps us from turning a wait on.
     """
 
     retries: FrozenMap[str, str] = EMPTY
     iscsi: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    undecided: tuple[str, ...] = ()
 
 
-def on_multipath(units: Mapping[str, Path], our_file: Path, their_files: Sequence[Path], timeout: float) -> Waiting:
+def on_multipath(
+    units: Mapping[str, Path], our_file: Path, their_files: Sequence[Path], timeout: float, *, despite_cache: bool
+) -> Waiting:
     """Choose among these multipath devices, which are given by name and directory in sysfs.
 
     Raises:
@@ -45,26 +57,37 @@ def on_multipath(units: Mapping[str, Path], our_file: Path, their_files: Sequenc
     queueing = multipath.queueing(timeout)
     ours = retries_in(our_file)
     theirs = {wwid: (file, value) for file in their_files for wwid, value in retries_in(file).items()}
+    # A disk that has waited with one path keeps doing so after its change to multipath.
+    listed = _listed_units()
     retries = {}
     notes = []
+    undecided = []
+    waiting = {}
     for name, unit in units.items():
         wwid = multipath.wwid(unit)
         seconds = queueing.seconds.get(wwid, 0)
+        may_wait = despite_cache or wwid in ours or unit in listed or not volatile_cache(unit)
         if wwid in theirs:
             file, value = theirs[wwid]
             notes.append(f"{name} keeps no_path_retry {value}, which {file} sets for it")
-        elif seconds < WAIT_SECONDS:
+        elif seconds >= WAIT_SECONDS:
+            if wwid in ours:
+                retries[wwid] = ours[wwid]
+        elif may_wait:
             retries[wwid] = str(queueing.retries_for(WAIT_SECONDS))
             notes.append(f"I/O to {name} {_WAITS}")
-        elif wwid in ours:
-            retries[wwid] = ours[wwid]
-    return Waiting(retries=FrozenMap(retries), notes=tuple(notes))
+        else:
+            undecided.append(name)
+        if wwid in retries or seconds >= OUTAGE_SECONDS:
+            waiting[name] = unit
+    notes += _cache_warnings(waiting)
+    return Waiting(retries=FrozenMap(retries), notes=tuple(notes), undecided=tuple(undecided))
 
 
-def on_single_paths(units: Mapping[str, Path], timeout: float) -> Waiting:
-    """Choose among these disks, which have no multipath. Only iSCSI can wait then."""
-    names = []
+def on_single_paths(units: Mapping[str, Path], timeout: float, *, despite_cache: bool) -> Waiting:
+    """Choose among these disks, which have no multipath. Only iSCSI can wait then, and only a whole target."""
     notes = []
+    targets: dict[str, dict[str, Path]] = {}
     for name, unit in units.items():
         if (session := iscsi_wait.session_of(unit)) is None:
             continue
@@ -75,9 +98,55 @@ def on_single_paths(units: Mapping[str, Path], timeout: float) -> Waiting:
         elif (seconds := _own_shorter_timeout(session, timeout)) is not None:
             notes.append(f"{name} keeps the replacement_timeout of {seconds} s that is set for its target, {target}")
         else:
-            names.append(name)
+            targets.setdefault(target, {})[name] = unit
+
+    waiting_already = iscsi_wait.targets_of(_listed_units())
+    undecided = []
+    waiting = {}
+    for target, disks in targets.items():
+        cached = _cached(disks)
+        if despite_cache or target in waiting_already or not cached:
+            waiting.update(disks)
             notes.append(f"I/O {_WAITS}. That holds for all LUNs of the target {target}")
-    return Waiting(iscsi=tuple(names), notes=tuple(dict.fromkeys(notes)))
+        else:
+            undecided += cached
+            if len(disks) > len(cached):
+                notes.append(f"All LUNs of the target {target} share one time-out, so {some(cached)} decides for them")
+    notes += _cache_warnings(waiting)
+    return Waiting(iscsi=tuple(sorted(waiting)), notes=tuple(notes), undecided=tuple(undecided))
+
+
+def choice(disks: Sequence[str]) -> str:
+    """Return what it costs to wait for these disks with a volatile cache, and what it costs not to."""
+    return (
+        f"The array reports a volatile write cache for {some(disks)}. If I/O waits while the array is away,"
+        f" {CRASH_RISK}. If it does not wait, a restart of the array panics the nodes that write. The cure for both is"
+        f" {SAFE_ARRAY}"
+    )
+
+
+def warning_of_no_wait(disks: Sequence[str]) -> str:
+    """Return the warning for disks that were left without the wait because of their cache."""
+    do = f"If this array's cache survives a crash, repeat the setup with {FLAG}"
+    return f"WARNING: the wait for the array is not turned on. {choice(disks)}. {do}"
+
+
+def _cached(units: Mapping[str, Path]) -> list[str]:
+    return [name for name, unit in units.items() if volatile_cache(unit)]
+
+
+def _cache_warnings(waiting: Mapping[str, Path]) -> list[str]:
+    cached = _cached(waiting)
+    return [warning_of_wait(cached)] if cached else []
+
+
+def _listed_units() -> set[Path]:
+    """Return the disks that have been set up to wait with one iSCSI path, by their directories in sysfs."""
+    units = set()
+    for name in iscsi_wait.listed():
+        if device := block.in_sysfs(name):
+            units.update(multipath.units(device))
+    return units
 
 
 def _own_shorter_timeout(session: Path, timeout: float) -> int | None:

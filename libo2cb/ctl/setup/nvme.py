@@ -19,6 +19,7 @@ from libo2cb.kernel import block
 from libo2cb.status.schema import PeerDaemon
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
+from libo2cb.volumes.write_cache import volatile_cache, warning_of_wait
 from protocol.frozen import replace
 from protocol.handshake import release_number
 
@@ -46,7 +47,12 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     examined = reservations.examine(fencing, found, agent, engine)
     changes = [*_keep_controllers(found.units), *reservations.reboot_after_a_panic(config)]
     changes.append(reservations.edit(fencing, path, found, like, examined.options))
-    return Plan(tuple(found.units), (*examined.notes, *unknown), tuple(changes))
+    notes = [*examined.notes, *unknown]
+    # Fences need the controllers to stay, so here the wait is no choice.
+    cached = [name for name, unit in found.units.items() if nvme.fabric_controllers(name) and volatile_cache(unit)]
+    if cached:
+        notes.append(warning_of_wait(cached))
+    return Plan(tuple(found.units), tuple(notes), tuple(changes))
 
 
 def _keep_controllers(disks: Iterable[str]) -> Iterator[Change]:

@@ -83,12 +83,14 @@ class Plan:
         notes: what was found, for the operator.
         changes: what is to be done.
         needs_stuck: the changes make I/O wait for lost paths, which is only safe with timeouts.stuck.
+        flags: those with which the setup makes the same choices on the other nodes.
     """
 
     disks: tuple[str, ...]
     notes: tuple[str, ...]
     changes: tuple[Change, ...]
     needs_stuck: bool = False
+    flags: tuple[str, ...] = ()
 
 
 @frozen

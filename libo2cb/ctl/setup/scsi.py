@@ -1,6 +1,7 @@
 """Plans the setup of fencing by SCSI reservations. reservations.py has what it shares with NVMe."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -20,12 +21,19 @@ MULTIPATH_CONF: Final = Path("/etc/multipath.conf")
 MULTIPATH_FILE: Final = Path("/etc/multipath/conf.d/ocfs2-controld.conf")
 
 
-def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | None) -> Plan:
+def plan(
+    config: Config,
+    path: Path,
+    devices: Sequence[str],
+    engine: EngineUp | None,
+    wants_wait: Callable[[Sequence[str]], bool] | None = None,
+) -> Plan:
     """Plan for the given devices, those configured already, and those of the shared volumes that this node knows.
 
     Args:
         devices: disks, or volumes on them.
         engine: the cluster; None if corosync does not run.
+        wants_wait: says whether I/O is to wait for these disks in spite of their volatile cache. By default it is not.
 
     Raises:
         Failure, DeviceError: reservations cannot be used here.
@@ -50,17 +58,25 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     if multipath:
         _refuse_fixed_keys({wwid(unit) for unit in units})
         theirs = [file for file in _multipath_files() if file != MULTIPATH_FILE]
-        waiting = array_wait.on_multipath(found.units, MULTIPATH_FILE, theirs, fencing.timeout)
+        choose = partial(array_wait.on_multipath, found.units, MULTIPATH_FILE, theirs, fencing.timeout)
     else:
-        waiting = array_wait.on_single_paths(found.units, fencing.timeout)
+        choose = partial(array_wait.on_single_paths, found.units, fencing.timeout)
+    waiting = choose(despite_cache=False)
+    flags: tuple[str, ...] = ()
+    if waiting.undecided and wants_wait and wants_wait(waiting.undecided):
+        waiting = choose(despite_cache=True)
+        flags = (array_wait.FLAG,)
     changes = (
         *_multipath_changes(waiting.retries, for_keys=multipath),
         *array_wait.iscsi_changes(waiting.iscsi),
         *reservations.reboot_after_a_panic(config),
         reservations.edit(fencing, path, found, like, {**options, **examined.options}),
     )
-    notes = (*examined.notes, *waiting.notes)
-    return Plan(tuple(found.units), notes, changes, needs_stuck=bool(waiting.retries or waiting.iscsi))
+    notes = [*examined.notes, *waiting.notes]
+    if waiting.undecided:
+        notes.append(array_wait.warning_of_no_wait(waiting.undecided))
+    needs_stuck = bool(waiting.retries or waiting.iscsi)
+    return Plan(tuple(found.units), tuple(notes), changes, needs_stuck=needs_stuck, flags=flags)
 
 
 def stop_waiting(names: Collection[str]) -> list[Change]:

@@ -10,6 +10,11 @@ With multipath or iSCSI, I/O to the disks then waits for 15 minutes while the
 array is away, and timeouts.stuck is set if it is missing. A longer wait stays,
 and so does a value that you have set for that disk or iSCSI target.
 
+If a disk reports a volatile write cache, the setup asks separately before it
+turns that wait on, and --yes alone means no. With the wait, a crash of such an
+array can damage the volume; without it, a restart of the array panics the nodes
+that write. A wait that is in force stays.
+
 If kernel.panic is 0 it is set, so that a fenced node that panics reboots.
 """
 
@@ -26,5 +31,10 @@ ocfs2_ctl fence setup scsi --dry-run /dev/disk/by-id/dm-uuid-mpath-35000"""
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
     parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
+    parser.add_argument(
+        "--wait-for-array",
+        action="store_true",
+        help="turn the wait on also for a disk that reports a volatile write cache; safe only if that survives a crash",
+    )
     add_confirmation(parser)
     add_json(parser)

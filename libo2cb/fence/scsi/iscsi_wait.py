@@ -42,6 +42,12 @@ def session_of(disk: Path) -> Path | None:
     return next(filter(Path.is_dir, (parent / "iscsi_session" / parent.name for parent in disk.parents)), None)
 
 
+def targets_of(disks: Iterable[Path]) -> set[str]:
+    """Return the names of the iSCSI targets of these disks. A multipath device has none."""
+    sessions = [session_of(disk) for disk in disks]
+    return {block.attribute(session, "targetname") for session in sessions if session}
+
+
 def carries_multipath(session: Path) -> bool:
     """Whether any LUN of a session is a path of multipath, or about to be. Its failover would wait for the time-out."""
     return any(

@@ -42,6 +42,15 @@ class Machine(Sysfs):
             f'[sockets]\nordering="{root}/o"\nclients="{root}/c"\nrun="{root}"\n[fencing]\nkind = "manual"\n'
         )
 
+    def _add(self, name, directory, link="", **attributes):
+        path = super()._add(name, directory, link, **attributes)
+        (directory / "queue").mkdir()
+        self.report_cache(name, "write through")
+        return path
+
+    def report_cache(self, name, kind="write back"):
+        (self._devices[name] / "queue/write_cache").write_text(f"{kind}\n")
+
     def volume_group(self, *disks, attributes="wz--ns", persist=None, lock_args="1.0.0:demo"):
         """Without `persist`, LVM is too old to have that column."""
         column = "exit 5" if persist is None else f"p={persist}:"

@@ -1,13 +1,16 @@
 """How the setup makes I/O wait for the array, and what the check says, on a made-up sysfs."""
 
 import os
+import pty
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from libo2cb.check.array_wait import check_array_wait
 from libo2cb.config import load, parse
+from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.setup import array_wait, changes, scsi
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import iscsi_wait
@@ -208,3 +211,162 @@ def test_nvme_waits_for_as_long_as_its_controllers_do(machine, seconds, count):
     disk = machine.namespace("nvme0n1", "1").path
     (machine.sys / "nvme0n1/device/nvme0/ctrl_loss_tmo").write_text(seconds)
     assert len(notes(disk)) == count
+
+
+@pytest.mark.parametrize(("layer", "level"), [("md0", "raid1"), ("drbd0", "")])
+def test_no_wait_is_advised_below_a_mirror(machine, layer, level):
+    machine.multipath_lun()
+    machine.multipathd("-")
+    mirror = machine.mapped(layer, "", "dm-0")
+    if level:
+        (machine.sys / layer / "md").mkdir()
+        (machine.sys / layer / "md/level").write_text(level)
+    volume = machine.mapped("dm-1", "LVM-1", layer)
+    assert notes(mirror, "fence_ipmilan") == notes(volume, "fence_ipmilan") == []
+    machine.report_cache("sda")
+    (line,) = notes(volume, "fence_ipmilan")
+    assert "write cache" in line.what
+    assert "no_path_retry" not in line.do
+
+
+# Arrays with a volatile write cache.
+
+
+@pytest.fixture(params=["one path", "multipath"])
+def cached(request, machine):
+    """A disk that reports a volatile cache."""
+    disk = machine.iscsi("sda", "1") if request.param == "one path" else machine.multipath_lun().path
+    machine.multipathd("-")
+    machine.report_cache("sda")
+    return disk
+
+
+def waits(machine):
+    return "900" in machine.sessions() or bool(array_wait.retries_in(scsi.MULTIPATH_FILE))
+
+
+def test_yes_alone_sets_up_the_fence_without_the_wait(machine, cached, capsys):
+    assert machine.set_up(cached) == 0
+    assert load(machine.config).fencing.device
+    assert not waits(machine)
+    output = capsys.readouterr().out
+    (warning,) = (line for line in output.splitlines() if "write cache" in line)
+    assert warning.startswith("WARNING")
+    for words in ("damage the volume", "panics", "keeps what it has acknowledged", "--wait-for-array"):
+        assert words in warning
+    assert "scsi --wait-for-array" not in output
+
+
+def test_the_flag_turns_the_wait_on_and_a_repeated_setup_keeps_it(machine, cached, capsys):
+    assert machine.set_up("--wait-for-array", cached) == 0
+    assert waits(machine)
+    assert "fence setup scsi --wait-for-array /" in capsys.readouterr().out
+    for queueing in ("180 chk", "500 sec"):  # the latter while the array is away
+        machine.multipathd(queueing)
+        assert machine.set_up(cached) == 0
+        assert waits(machine)
+        output = capsys.readouterr().out
+        assert "Nothing needs to change" in output
+        assert "waits for an array that reports a volatile write cache" in output
+
+
+@pytest.mark.parametrize("answers", [("y", "y"), ("", "y"), ("n", "y"), ("y", "n")])
+def test_a_terminal_is_asked_separately(machine, cached, monkeypatch, capsys, answers):
+    for_wait, for_changes = answers
+    keyboard, terminal = pty.openpty()
+    with os.fdopen(keyboard, "w") as keys, os.fdopen(terminal) as stdin:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        keys.write(f"{for_wait}\n{for_changes}\n")
+        keys.flush()
+        code = main(["fence", "setup", "scsi", "--config", str(machine.config), str(cached)])
+    assert (code == 0) == (for_changes == "y")
+    assert waits(machine) == (answers == ("y", "y"))
+    output = capsys.readouterr().out
+    assert output.index("damage the volume") < output.index("wait for the array?") < output.index(changes.QUESTION)
+
+
+def test_one_fence_disk_with_a_cache_decides_for_its_target_only(machine):
+    disks = [machine.iscsi("sda", "1"), machine.iscsi("sdb", "2"), machine.iscsi("sdc", "3", session=2)]
+    machine.report_cache("sdb")
+    assert machine.set_up(*disks) == 0
+    assert machine.sessions() == ["120", "900"]
+    mounts = [FstabLine(1, disks[0], ())]
+    early, cache = check_array_wait(load(machine.config), mounts)
+    assert "fence setup" not in early.do
+    assert "volatile cache" in early.do
+    assert cache.what.startswith(f"{disks[1]}: the disk reports a volatile write cache")
+
+
+def test_a_new_disk_with_a_cache_ends_no_wait_of_its_target(machine, capsys):
+    assert machine.set_up(machine.iscsi("sda", "1")) == 0
+    new = machine.iscsi("sdb", "2")
+    machine.report_cache("sdb")
+    assert machine.set_up(new) == 0
+    assert machine.sessions() == ["900"]
+    assert f"WARNING: I/O to {new} waits" in capsys.readouterr().out
+
+
+def test_on_multipath_each_disk_decides_for_itself(machine):
+    plain = machine.multipath_lun().path
+    machine.disk("sdc", "2")
+    machine.report_cache("sdc")
+    other = machine.mapped("dm-1", "mpath-32", "sdc")
+    units = {str(disk): block.in_sysfs(disk) for disk in (plain, other)}
+    waiting = array_wait.on_multipath(units, scsi.MULTIPATH_FILE, [], 10, despite_cache=False)
+    assert (dict(waiting.retries), waiting.undecided) == ({"31": "180"}, (other,))
+
+
+def test_a_wait_outlasts_the_change_to_multipath(machine):
+    disk = machine.multipath_lun().path
+    machine.report_cache("sda")
+    iscsi_wait.LIST.parent.mkdir(parents=True)
+    iscsi_wait.LIST.write_text(f"{machine.by_id}/wwn-0x1\n")
+    assert machine.set_up(disk) == 0
+    assert waits(machine)
+
+
+def test_a_vendors_queueing_gets_a_warning_and_no_question(machine):
+    disk = machine.multipath_lun().path
+    machine.report_cache("sda")
+    machine.multipathd("on")
+    (warning,) = (line for line in machine.plan(disk).notes if "write cache" in line)
+    assert "waits for an array" in warning
+
+
+@pytest.mark.parametrize("agent", ["fence_scsi", "fence_ipmilan", "fence_sbd"])
+def test_the_check_has_one_note_for_a_cache_with_or_without_the_wait(machine, cached, agent):
+    (line,) = notes(cached, agent)
+    assert "fails if the array is away" in line.what
+    assert "volatile write cache" in line.what
+    assert ("safe only with such an array" in line.do) == (agent != "fence_sbd")
+    assert ("fence setup scsi --wait-for-array" in line.do) == (agent == "fence_scsi")
+    assert machine.set_up("--wait-for-array", cached) == 0
+    machine.multipathd("180 chk")
+    (line,) = notes(cached, agent)
+    assert "volatile write cache" in line.what
+    assert "I/O to" not in line.what
+
+
+def test_volumes_and_the_fence_share_the_note_of_their_disk(machine, cached):
+    assert machine.set_up(cached) == 0
+    lower = Path(cached).resolve().name
+    mounts = [FstabLine(1, machine.mapped(f"dm-{number}", f"LVM-{number}", lower), ()) for number in (1, 2)]
+    for mounted in ([], mounts):
+        (line,) = check_array_wait(load(machine.config), mounted)
+        assert "volatile write cache" in line.what
+
+
+def test_the_cache_of_a_virtual_disk_is_no_matter_of_the_wait(machine):
+    disk = machine.disk("vda")
+    machine.report_cache("vda")
+    assert not notes(disk)
+
+
+def test_nvme_always_waits_so_its_cache_gets_a_warning_and_a_note(machine, capsys):
+    disk = machine.namespace("nvme0n1", "1").path
+    (machine.sys / "nvme0n1/device/nvme0/ctrl_loss_tmo").write_text("off")
+    machine.report_cache("nvme0n1")
+    assert machine.set_up(disk, kind="nvme") == 0
+    assert "waits for an array that reports a volatile write cache" in capsys.readouterr().out
+    (line,) = notes(disk)
+    assert "volatile write cache" in line.what

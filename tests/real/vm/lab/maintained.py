@@ -36,8 +36,10 @@ class Maintained:
 
     def follow_the_guide(self) -> None:
         first, *others = self.nodes
-        for block in ("corosync", "install", "fencing"):
-            both(self.nodes, lambda node, block=block: self.machines.type(node, *typed(block)).check())
+        # The lab's array reports a write cache, but passes each write on to a disk that outlasts its crash.
+        fencing = [f"{line} --wait-for-array" for line in typed("fencing")]
+        for lines in (typed("corosync"), typed("install"), fencing):
+            both(self.nodes, lambda node, lines=lines: self.machines.type(node, *lines).check())
         for node, block in ((first, "validate"), (first, "format"), *((other, "volume") for other in others)):
             self.machines.type(node, *typed(block)).check()
         for node in self.nodes:

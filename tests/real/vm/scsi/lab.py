@@ -68,6 +68,7 @@ class Storage(Disks):
         disguised: LIO has a vendor and identifiers of its own, as on many NAS boxes.
         unrecognised: the guests do not see the layout of its identification page either. So its abort is trusted.
         tgt: the target is tgt, and not LIO.
+        backstore: further options of `lio.Lio`. By default it reports a write cache, but loses nothing.
         covered: how many of the LUNs `ocfs2_ctl fence setup scsi` gets whenever a node is configured.
     """
 
@@ -79,6 +80,7 @@ class Storage(Disks):
     unrecognised: bool = False
     tgt: bool = False
     covered: int = 0
+    backstore: tuple[str, ...] = ()
 
     needs_switch = True
 
@@ -94,9 +96,8 @@ class Storage(Disks):
 
     def serve(self, lab: VmLab, images: Sequence[Path]) -> lio.Lio:
         target, disguised = tgt.Tgt if self.tgt else lio.Lio, self.disguised or self.unrecognised
-        return target(
-            lab, images, self.paths, gateways=self.gateways, controllers=self.controllers, disguised=disguised
-        )
+        options = {"gateways": self.gateways, "controllers": self.controllers, "disguised": disguised}
+        return target(lab, images, self.paths, **options, **dict.fromkeys(self.backstore, True))
 
     def equip(self, cluster: StockCluster, hardware: Hardware) -> Hardware:
         assert hardware.cards == 1, "the paths take the cards after the first"

@@ -47,7 +47,8 @@ class Lio:
 
     With `gateways`, each path has a device of its own over the image, so the paths do not share their reservations.
     With `controllers`, each path has a target port and an ALUA state of its own. With `disguised`, neither the vendor
-    nor the identifiers show that it is LIO.
+    nor the identifiers show that it is LIO. With `fileio` it reports no write cache, unless that is also `buffered`:
+    then it loses what has not been flushed when it restarts.
     """
 
     packages: tuple[str, ...] = ("dmsetup", "libdevmapper1.02.1")
@@ -73,7 +74,9 @@ class Lio:
         self.guest.ready()
         portals = " ".join(_address(path, NUMBER) for path in self._paths)
         setup = f"{sys.executable} -IS {lio_setup.__file__} {self._option}{portals}"
-        self.guest.run(f"{self.plug_in(NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").check()
+        self.guest.run(
+            f"{self.plug_in(NUMBER)}; modprobe -a dm_mod target_core_iblock target_core_file; {setup}"
+        ).check()
 
     def plug_in(self, number: int) -> str:
         """The script that gives a guest its address on each path."""
@@ -123,6 +126,12 @@ class Lio:
         table = f"0 $(blockdev --getsz /dev/vda) delay /dev/vda 0 0 /dev/vda 0 {milliseconds}"
         load = f'modprobe dm_delay && dmsetup load lun0 --table "{table}"'
         self.guest.run(f"{load} && dmsetup resume --nolockfs --noudevsync lun0").check()
+
+    def resize(self, lun: int, megabytes: int) -> None:
+        """Show this much of a LUN's image. The nodes notice at their next rescan."""
+        table = f"0 {megabytes << 11} linear /dev/vd{chr(ord('a') + lun)} 0"
+        self.guest.run(f'dmsetup load lun{lun} --table "{table}"').check()
+        self.guest.run(f"dmsetup resume --nolockfs --noudevsync lun{lun}").check()
 
     def holder(self) -> int:
         """The number of the host that holds the reservation of the first LUN."""

@@ -2,6 +2,7 @@
 
 After --gateways, each address gets a portal group and devices of its own, with the same serial numbers. After
 --controllers, each gets a portal group and an ALUA group over the same devices. --disguised changes the vendor.
+--fileio makes backstores that write through, and --buffered adds targetcli's write_back to those.
 """
 
 import re
@@ -16,6 +17,7 @@ DATABASE: Final = Path("/out/target")
 """Where the kernel writes the keys that are to survive a power loss."""
 OTHER_COMPANY: Final = "02abcd"
 _TREE: Final = Path("/sys/kernel/config/target")
+_STORES: Final = _TREE / ("core/fileio_0" if "--fileio" in sys.argv else "core/iblock_0")
 _HOSTS: Final = [f"n{number}" for number in range(1, 17)]
 
 
@@ -32,7 +34,10 @@ def _backstore(name: str, lun: int, disk: Path) -> Path:
         table = f"0 {file.seek(0, 2) // 512} linear {disk} 0"
     subprocess.run(("dmsetup", "create", name, "--noudevsync", "--table", table), check=True)
     mapped = f"/dev/dm-{len(list(Path('/sys/block').glob('dm-*'))) - 1}"
-    store = _make(_TREE / f"core/iblock_0/{name}", control=f"udev_path={mapped}", enable=1)
+    control = f"udev_path={mapped}"
+    if "--fileio" in sys.argv:
+        control = f"fd_dev_name={mapped}{',fd_buffered_io=1' if '--buffered' in sys.argv else ''}"
+    store = _make(_STORES / name, control=control, enable=1)
     serial = f"{lun:025x}"
     if "--disguised" in sys.argv:
         _make(store / "wwn", vendor_id="NAS", company_id=f"0x{OTHER_COMPANY}")
@@ -60,7 +65,7 @@ def _export(number: int, addresses: list[str]) -> None:
     for lun, disk in enumerate(sorted(Path("/dev").glob("vd?"))):
         exported = _make(group / f"lun/lun_{lun}")
         name = f"lun{lun}-{number}" if number > 1 and "--gateways" in sys.argv else f"lun{lun}"
-        store = _TREE / f"core/iblock_0/{name}"
+        store = _STORES / name
         (exported / "disk").symlink_to(store if store.exists() else _backstore(name, lun, disk))
         if "--controllers" in sys.argv:
             _make(store / f"alua/c{number}", tg_pt_gp_id=number, alua_access_type=1, nonop_delay_msecs=0)

@@ -6,3 +6,4 @@ ocfs2_cluster: ""
 ocfs2_disks: []
 ocfs2_volumes: []
 ocfs2_diskless: false
+ocfs2_wait_for_array: false

@@ -69,6 +69,9 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
     disks, volumes, diskless = variables["disks"], variables["volumes"], variables["diskless"]
     if not isinstance(diskless, bool):
         raise Stop("ocfs2_diskless must be true or false")
+    wait_for_array = variables.get("wait_for_array", False)
+    if not isinstance(wait_for_array, bool):
+        raise Stop("ocfs2_wait_for_array must be true or false, without quotes")
     if not isinstance(disks, list) or not all(isinstance(it, str) and it.startswith("/dev/") for it in disks):
         raise Stop("ocfs2_disks must be a list of paths, such as [/dev/disk/by-id/wwn-0x5000]")
     if not isinstance(volumes, list):
@@ -86,6 +89,7 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
         "package": str(files[0].absolute()),
         "version": _version_of(files[0]),
         "diskless": diskless,
+        "wait_for_array": wait_for_array,
         "disks": [] if diskless else list(disks),
         "volumes": [] if diskless else checked,
         "gfs2": not diskless and any(each.get("type") == "gfs2" for each in volumes),

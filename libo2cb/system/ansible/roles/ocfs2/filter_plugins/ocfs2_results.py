@@ -8,6 +8,7 @@ from typing import Any, Final
 Object = dict[str, Any]
 _REMARK: Final = re.compile(r"(?im)^(?:warning:|note:|.* pves[hm] ).*")
 """What the operator should read of a setup's text, including the commands that are left to do on Proxmox VE."""
+_WAIT_FLAG: Final = "--wait-for-array"
 
 
 def is_ready(output: str, names: Sequence[str]) -> bool:
@@ -58,7 +59,8 @@ def setup_outcome(loop: Mapping[str, Any], *, shown: Mapping[str, Any] | None = 
     results = loop.get("results", ())
     old = setup_outcome(shown)["notes"] if shown else ()
     notes = dict.fromkeys(line for it in results for line in _REMARK.findall(it.get("stderr", "")) if line not in old)
-    return {"notes": list(notes), "errors": [f"{error}." for it in results if (error := summary(it)["error"])]}
+    for_the_role = [note.replace(_WAIT_FLAG, f"{_WAIT_FLAG} (set ocfs2_wait_for_array: true)") for note in notes]
+    return {"notes": for_the_role, "errors": [f"{error}." for it in results if (error := summary(it)["error"])]}
 
 
 def check_outcome(result: Mapping[str, Any], objection: str) -> Object:

@@ -9,7 +9,9 @@
           'package': ocfs2_package | default(''),
           'disks': ocfs2_disks | from_yaml if ocfs2_disks is string else ocfs2_disks,
           'volumes': ocfs2_volumes | from_yaml if ocfs2_volumes is string else ocfs2_volumes,
-          'diskless': ocfs2_diskless | from_yaml if ocfs2_diskless is string else ocfs2_diskless}
+          'diskless': ocfs2_diskless | from_yaml if ocfs2_diskless is string else ocfs2_diskless,
+          'wait_for_array': ocfs2_wait_for_array | from_yaml if ocfs2_wait_for_array is string
+                            else ocfs2_wait_for_array}
          | ocfs2_request(inventory_dir | default('.')) }}
 
 # A host that does not answer here is left out. The plan then does only what is safe without it.
