@@ -11,6 +11,8 @@ from libo2cb.programs import Finished
 def notes(tmp_path, monkeypatch):
     monkeypatch.setattr(block, "in_sysfs", lambda _: tmp_path / "session1/disk")
     monkeypatch.setattr(boot_login, "STORAGE_CFG", tmp_path / "storage.cfg")
+    monkeypatch.setattr(boot_login, "INITRAMFS_LOGIN", tmp_path / "iscsi.initramfs")
+    monkeypatch.setattr(block, "by_number", lambda _: tmp_path / "session2/root")
     monkeypatch.setattr(boot_login, "DISCOVERY_CONF", tmp_path / "discovery.conf")
     monkeypatch.setattr(boot_login, "OTHER_NVME_FILES", [tmp_path / "config.json"])
 
@@ -36,7 +38,8 @@ def record(startup, address="10.0.0.1", of_connection="manual"):
         ("", "", 1),
         (record("automatic") + record("manual", "10.0.0.11"), "", 0),
         (record("automatic", "san.example"), "", 0),
-        (record("onboot"), "", 0),
+        (record("onboot"), "", 1),
+        (record("manual", of_connection="onboot"), "", 1),
         (record("manual", of_connection="automatic"), "", 0),
         (record("manual"), "iscsi: san\n\ttarget iqn.a\n", 0),
     ],
@@ -49,6 +52,25 @@ def test_an_iscsi_session_needs_a_record_that_starts(notes, monkeypatch, records
         "storage.cfg": storages,
     }
     assert [it.partition(":")[0] for it in notes(files)] == ["no boot logs in to iqn.a at 10.0.0.1"] * count
+
+
+ROOTS_TARGET = "session2/iscsi_session/session2/targetname"
+
+
+@pytest.mark.parametrize("records", ["", record("onboot")])
+@pytest.mark.parametrize(
+    ("files", "count"),
+    [
+        ({ROOTS_TARGET: "iqn.a"}, 0),
+        ({"iscsi.initramfs": 'ISCSI_TARGET_NAME="iqn.a"\n'}, 0),
+        ({"iscsi.initramfs": "ISCSI_AUTO=true\n"}, 0),
+        ({"iscsi.initramfs": "ISCSI_AUTO=true\n", ROOTS_TARGET: "iqn.b"}, 1),
+        ({"iscsi.initramfs": "ISCSI_TARGET_NAME=iqn.b\n#ISCSI_TARGET_NAME=iqn.a\n"}, 1),
+    ],
+)
+def test_only_the_target_that_a_node_boots_from_needs_no_record(notes, monkeypatch, records, files, count):
+    monkeypatch.setattr(boot_login, "run_program", lambda *_: Finished(0 if records else 21, records, ""))
+    assert len(notes({"session1/iscsi_session/session1/targetname": "iqn.a", **files})) == count
 
 
 @pytest.mark.parametrize(
