@@ -18,6 +18,8 @@ from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.scsi.lab import of_storage_page
+from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.manual import DOCS, section
 from tests.support.recipes import steps
 from tests.support.stock_guests import SlowWriter, everywhere, typed
@@ -81,6 +83,36 @@ def test_a_node_is_added_and_removed_and_each_forgotten_step_is_named():
         follow(cluster, "Removing a node", prose, subject=3, names=keys)
         typed(cluster, 3, f"dd if=/dev/zero of={disk} count=1 oflag=direct", fails=True)
         all_share_the_volume(cluster, 1, 2)
+        survives_restarts(cluster, 2)
+
+
+def test_a_lun_that_the_array_has_just_mapped_becomes_a_volume_and_grows():
+    with site(nodes=2, luns=2, storage=LateStorage(paths=2)) as cluster:
+        wait_for_paths(cluster, 4)
+        old, new = (disk.device for disk in cluster.disks)
+        name = new.rpartition("mpath-")[2]
+        cluster.target.resize(1, 70)
+        forget = f"cd /sys/block; paths=$(ls $(basename $(realpath {new}))/slaves); multipath -f {name}"
+        everywhere(cluster, f"udevadm settle; {forget}; for path in $paths; do echo 1 >$path/device/delete; done")
+        everywhere(cluster, f"udevadm settle; test ! -e {new}; ocfs2_ctl fence setup scsi --yes {old}")
+        for node in cluster.on:
+            typed(cluster, node, f"{SETUP} {'--format' if node == 1 else ''} {old} /srv/vm")
+        writer = SlowWriter(cluster, 1, "/srv/vm")
+
+        prose = {2: lambda node: cluster.wait(node, f"test -b {new}")}
+        follow(cluster, "Adding a volume", prose, names={"NEW": new})
+        typed(cluster, 1, "echo kept >/srv/new/file")
+        size = "findmnt -bno SIZE /srv/new"
+        before = int(typed(cluster, 2, f"grep -q kept /srv/new/file; {size}"))
+
+        cluster.target.resize(1, 100)
+        everywhere(cluster, of_storage_page("rescan"))
+        everywhere(cluster, of_storage_page("resize").replace("NAME", name))
+        typed(cluster, 1, "ocfs2_ctl grow --rescanned /srv/new")
+        assert int(typed(cluster, 1, size)) > before
+        writer.goes_on()
+        writer.end()
+        writer.is_whole_on(2)
         survives_restarts(cluster, 2)
 
 
