@@ -288,8 +288,11 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
     if (group := disk.logical_volume[0]) and group not in shared_volume_groups():
         remarks.append(f"Warning: the volume group {group} is not shared, so LVM does not coordinate changes to it.")
     if proxmox.is_installed():
-        rule = proxmox.firewall_rule((node.address for node in engine.nodes), config.cluster.port)
-        remarks.append(f"If Proxmox VE's firewall is on, run this once before a second node mounts:  {rule}")
+        addresses = [node.address for node in engine.nodes]
+        to_port = proxmox.firewall_rule(addresses, config.cluster.port)
+        from_port = proxmox.firewall_rule(addresses, config.cluster.port, as_source=True)
+        remarks.append(f"Run this once before a second node mounts, also if Proxmox VE's firewall is off:  {to_port}")
+        remarks.append(f"And likewise for the source port:  {from_port}")
     return remarks
 
 

@@ -21,9 +21,13 @@ def accepts(mount_point: Path) -> bool:
     return bool(_STORAGE_PATH.fullmatch(str(mount_point)))
 
 
-def firewall_rule(addresses: Iterable[str], port: int) -> str:
-    """The command that lets the nodes reach each other's DLM. The firewall opens only corosync's ports by itself."""
-    rule = ("--type", "in", "--action", "ACCEPT", "--proto", "tcp", "--dport", str(port), "--enable", "1")
+def firewall_rule(addresses: Iterable[str], port: int, *, as_source: bool = False) -> str:
+    """Return a command that lets the nodes reach each other's DLM. The firewall opens only corosync's ports by itself.
+
+    The rule for the source port admits a connection that the firewall does not know, because it is older.
+    """
+    side = "--sport" if as_source else "--dport"
+    rule = ("--type", "in", "--action", "ACCEPT", "--proto", "tcp", side, str(port), "--enable", "1")
     return shlex.join(("pvesh", "create", "/cluster/firewall/rules", *rule, "--source", ",".join(addresses)))
 
 

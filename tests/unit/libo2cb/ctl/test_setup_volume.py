@@ -667,7 +667,8 @@ def test_on_proxmox_it_prints_the_storage_and_the_firewall_rule(machine):
     assert "cannot use" in machine.refuses("--format", machine.device, machine.home / "my vm")
     _, output = machine.run("--yes", "--format")
     assert f"pvesm add ocfs2 vm --path {machine.point} " in output
-    assert "--proto tcp --dport 7777 --enable 1 --source 10.0.0.1,10.0.0.2,10.0.0.3" in output
+    for side in ("dport", "sport"):
+        assert f"--proto tcp --{side} 7777 --enable 1 --source 10.0.0.1,10.0.0.2,10.0.0.3" in output
 
 
 @pytest.mark.parametrize(
