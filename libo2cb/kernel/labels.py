@@ -16,6 +16,14 @@ def labels(disks: Path = DISKS) -> dict[str, str]:
     return {uuid.replace("-", "").upper(): by_device[device] for uuid, device in uuids.items() if device in by_device}
 
 
+def uuid_of(device: str, disks: Path = DISKS) -> str | None:
+    """Return the UUID of the filesystem on a device such as "dm-3", in that form; None if udev has no link to it."""
+    for uuid, target in _links(disks / "by-uuid").items():
+        if target.name == device:
+            return uuid.replace("-", "").upper()
+    return None
+
+
 def labels_of_blkid(output: str) -> dict[str, str]:
     """Like `labels`, from the output of `blkid --output udev`."""
     entries = (dict(re.findall(r"(?m)^ID_FS_(UUID|LABEL_ENC)=(.*)$", each)) for each in output.split("\n\n"))

@@ -13,6 +13,7 @@ from typing import Final
 
 from libo2cb.config import ConfigError
 from libo2cb.daemon.notify import notify
+from libo2cb.kernel import labels
 from libo2cb.status.human import some, until
 from libo2cb.status.schema import CrashLoop, Ocfs2Report
 from libo2cb.tools import common
@@ -20,7 +21,16 @@ from libo2cb.volumes import pending, table
 from libo2cb.volumes.fstab import CLUSTER_UNIT, FstabLine
 from libo2cb.volumes.mount_units import unit_name
 from libo2cb.volumes.pending import PendingMount, Service
-from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, is_fenced, without_backoff
+from libo2cb.volumes.retry import (
+    Attempt,
+    Role,
+    Watch,
+    cluster_obstacle,
+    decide,
+    held_lockspaces,
+    is_fenced,
+    without_backoff,
+)
 from libo2cb.volumes.systemd_mounts import SystemdMounts
 
 COMMAND: Final = "ocfs2-mount-retry"
@@ -58,7 +68,7 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     for unit in barred.keys() - held.keys():
         held[unit] = f"it is left alone for now, because {barred[unit]}"
     now = time.monotonic()
-    watched = without_backoff(watched, [unit for unit, it in volumes.items() if it.fstype == "gfs2"], report)
+    watched = without_backoff(watched, [unit for unit, entry in volumes.items() if _may_be_held(entry, report)], report)
     left, start = decide(watched, attempts, now, without_disk=without_disk, held=held)
     _leave_alone([Service(unit, barred[unit], now) for unit in start if unit in barred])
     start = [unit for unit in start if unit not in barred]
@@ -72,6 +82,16 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     pending.save_services(pending.WAITING, (Service(unit, barred.get(unit, ""), now) for unit in services))
     notify(f"STATUS={', '.join(mount.mount_point for mount in mounts)}")
     return left
+
+
+def _may_be_held(entry: FstabLine, report: Ocfs2Report | None) -> bool:
+    """Return whether another node may have held this mount back. udev knows no lockspace of GFS2, so any may be."""
+    if not (held := held_lockspaces(report)):
+        return False
+    if entry.fstype == "gfs2":
+        return True
+    device = table.device_of(entry.source)
+    return device is not None and labels.uuid_of(device.name) in {None, *held}
 
 
 def _crash_loop(report: Ocfs2Report | None, entry: FstabLine) -> CrashLoop | None:

@@ -111,14 +111,27 @@ def _timed(watch: Watch, attempt: Attempt, now: float, *, lacks_disk: bool) -> W
 
 
 def without_backoff(
-    watched: Mapping[str, Watch], gfs2: Collection[str], report: Ocfs2Report | None
+    watched: Mapping[str, Watch], suspects: Collection[str], report: Ocfs2Report | None
 ) -> dict[str, Watch]:
-    """Keep the pauses of GFS2's mounts short while another node holds one back after a replay.
+    """Keep the pauses of a mount short while another node holds it back, during lock recovery or after a replay.
 
-    Such an attempt stops no volume, and a long replay would otherwise be followed by a pause as long as itself.
+    Such an attempt stops no volume, and a long hold would otherwise be followed by a pause as long as itself.
+
+    Args:
+        suspects: the mounts whose lockspace may be among those of `held_lockspaces`.
     """
-    is_held = report is not None and any(it.errno == EAGAIN and it.ago < FIRST_PAUSE for it in report.refused_joins)
-    return {n: it._replace(repeats=min(it.repeats, 1)) if is_held and n in gfs2 else it for n, it in watched.items()}
+    shortened = dict(watched)
+    if held_lockspaces(report):
+        for name in watched.keys() & suspects:
+            shortened[name] = watched[name]._replace(repeats=min(watched[name].repeats, 1))
+    return shortened
+
+
+def held_lockspaces(report: Ocfs2Report | None) -> set[str]:
+    """Return the lockspaces whose join has just been refused with the advice to try again."""
+    if report is None:
+        return set()
+    return {join.lockspace for join in report.refused_joins if join.errno == EAGAIN and join.ago < FIRST_PAUSE}
 
 
 def cluster_obstacle(report: Ocfs2Report | None) -> str:

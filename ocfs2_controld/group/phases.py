@@ -161,7 +161,7 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
             )
             s.send(Stopped(fs, g.start))
         case Phase.START | Phase.RECOVER if me in g.members:
-            if local.started != g.start:
+            if local.started != g.start and not state.driver.needs_no_stop(state, fs, g):
                 stop_group(s, fs, "the members are changing")
             state.driver.prepare(s, fs, g)
             if me in g.unstopped:

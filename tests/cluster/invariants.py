@@ -72,6 +72,10 @@ class InvariantCluster(SimulatedCluster):
         """Whether a node is neither off nor declared off."""
         return node.power and node.life not in self.falsely_fenced
 
+    def is_stalled(self, _node: SimNode) -> bool:
+        """Whether a STOP has had to wait for the last step of a recovery on this boot: reason 9 to lose a node."""
+        return False
+
     def can_fence(self, node: SimNode, _life: Life) -> bool:
         """Whether a fence of this boot would succeed if this node's daemon tried it."""
         return node.ocfs2.settings.fencing is not FencingKind.MANUAL and node.number not in self.without_device

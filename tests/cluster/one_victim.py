@@ -33,6 +33,9 @@ class OneVictim(Alarms):
         """Reason 6 to lose a node applies if the victim returns from a pause while the others' daemons restart."""
         if not self.is_survivor(self.nodes[number]):
             return
+        if self.is_stalled(self.nodes[number]):
+            self._also_lost |= {number}
+            return
         statements = actor.ocfs2.channel.statements.values()
         victim_is_back = any(it.life.node == self.victim and it.doubt for it in statements)
         if not (victim_is_back and self._has_met_only_outdated_tables(self.life(number), actor)):

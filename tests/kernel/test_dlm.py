@@ -20,6 +20,7 @@ from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Transport, Wait
 from libo2cb.kernel.tree import EntryType
 from tests.kernel.conftest import answer, collected_if
 from tests.kernel.dlm_lab import CLUSTER, DISK, UUID, DlmLab, Program
+from tests.support.waiting import until
 
 COMMS = f"{CLUSTER}/comms"
 SPACES = f"{CLUSTER}/spaces"
@@ -773,3 +774,15 @@ def test_only_a_lockspace_under_another_name_belongs_to_another_cluster(dlm: Dlm
     assert (in_use.name, sorted(node.number for node in in_use.nodes)) == ("demo", [1, 2])
     dlm.left()
     assert dlm.nodes.other_cluster("other") is None
+
+
+def test_a_successor_without_the_log_takes_an_idle_lockspace_for_recovered(dlm: DlmLab) -> None:
+    dlm.up()
+    dlm.joined("G")
+    with closing(successor_of(dlm, {})) as successor:
+        until("no recovery thread computes", lambda: not successor.removing())
+        with patch.object(dlm.fs, "is_recovery_computing", lambda: True):
+            assert not successor.removing()
+            with closing(successor_of(dlm, {})) as beside_a_busy_thread:
+                assert beside_a_busy_thread.removing() == {("G", 0)}
+    dlm.left("G")

@@ -14,6 +14,7 @@ RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 STAGGER = "ocfs2_controld/drivers/dlm/stagger.py"
 HOLD = "ocfs2_controld/drivers/dlm/replay_hold.py"
+REJOIN = "ocfs2_controld/drivers/dlm/rejoin.py"
 JOURNALS = "libo2cb/kernel/dlm/journals.py"
 SLOTS = "libo2cb/kernel/dlm/slots.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
@@ -30,6 +31,36 @@ OF_DLM = (
         "a-join-delays-the-move", "invariant 24", LOCKSPACES, "moving := local_entry.wait(state)", "moving := None"
     ),
     Mutation("mount-before-its-note", "rule crash loop", LOCKSPACES, "and not join.screened", "and False"),
+    Mutation(
+        "join-during-a-removal",
+        "invariant 24, rule removals",
+        REJOIN,
+        "return any(name == fs for name, _ in dlm_state(state).removing)",
+        "return False",
+    ),
+    Mutation(
+        "a-removal-times-out-into-consent",
+        "invariant 24, rule removals",
+        REJOIN,
+        "s.send(Refuse(fs, g.joiner, EAGAIN, _refusal(state)))",
+        "return False",
+    ),
+    Mutation("a-leave-waits-for-a-removal", "invariant 18, rule removals", REJOIN, "    if g.gone:", "    if False:"),
+    Mutation(
+        "a-second-join-inherits-the-wait",
+        "invariant 24, rule removals",
+        DRIVER,
+        "        rejoin.settle(s.state)\n",
+        "",
+    ),
+    Mutation(
+        "a-new-daemon-stops-its-sole-member",
+        "invariant 24, rule removals",
+        LOCKSPACES,
+        "return is_alone and set(g.lost)",
+        "return False and set(g.lost)",
+    ),
+    Mutation("a-member-skips-its-stop", "invariant 19, rule removals", LOCKSPACES, "return is_alone and ", "return "),
     Mutation("join-right-after-a-replay", "invariant 19, rule replays", HOLD, " and not _seconds_left(journals)", ""),
     Mutation(
         "join-during-a-recovery",
@@ -207,7 +238,8 @@ OF_DLM = (
         "unlink-while-it-runs",
         "invariant 19, rule stopped",
         GROUPWORK,
-        '            if local.started != g.start:\n                stop_group(s, fs, "the members are changing")\n',
+        "            if local.started != g.start and not state.driver.needs_no_stop(state, fs, g):\n"
+        '                stop_group(s, fs, "the members are changing")\n',
         "",
     ),
     Mutation(
@@ -235,7 +267,7 @@ OF_DLM = (
         "start-on-the-old-entry",
         "invariant 19, rule forget",
         LOCKSPACES,
-        "if not recovery.unforgotten(s.state, fs) and",
+        "if recovery.unforgotten(s.state, fs) or",
         "if",
     ),
     Mutation(

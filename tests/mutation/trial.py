@@ -34,6 +34,7 @@ UNITS = (
     "ocfs2_controld/group/test_channel",
     "ocfs2_controld/drivers/dlm/test_withdraw",
     "ocfs2_controld/drivers/dlm/test_copies",
+    "ocfs2_controld/drivers/dlm/test_rejoin",
     "ocfs2_controld/fence/test_coordinator",
     "ocfs2_controld/fence/test_administration",
     "ocfs2_controld/fence/test_handover",

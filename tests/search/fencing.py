@@ -22,6 +22,7 @@ from tests.search.checks import InvariantViolation
 from tests.search.dlm import DlmSearchModel, Gfs2SearchModel, ReplaySearchModel
 from tests.search.model import SearchModel
 from tests.search.move import MoveModel
+from tests.search.removals import RemovalSearchModel
 from tests.search.scenario import Budget, Option, Scenario
 
 
@@ -245,6 +246,8 @@ def model_of(scenario: Scenario) -> SearchModel:
         return PortsModel(scenario)
     if scenario.gfs2:
         return Gfs2SearchModel(scenario)
+    if scenario.removals:
+        return RemovalSearchModel(scenario)
     if scenario.replays:
         return ReplaySearchModel(scenario)
     if scenario.luns:

@@ -92,6 +92,7 @@ class Scenario:
         withdrawing: every unmount is a withdraw of GFS2.
         gfs2: the kernels have slots, which a STOP during their recovery erases.
         replays: the kernels replay GFS2's journals: after a failure, and at a first mount during the search.
+        removals: the last step of a recovery that has removed a member ends only by a choice.
         overflows: no daemon gets to read the lines about those replays.
         wanted: the filesystem that new mounts use.
         luns: the number of shared disks, fenced by reservations; 0 for fencing by power.
@@ -134,6 +135,7 @@ class Scenario:
     silent: tuple[int, ...] = ()
     gfs2: bool = False
     replays: bool = False
+    removals: bool = False
     overflows: bool = False
     one_log: bool = False
     manual: tuple[int, ...] = ()

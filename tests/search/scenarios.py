@@ -421,7 +421,29 @@ _REPLAYS = tuple(
         ),
     )
 )
-DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM, *_GFS2, *_REPLAYS))
+_REMOVALS = tuple(
+    Scenario(f"removal-{name}", about, size, budget, (1, 2), removals=True, reduced=False, fast_network=True, **more)
+    for name, about, size, budget, more in (
+        ("leave", "one unmounts, and one mounts during the long recovery", 3, Budget(umount=1, mount=1), {}),
+        (
+            "return",
+            "n2 fails, returns and mounts during the long recovery; n1's daemon is killed",
+            3,
+            Budget(off=1, back=1, mount=1, kill_c=1),
+            {"victims": (2,), "killed": (1,)},
+        ),
+        (
+            "alone",
+            "one of two fails, and the other's daemon is killed",
+            2,
+            Budget(off=1, kill_c=1),
+            {"victims": (2,), "killed": (1,), "two_node": True},
+        ),
+    )
+)
+DLM = tuple(
+    replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM, *_GFS2, *_REPLAYS, *_REMOVALS)
+)
 
 
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scenario:
@@ -686,7 +708,7 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
-    *("dlm-gfs2-join", "dlm-replay-killed"),
+    *("dlm-gfs2-join", "dlm-replay-killed", "dlm-removal-leave", "dlm-removal-return", "dlm-removal-alone"),
     *("fencing-now", "fencing-now-storage", "fencing-unfence", "fencing-manual", "o2cb-death", "o2cb-removed"),
     *("fencing-reconnect", "fencing-turns-cut"),
     "move-unmount",

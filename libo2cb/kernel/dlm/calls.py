@@ -73,6 +73,9 @@ class DlmFs(Protocol):
     def listdir(self, path: str) -> list[DirectoryEntry]:
         """List a directory, in arbitrary order."""
 
+    def is_recovery_computing(self) -> bool:
+        """Return whether the recovery thread of any lockspace is using a processor."""
+
     def open_monitor(self) -> int:
         """Open /dev/dlm-monitor and return the descriptor."""
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import errno as errnos
+import math
 import os
 import select
 import threading
@@ -48,6 +49,8 @@ class DlmLockspaces:
         kept = kept or {}
         self._calls = Calls(fs)
         self._tracker = LockspaceTracker()
+        self._tracker.doubt(self._calls.directories(*LOCKSPACES))  # the log may no longer have their last recovery
+        self._doubts_checked_at = -math.inf
         self._slots = SlotGuard(self._calls, self._listen)
         self._slots.take_over()
         self._journals = JournalWatch(self._calls, self._slots.known)
@@ -117,7 +120,24 @@ class DlmLockspaces:
             if not (members := self._tracker.removing()):
                 return members
             self._listen()
+            self._check_doubts()
             return self._tracker.removing()
+
+    def _check_doubts(self) -> None:
+        """Find out without the log which recoveries have ended. recover_status says so before their last step."""
+        if not self._tracker.doubted or time.monotonic() < self._doubts_checked_at + LOG_INTERVAL:
+            return
+        self._doubts_checked_at = time.monotonic()
+        done = [name for name in self._tracker.doubted if self._has_passed_the_barriers(name)]
+        if done and not self._calls.fs.is_recovery_computing():
+            for name in done:
+                self._tracker.at_rest(name)
+
+    def _has_passed_the_barriers(self, name: str) -> bool:
+        try:
+            return bool(int(self._calls.read(*LOCKSPACES, name, "recover_status"), 16) & DONE)
+        except KernelRefusal:  # it is gone
+            return True
 
     def journals(self, lockspace: str) -> Journals | None:
         """Return the state of a GFS2 volume's journals; None, without any I/O, for any other lockspace."""
@@ -315,6 +335,7 @@ class DlmLockspaces:
                 self._refuse(lockspace, "control", errnos.EIO, why)
             log.poll(POLL_SECONDS * 1000)
         with self._lock:
+            self._listen()  # sysfs may have shown the recovery first, and `removing` has to know of it
             if self._tracker.unused(lockspace) != unused:
                 why = "the kernel never acted on the previous START, and has lost its list of departed members"
                 self._refuse(lockspace, "control", errnos.EIO, why)

@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from typing import Final
 
 from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.dlm import connects
+from libo2cb.kernel.dlm import connects, recoverd
 from libo2cb.kernel.dlm.calls import COMMS, Calls, StampedLine
 from libo2cb.kernel.dlm.tracker import WITHDRAW
 
@@ -59,6 +59,10 @@ class RealDlm(RealFs):
         is_stop = path.endswith("/control") and value == b"0"
         with connects.stopping(Calls(self)) if is_stop else nullcontext():
             super().write(path, value)
+
+    def is_recovery_computing(self) -> bool:
+        """Return whether the recovery thread of any lockspace is using a processor."""
+        return recoverd.is_computing()
 
     def open_monitor(self) -> int:
         """Open /dev/dlm-monitor and return the descriptor."""

@@ -10,6 +10,7 @@ waits for the answer, and logs "done" before it begins the next.
 
 import re
 from collections import Counter
+from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from libo2cb.kernel.dlm.port import Waits
@@ -29,6 +30,7 @@ _LINE: Final = re.compile(
     r"|group event done (?P<result>-?\d+)"
     r"|dlm_recover \d+(?P<done> generation .*)?"
     r"|(?:do_ls_recovery|dlm_recover) \d+ (?P<failed>error -?\d+|interrupted .*)"
+    r"|(?:remove|prev removed) member (?P<gone>\d+).*"
     r"|(?P<unused>unused recovery .*)"
     r")",
     re.DOTALL,
@@ -55,6 +57,8 @@ class LockspaceTracker:
         self._recovering: set[str] = set()
         self._unlinked: dict[str, set[int]] = {}
         """By lockspace, the members that were unlinked since its last complete recovery."""
+        self._doubted: set[str] = set()
+        """The lockspaces that may be removing a member, although the log does not show it."""
         self._taken: Counter[str] = Counter()
         self._unused: Counter[str] = Counter()
 
@@ -78,10 +82,27 @@ class LockspaceTracker:
         return lockspace in self._recovering
 
     def removing(self) -> frozenset[tuple[str, int]]:
-        """Return the lockspace and node of each former member that a running recovery has yet to remove."""
-        if not self._recovering:
+        """Return the lockspace and node of each former member that a running recovery has yet to remove.
+
+        A lockspace in doubt is included, with the node 0.
+        """
+        if not self._recovering and not self._doubted:
             return frozenset()
-        return frozenset((name, node) for name in self._recovering for node in self._unlinked.get(name, ()))
+        members = {(name, node) for name in self._recovering for node in self._unlinked.get(name, ())}
+        return frozenset(members | {(name, 0) for name in self._doubted})
+
+    @property
+    def doubted(self) -> frozenset[str]:
+        """The lockspaces that may be removing a member, although the log does not show it."""
+        return frozenset(self._doubted)
+
+    def doubt(self, lockspaces: Iterable[str]) -> None:
+        """Assume that these lockspaces are removing a member, until the log or `at_rest` says what they do."""
+        self._doubted.update(lockspaces)
+
+    def at_rest(self, lockspace: str) -> None:
+        """Record that no recovery of a lockspace in doubt is running."""
+        self._doubted.discard(lockspace)
 
     def taken(self, lockspace: str) -> int:
         """Return how many STARTs the kernel has acted on since the lockspace's join."""
@@ -124,11 +145,15 @@ class LockspaceTracker:
             self._done(name, int(found["result"]))
         elif found["unused"]:
             self._unused[name] += 1
+        elif found["gone"]:
+            self.unlinked(name, int(found["gone"]))  # an earlier daemon may have done that
         elif found["done"] or found["failed"]:
+            self._doubted.discard(name)
             self._recovering.discard(name)
             if found["done"]:
                 self._unlinked.pop(name, None)
         else:
+            self._doubted.discard(name)
             self._recovering.add(name)
             self._taken[name] += 1
         return None
@@ -142,14 +167,16 @@ class LockspaceTracker:
     def stopped(self, lockspace: str) -> None:
         """Record that our STOP has returned. It ended any recovery; the log confirms that later."""
         self._recovering.discard(lockspace)
+        self._doubted.discard(lockspace)
 
     def unlinked(self, lockspace: str, node: int) -> None:
-        """Record that we have removed a member entry."""
+        """Record that a member entry has been removed."""
         self._unlinked.setdefault(lockspace, set()).add(node)
 
     def lost(self, standing: set[str]) -> None:
         """Drop possibly stale state after messages were lost. `standing` names the lockspaces that still exist."""
         self._recovering.clear()
+        self._doubted = self._doubted.union(self._unlinked) & standing
         self._clean = None
         for of in (self._taken, self._unused):
             for name in of.keys() - standing:
@@ -171,6 +198,7 @@ class LockspaceTracker:
         if event[1] is Waits.JOIN:
             self._clean = None
             self._recovering.discard(event[0])
+            self._doubted.discard(event[0])
             self._unlinked.pop(event[0], None)
             del self._taken[event[0]]
 

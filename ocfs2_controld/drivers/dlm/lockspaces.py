@@ -23,7 +23,7 @@ from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTeste
 from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import local_entry, recovery, replay_hold, stagger
+from ocfs2_controld.drivers.dlm import local_entry, recovery, rejoin, replay_hold, stagger
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
@@ -32,7 +32,7 @@ from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import engine_wait, fence_wait, leave_wait, mount_wait, title, unfenced
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap, replace
-from protocol.group import Leave, Phase, Withdraw
+from protocol.group import Group, Leave, Phase, Withdraw
 from protocol.ordering import check_lockspace
 
 MAX_REFUSED: Final = 16
@@ -234,12 +234,31 @@ def takes_part(state: State, fs: str) -> bool:
     return wanted and state.in_flight.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
 
 
+def needs_no_stop(state: State, fs: str, g: Group) -> bool:
+    """Return whether a lockspace that this daemon found running may go on, although its group has a new START.
+
+    B has failed, and A's daemon is replaced while its kernel is still removing B. No other daemon has a table, so the
+    group starts anew. The STOP would wait for the end of that recovery (rejoin.py). It can be left out if it would
+    change nothing, and no other kernel takes part.
+    """
+    local = state.local(fs)
+    if not local.found_running or not rejoin.is_removing(state, fs) or state.table is None:
+        return False
+    is_alone = g.members == (state.me,) and local.links.keys() == {state.engine.local}
+    return is_alone and set(g.lost) <= set(state.table.fenced)
+
+
 def start(s: Step, fs: str) -> None:
     """Ask the kernel to start the lockspace, now that all members have stopped and are listed in it.
 
     The START still waits until the failed nodes' entries are removed (recovery.py), and for a short delay (stagger.py).
     """
-    if not recovery.unforgotten(s.state, fs) and not stagger.must_wait(s, fs, s.state.group(fs)):
+    if recovery.unforgotten(s.state, fs) or stagger.must_wait(s, fs, s.state.group(fs)):
+        return
+    if s.state.local(fs).found_running:  # see `needs_no_stop`
+        s.local(fs).found_running = False
+        _started(s, fs)
+    else:
         kernel_calls.ask_kernel(s, fs, Call.START)
 
 

@@ -23,7 +23,7 @@ from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.start_conditions import may_run
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm.state import HeldJoin, dlm_state, update
+from ocfs2_controld.drivers.dlm.state import JOIN_SHARE, HeldJoin, dlm_state, update
 from ocfs2_controld.group.stop import stop_group
 from protocol.frozen import replace
 from protocol.group import Group, Phase, Refuse, Stopped
@@ -31,8 +31,6 @@ from protocol.group import Group, Phase, Refuse, Stopped
 HOLD_SECONDS: Final = 30.0
 """Nothing shows the end of that write. This is the time after which Linux gives up a SCSI or NVMe command."""
 POLL_SECONDS: Final = 0.05
-JOIN_SHARE: Final = 0.8
-"""The part of timeouts.join for which a join is held. Its refusal has to arrive before the joiner gives up."""
 _MAX_NAME: Final = 40
 
 

@@ -10,6 +10,9 @@ from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import StartName
 from protocol.identity import Life, NodeIdentity
 
+JOIN_SHARE: Final = 0.8
+"""The part of timeouts.join for which a join is held. Its refusal has to arrive before the joiner gives up."""
+
 
 @frozen
 class DelayedStart:
@@ -21,11 +24,12 @@ class DelayedStart:
 
 @frozen
 class DelayedJoin:
-    """Another node's rejoin that this member holds up while its kernel is still removing that node (rejoin.py).
+    """Another node's join that this member holds up while its kernel is still removing a former member (rejoin.py).
 
-    The kernel is checked again at `poll_at`. The wait ends at `until` in any case.
+    The kernel is checked again at `poll_at`. At `until` the join is refused.
     """
 
+    joiner: Life
     poll_at: float
     until: float
 
@@ -44,7 +48,6 @@ class SinceStart:
         left_cleanly: the nodes, possibly including this one, that are known to have left with a clean journal
             (withdraw.py).
         delayed: the last START that was delayed.
-        rejoin: the wait of a rejoining node for this kernel to finish removing it (rejoin.py).
     """
 
     inherited: frozenset[int] = frozenset()
@@ -53,7 +56,6 @@ class SinceStart:
     forgotten: frozenset[Life] = frozenset()
     left_cleanly: frozenset[int] = frozenset()
     delayed: DelayedStart | None = None
-    rejoin: DelayedJoin | None = None
 
 
 NEW: Final = SinceStart()
@@ -133,7 +135,8 @@ class DlmState:
             lockspace.
         tests_port: a join waits until the DLM's port has been tested.
         removing: the nodes whose removal from a lockspace the kernel has not finished, as pairs of lockspace and
-            nodeid.
+            nodeid. The nodeid is 0 if it is not known.
+        delayed_joins: the joins that wait for such a removal, by lockspace.
         reads_backings: the plugin that identifies the disks under a volume is running.
         readings: that plugin's pending or finished work for the joins in progress, by lockspace.
         held_joins: by lockspace.
@@ -148,6 +151,7 @@ class DlmState:
     forgetting: frozenset[tuple[Life, str]] = frozenset()
     tests_port: bool = False
     removing: frozenset[tuple[str, int]] = frozenset()
+    delayed_joins: FrozenMap[str, DelayedJoin] = EMPTY
     reads_backings: bool = False
     readings: FrozenMap[str, Reading] = EMPTY
     held_joins: FrozenMap[str, HeldJoin] = EMPTY

@@ -71,6 +71,8 @@ class StockKernel(KernelModel):
         slots: with GFS2, what the daemon's SlotGuard has in its memory.
         contacted: the peers with which a lockspace has started since their entries were created.
         cancelled: those after which the last lockspace has ended. That may have cancelled a connect for good.
+        removing: in the search of long recoveries, the lockspaces and members whose removal has not ended.
+        last_step: there, the lockspaces whose recovery is in its last step.
     """
 
     cluster: str = CLUSTER
@@ -82,6 +84,8 @@ class StockKernel(KernelModel):
     gfs2: Gfs2Mount | None = None
     contacted: frozenset[int] = frozenset()
     cancelled: frozenset[int] = frozenset()
+    removing: frozenset[tuple[str, int]] = frozenset()
+    last_step: frozenset[str] = frozenset()
 
     def having(self, dlm: DlmKernel) -> "StockKernel":
         """Return this kernel after a call to fs/dlm."""

@@ -55,6 +55,10 @@ class SandboxDlm:
             for name, text in files.items()
         ]
 
+    def is_recovery_computing(self) -> bool:
+        """Return False: the simulated kernel has no locks to recover."""
+        return False
+
     def open_monitor(self) -> int:
         """Open the simulated /dev/dlm-monitor and return the descriptor."""
         self._home.make()

@@ -3,7 +3,7 @@
 ours boot-mounts POINT COMMAND [POINT COMMAND ...]
 
 Unlike a boot it gives up, so that a test reports a mount that keeps failing in a cluster that admits it. A refusal
-that says to try again, as GFS2 gets after a replay, is no reason for that.
+that says to try again, as during lock recovery or after a replay of GFS2, is no reason for that.
 """
 
 import subprocess
@@ -31,7 +31,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         time.sleep(PAUSE)
         report = ask_daemon()
-        watched = without_backoff(watched, [point for point in commands if "gfs2" in commands[point]], report)
+        watched = without_backoff(watched, commands, report)
         if is_fenced(report) or any(watch.repeats >= MAX_REPEATS for watch in watched.values()):
             return 1
         watched, start = decide(watched, attempts, time.monotonic(), held=commands if cluster_obstacle(report) else ())

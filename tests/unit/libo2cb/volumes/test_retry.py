@@ -1,10 +1,13 @@
 """Which units of a boot are started again. tests/real/vm/test_mount_retry.py has the real systemd."""
 
 from errno import EAGAIN, EIO
+from functools import partial
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
 
+from libo2cb.kernel import labels
 from libo2cb.status.schema import CrashLoop, RefusedJoin, Wait
 from libo2cb.volumes import boot, fstab, table
 from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, without_backoff
@@ -30,10 +33,31 @@ def test_the_pause_doubles_up_to_five_minutes_and_the_boot_never_gives_up():
 
 
 @pytest.mark.parametrize(("errno", "ago", "pause"), [(EAGAIN, 2, 10), (EAGAIN, 60, 80), (EIO, 2, 80)])
-def test_the_pause_does_not_grow_while_gfs2_is_held_back(errno, ago, pause):
+def test_the_pause_does_not_grow_while_a_mount_is_held_back(errno, ago, pause):
     report = samples.ocfs2(refused_joins=(RefusedJoin(lockspace="web", errno=errno, why="", ago=ago, at=""),))
     watched = without_backoff(dict.fromkeys(("web", "vm"), Watch(repeats=4)), ["web"], report)
     assert (watched["web"].pause, watched["vm"].pause) == (pause, 80)
+
+
+@pytest.mark.parametrize(
+    ("fstype", "linked_as", "may_be_held"),
+    [
+        ("ocfs2", "0a1b2c3d-0000-0000-0000-00000000000f", True),
+        ("ocfs2", "77777777-0000-0000-0000-00000000000f", False),
+        ("ocfs2", None, True),
+        ("gfs2", "77777777-0000-0000-0000-00000000000f", True),
+    ],
+)
+def test_a_refusal_shortens_no_pause_of_another_volume(tmp_path, monkeypatch, fstype, linked_as, may_be_held):
+    (tmp_path / "by-uuid").mkdir()
+    if linked_as:
+        (tmp_path / "by-uuid" / linked_as).symlink_to("../../dm-3")
+    monkeypatch.setattr(labels, "uuid_of", partial(labels.uuid_of, disks=tmp_path))
+    monkeypatch.setattr(table, "device_of", lambda _source: Path("/sys/devices/virtual/block/dm-3"))
+    (entry,) = fstab.parse(f"/dev/mapper/vm /srv {fstype} _netdev 0 0\n")
+    refusal = RefusedJoin(lockspace="0A1B2C3D00000000000000000000000F", errno=EAGAIN, why="", ago=1, at="")
+    assert boot._may_be_held(entry, samples.ocfs2(refused_joins=(refusal,))) == may_be_held
+    assert not boot._may_be_held(entry, samples.ocfs2())
 
 
 def test_a_disk_that_appears_is_tried_at_once():

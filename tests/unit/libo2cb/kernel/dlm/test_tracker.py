@@ -171,3 +171,24 @@ def test_a_member_is_being_removed_until_a_recovery_runs_to_its_end():
     ):
         tracker.logged(f"dlm: web: {line}")
         assert tracker.removing() == members, line
+
+
+@pytest.mark.parametrize("line", ["remove member 2", "remove member 2 comm_seq 3 5", "prev removed member 2"])
+def test_a_successor_reads_from_the_log_which_member_is_being_removed(line):
+    tracker = LockspaceTracker()
+    tracker.doubt(["web"])
+    for text in ("dlm_recover 7", line):
+        tracker.logged(f"dlm: web: {text}")
+    assert tracker.removing() == {("web", 2)}
+    tracker.logged("dlm: web: dlm_recover 7 generation 4 done: 900000 ms")
+    assert not tracker.removing()
+
+
+def test_a_removal_whose_lines_are_lost_counts_until_it_is_known_to_be_over():
+    tracker = LockspaceTracker()
+    tracker.unlinked("web", 2)
+    tracker.logged("dlm: web: dlm_recover 7")
+    tracker.lost({"web", "mail"})
+    assert tracker.removing() == {("web", 0)}
+    tracker.at_rest("web")
+    assert not tracker.removing()

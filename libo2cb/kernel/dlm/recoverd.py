@@ -1,0 +1,32 @@
+"""Whether fs/dlm's recovery threads are at work. That is the only sign of a recovery's last step besides the log."""
+
+from pathlib import Path
+from typing import Final
+
+_NAME: Final = b"dlm_recoverd"
+_KTHREADD: Final = 2
+
+
+def is_computing(proc: Path = Path("/proc")) -> bool:
+    """Return whether the recovery thread of any lockspace is running or runnable. Nothing shows of which lockspace.
+
+    A thread that waits for another node does not count, because that can last for ever.
+    """
+    for pid in _kernel_threads(proc):
+        try:
+            stat = (proc / pid / "stat").read_bytes()
+        except OSError:  # it has exited
+            continue
+        head, _, tail = stat.rpartition(b") ")
+        # Any program can take that name, but none has kthreadd as its parent.
+        if head.partition(b" (")[2] == _NAME and tail.startswith(b"R %d " % _KTHREADD):
+            return True
+    return False
+
+
+def _kernel_threads(proc: Path) -> list[str]:
+    """Return the pids of kthreadd's children. On a kernel that does not list them, return all pids."""
+    try:
+        return (proc / f"{_KTHREADD}/task/{_KTHREADD}/children").read_text().split()
+    except OSError:
+        return [entry.name for entry in proc.iterdir() if entry.name.isdecimal()]

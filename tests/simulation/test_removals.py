@@ -1,0 +1,23 @@
+"""Seeded runs in which the last step of a recovery takes up to 20 minutes."""
+
+import pytest
+
+from tests.search.mutate import apply_mutations
+from tests.simulation.many import everywhere, failures
+from tests.simulation.removals import RemovalRun
+from tests.simulation.shrink import failure_of
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_mount_and_no_update_stops_a_busy_kernel(seed):
+    assert failures(seed, seed + 1, kind=RemovalRun) == []
+
+
+def test_without_the_hold_a_mount_does(monkeypatch):
+    apply_mutations(monkeypatch, ["join-during-a-removal"])
+    assert any("in the last step" in str(failure_of(RemovalRun(seed))) for seed in range(50))
+
+
+@pytest.mark.apart
+def test_five_hundred_runs_violate_no_invariant():
+    assert list(everywhere(0, 250, RemovalRun)) == [], "python -m tests.simulation --driver removals --seed N"
