@@ -105,7 +105,7 @@ class _Case:
             yield Cause.DISK, names
         # A single broken link may be the fault of either end.
         cuts = [self._cut(survivor) for survivor in self._survivors]
-        if len(cuts) > 1 and all(cuts):
+        if len(cuts) > 1 and all(cuts) and self._jams():
             is_blocked = any(path.cause is Cause.NETWORK for cut in cuts for path in cut.values())
             yield Cause.NETWORK if is_blocked else Cause.CONNECTION, tuple(self._shared)
 
@@ -216,19 +216,20 @@ class _Case:
             raise _Forbidden(lacking)
         return found
 
-    def _network_faults(self) -> list[Span]:
-        """The times in which the suspect has been cut off from the other nodes on the DLM's network.
+    def _jams(self) -> list[Span]:
+        """The times in which the DLM's traffic has been waiting on the suspect's connections.
 
-        A firewall that drops only new connections fails the probes, while the DLM works. So traffic must be waiting on
-        one of its connections too.
+        A firewall that drops only new connections fails the probes, while the DLM works. So a node is singled out only
+        while traffic waits on one of its connections too.
         """
         ends = (pair for survivor in self._survivors for pair in permutations((self._node, survivor)))
-        jams = [jam for node, peer in ends if (jam := self._known.jams.get(node, {}).get(peer))]
-        if not jams:
-            raise _Forbidden("no DLM traffic is waiting on its connections")
+        return [jam for node, peer in ends if (jam := self._known.jams.get(node, {}).get(peer))]
+
+    def _network_faults(self) -> list[Span]:
+        """The times in which the suspect has been cut off from the other nodes on the DLM's network."""
         cuts = (self._cut(survivor).items() for survivor in self._survivors)
         spans = [min(self._proved(node, path.fails, "has no fault") for node, path in cut) for cut in cuts]
-        return [_overlap([*spans, jam]) for jam in jams]
+        return [_overlap([*spans, jam]) for jam in self._jams()]
 
     def _fencers(self) -> list[int]:
         found = []

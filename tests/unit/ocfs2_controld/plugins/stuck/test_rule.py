@@ -242,7 +242,11 @@ def test_a_firewall_that_lets_the_existing_connections_pass_is_no_reason():
     it = Scene()
     it.cluster.tamper = lambda _, seen, details: (seen, replace(details, flowing=set("123")))
     it.on_link_fault(3, (1, 2), EVER)
-    assert "no DLM traffic is waiting" in it.obstacle()
+    assert it.fenced_after(3 * LIMIT) == []
+    assert it.cluster.watchers[1].machine.verdicts(it.cluster.nodes[1].ocfs2, it.cluster.now) == []
+    it.cluster.tamper = lambda _, seen, details: (seen, details)  # a lock is needed, and its traffic waits
+    assert it.fenced_after(LIMIT - 2) == []
+    assert it.fenced_after(12) == [3]
 
 
 @pytest.mark.parametrize(("outages", "fenced"), [([6.0], []), ([24.0, 24.0, 24.0], []), ([40.0], [3])])
