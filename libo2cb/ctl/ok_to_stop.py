@@ -23,7 +23,7 @@ from protocol.frozen import frozen
 from protocol.health import Kind
 
 YES, NO, UNKNOWN = 0, 2, 3
-_NO_UNMOUNT = frozenset({Kind.SLOT_LOST, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY})
+_NO_UNMOUNT = frozenset({Kind.SLOT_LOST, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY, Kind.RECOVERY_LAST_STEP})
 """With these, not even the node that has the problem can leave the volume."""
 _OF_FENCING = frozenset({"fencing_not_ready", "self_fenced"})
 

@@ -3,7 +3,7 @@
 import math
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -14,12 +14,13 @@ from libo2cb.status.older_daemons import problem_reason, problem_summary
 from libo2cb.status.reason import Reason, action, waiting
 from libo2cb.status.schema import CrashLoop, DamagedVolume, JournalReplay, KernelProblem, StuckNode, VolumeCheck
 from libo2cb.wording import check_volume
-from protocol.health import Kind
+from protocol.health import CUTS, Kind
 
-_NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
 _REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK, Kind.REPLAY_READ_ONLY, Kind.SLOT_LOST})
-_WAITS: Final = frozenset({Kind.RECOVERY_STUCK, Kind.RECONNECTING, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN})
-_FREEZING: Final = _NETWORK | _REPLAY | _WAITS | {Kind.DISK_STALLED}
+_WAITS: Final = frozenset(
+    {Kind.RECOVERY_STUCK, Kind.RECOVERY_RUNNING, Kind.RECONNECTING, Kind.MOUNT_STUCK, Kind.LEFT_FROZEN}
+)
+_FREEZING: Final = CUTS | _REPLAY | _WAITS | {Kind.DISK_STALLED}
 """With these, I/O waits. With the others it fails."""
 _SEPARATE_REPLAYS: Final = 2
 
@@ -34,7 +35,7 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
     cut = {link.name for link in facts.o2cb.cut_links} if facts.o2cb else set()
     for problem in facts.ocfs2.kernel_problems:
         # A link that corosync reports as down has a finding of its own, and no firewall is to blame.
-        if not (problem.kind in _NETWORK and cut & {problem.node, problem.peer}):
+        if not (problem.kind in CUTS and cut & {problem.node, problem.peer}):
             yield _problem(facts, problem)
     away = {name for problem in facts.ocfs2.kernel_problems if problem.outage for name in problem.lockspaces}
     for node in facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ():
@@ -46,11 +47,19 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
     yield from map(_damaged, {(it.lockspace, it.repair): it for it in reversed(damaged)}.values())
     yield from map(_crash_loop, facts.ocfs2.crash_loops)
     for replay in facts.ocfs2.journal_replays:
-        failing = any(x.kind in _REPLAY and replay.lockspace in x.lockspaces for x in facts.ocfs2.kernel_problems)
-        if not replay.done and not failing:
+        if not replay.done and not _is_held_up(replay, facts.ocfs2.kernel_problems):
             found = finding_for(waiting("journal_replay", ""), f"{_journal(replay)} is being replayed", replay.seconds)
             found = found.about((facts.fs_name(replay.lockspace),), replay.lockspace)
             yield found.plus(("now", "I/O that needs its locks waits until that has finished"))
+
+
+def _is_held_up(replay: JournalReplay, problems: Iterable[KernelProblem]) -> bool:
+    """Whether one of these problems says why a replay does not go on."""
+    for problem in problems:
+        stands_still = problem.kind == Kind.RECOVERY_LAST_STEP and problem.freezes
+        if replay.lockspace in problem.lockspaces and (problem.kind in _REPLAY or stands_still):
+            return True
+    return False
 
 
 def lockless_reason(device: str, point: str) -> tuple[str, Reason]:
@@ -83,7 +92,16 @@ def replayed(facts: Facts, within: float = math.inf) -> list[str]:
 def _problem(facts: Facts, problem: KernelProblem) -> Finding:
     found = finding_for(problem_reason(problem), problem_summary(problem), problem.seconds)
     found = found.about(tuple(map(facts.fs_name, problem.lockspaces)), *problem.lockspaces)
-    return replace(found, head=problem.what, verdict=Verdict.FROZEN if problem.kind in _FREEZING else found.verdict)
+    return replace(found, head=problem.what, verdict=Verdict.FROZEN if _freezes(facts, problem) else found.verdict)
+
+
+def _freezes(facts: Facts, problem: KernelProblem) -> bool:
+    if problem.kind == Kind.RECOVERY_LAST_STEP:
+        # A STOP has to wait for the end of the step, and the other members have stopped by then.
+        group = facts.group(problem.lockspaces[0])
+        if group and group.state == "stopped":
+            return True
+    return problem.kind in _FREEZING if problem.freezes is None else problem.freezes
 
 
 def crash_loop_reason(loop: CrashLoop) -> Reason:

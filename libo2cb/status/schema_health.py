@@ -44,6 +44,7 @@ class KernelProblem(Part):
         needs_operator: whether it does not end by itself.
         summary: `what` without the names of the volumes.
         outage: all members have this fault of the disk, so the array or its network is away.
+        freezes: whether I/O waits for it, for the kinds where that varies: port_blocked and recovery_last_step.
     """
 
     kind: Text
@@ -57,6 +58,7 @@ class KernelProblem(Part):
     needs_operator: bool | None = None
     summary: Text | None = None
     outage: bool = False
+    freezes: bool | None = None
 
 
 class DamagedVolume(Part):

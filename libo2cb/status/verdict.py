@@ -24,13 +24,16 @@ from libo2cb.status.older_daemons import UNKNOWN, wait_reason, wait_summary
 from libo2cb.status.reason import DAEMON_ABSENT, FENCE_HELD, Reason, action
 from libo2cb.status.schema import Wait
 from libo2cb.status.setup import START_ENGINE
+from protocol.health import CUTS, Kind
 
 __all__ = ["EXITS", "SEVERITY", "START_ENGINE", "Finding", "Verdict", "exit_code", "findings"]
 
 OVERDUE_SECONDS: Final = 600.0
 """After this long, something that should end by itself evidently does not."""
-_COUNTDOWNS: Final = frozenset({DAEMON_ABSENT, FENCE_HELD})
-"""These end at a configured time, however late."""
+_NEVER_OVERDUE: Final = frozenset({DAEMON_ABSENT, FENCE_HELD, Kind.RECOVERY_LAST_STEP})
+"""The first two end at a configured time, however late. The last step of a recovery can take hours."""
+_CAUSES: Final = CUTS | {Kind.RECOVERY_LAST_STEP}
+"""These come first among the findings of one severity, because the others may only follow from them."""
 
 
 def findings(facts: Facts) -> tuple[Finding, ...]:
@@ -62,7 +65,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     if not any(group.state in {"stopped", "starting"} for group in facts.groups):
         # A recovery has deadlines of its own, and the age of what it holds up includes the wait for the fence.
         found = [_overdue(finding) for finding in found]
-    return tuple(sorted(found, key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
+    return tuple(sorted(found, key=lambda f: (SEVERITY.index(f.verdict), f.code not in _CAUSES, -(f.seconds or 0.0))))
 
 
 def exit_code(found: tuple[Finding, ...]) -> int:
@@ -128,11 +131,20 @@ def _other_waits(facts: Facts, found: Sequence[Finding], explained: set[str]) ->
     for report in facts.reports:
         for wait in report.waits:
             reason = wait_reason(report, wait)
+            if reason.code == "vote_needed" and _is_in_last_step(facts, wait.node):
+                continue  # its daemon waits for its kernel, and a restart would not help
             told = [finding for finding in found if _tells(facts, finding, wait, reason)]
             if reason.needs_operator:
                 told = [finding for finding in told if finding.verdict is not Verdict.CHANGING]
             if not told and (reason.needs_operator or wait.fs not in explained):
                 yield _wait(facts, wait, reason)
+
+
+def _is_in_last_step(facts: Facts, node: int | None) -> bool:
+    if facts.ocfs2 is None or node is None or (peer := facts.peer(node)) is None:
+        return False
+    busy = {problem.node for problem in facts.ocfs2.kernel_problems if problem.kind == Kind.RECOVERY_LAST_STEP}
+    return peer.name in busy
 
 
 def _tells(facts: Facts, finding: Finding, wait: Wait, reason: Reason) -> bool:
@@ -154,7 +166,7 @@ def _wait(facts: Facts, wait: Wait, reason: Reason) -> Finding:
 
 
 def _overdue(finding: Finding) -> Finding:
-    if finding.needs_operator or finding.code in _COUNTDOWNS or (finding.seconds or 0.0) < OVERDUE_SECONDS:
+    if finding.needs_operator or finding.code in _NEVER_OVERDUE or (finding.seconds or 0.0) < OVERDUE_SECONDS:
         return finding
     do = "this should have ended by itself: see ocfs2_ctl status on the other nodes, and the log of the daemons here"
     verdict = Verdict.ACTION if finding.verdict is Verdict.CHANGING else finding.verdict

@@ -124,6 +124,7 @@ class QueryHandler:
         unserved: errno and reason while this kernel cannot serve any MOUNT.
         sockets: the sockets whose protocol violations are reported.
         extend_report: adds the plugins' facts to a report.
+        kernel_call: gives the call for which the state machine waits, and its seconds so far; None if there is none.
     """
 
     def __init__(
@@ -132,6 +133,7 @@ class QueryHandler:
         self.unserved: tuple[int, str] | None = None
         self.sockets: tuple[_Counts, ...] = ()
         self.extend_report: Callable[[schema.Ocfs2Report], schema.Ocfs2Report] = lambda report: report
+        self.kernel_call: Callable[[], tuple[str, float] | None] = lambda: None
         self._driver = driver
         self._fence_method = fence_method
         self._logger = logger
@@ -179,6 +181,7 @@ class QueryHandler:
             failures=self._first_seen.failures,
             blocked_since=self._first_seen.blocked_since,
             notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
+            kernel_call=self.kernel_call(),
         )
         now = self._now()
         report = build(self._state(), now, facts).model_copy(update={"counters": self._tally.counters(now)})

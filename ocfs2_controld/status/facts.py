@@ -22,6 +22,7 @@ class Facts:
         notes: warnings about this kernel, for the operator.
         blocked_since: since when joins are blocked, on the same clock; None while they are not.
         fence_method: fencing.kind. The state machine knows all automatic methods as a command.
+        kernel_call: the call for which the state machine waits, and its seconds so far; None if there is none.
     """
 
     process: DaemonRun
@@ -35,3 +36,4 @@ class Facts:
     notes: tuple[str, ...] = ()
     blocked_since: float | None = None
     fence_method: str = ""
+    kernel_call: tuple[str, float] | None = None

@@ -21,6 +21,7 @@ from ocfs2_controld.core.votes import votes_lowered
 from ocfs2_controld.status import reasons
 from ocfs2_controld.status.facts import Facts
 from ocfs2_controld.status.fencing import deferred_notes
+from ocfs2_controld.status.own_wait import discounted, own_wait
 from ocfs2_controld.status.reasons import one_per_node
 from ocfs2_controld.status.report_groups import groups
 from ocfs2_controld.status.report_nodes import last_death, lost_node, peers
@@ -37,6 +38,8 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         now: the time on the state machine's clock.
         facts: what the event loop adds.
     """
+    if facts.kernel_call:
+        state = discounted(state, now, facts.kernel_call[1])
     engine = state.engine
     unready = None if state.ready else reasons.why_not_ready(state, now) or waiting(STARTING, "it has just started")
     return Ocfs2Report(
@@ -48,7 +51,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         local=engine.local or None,
         local_name=engine.name(engine.local) if engine.local else None,
         engine=_engine(state),
-        waits=_waits(state, now),
+        waits=_waits(state, now, facts),
         signals_refused=dict(facts.signals),
         violations=_violations(state, facts),
         notes=(*facts.notes, *state.driver.warnings(state), *deferred_notes(state, now)),
@@ -129,8 +132,11 @@ def _engine(state: State) -> EngineState:
     )
 
 
-def _waits(state: State, now: float) -> tuple[Wait, ...]:
-    found = [w for w in waits(state, now) if now - w.since >= state.settings.report_after]
+def _waits(state: State, now: float, facts: Facts) -> tuple[Wait, ...]:
+    current = list(waits(state, now))
+    if facts.kernel_call:
+        current.append(own_wait(state, now, *facts.kernel_call))
+    found = [w for w in current if now - w.since >= state.settings.report_after]
     return tuple(
         Wait(
             what=w.what,

@@ -36,6 +36,7 @@ MANAGED_STACK: Final = "cman"
 """The cluster stack for whose volumes ocfs2-tools always sends MOUNT (docs/other-drivers.md)."""
 MOUNT_SECONDS: Final = 60.0
 """A mount(2) that takes longer than this is doing more than replaying a journal."""
+_DELIVERY: Final = "delivery of this node's messages"
 _JOINING_OR_LEAVING: Final = (Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
 
 
@@ -116,7 +117,7 @@ def _engine_waits(state: State, now: float) -> Iterator[Wait]:
     if (pending := undelivered_for(state, now)) is not None:
         why = f"{state.settings.setup.kind.title} has not delivered them for {pending:.0f} s"
         why = ": ".join(filter(None, (why, detection_wait(state, pending))))
-        yield Wait("delivery of this node's messages", state.in_flight_since, silence_wait(state, pending, why))
+        yield Wait(_DELIVERY, state.in_flight_since, silence_wait(state, pending, why))
 
 
 def _fence_waits(state: State, now: float) -> Iterator[Wait]:
@@ -196,12 +197,24 @@ def _unmanaged_mount_waits(state: State) -> Iterator[Wait]:
         yield Wait(f"the mount group of {points}", since, action("unmanaged_mount", why, do))
 
 
+def discount_own_delay(s: Step) -> None:
+    """Start the wait for this node's messages anew if the Tick that should have logged it has not come in time.
+
+    The daemon itself has been held up then, as by a kernel call, and may have sent the messages only just now.
+    """
+    state = s.state
+    is_late = s.now >= state.in_flight_since + 2 * state.settings.report_after
+    if state.in_flight and is_late and _DELIVERY not in state.logged_waits:
+        state.in_flight_since = s.now
+
+
 def log_long_waits(s: Step) -> None:
     """Log each wait longer than five seconds, once per reason (invariant 17).
 
     A wait is also identified by its start time. A loses quorum and logs that, regains it for a second, and loses it
     again with no Tick in between. The second wait has the same text as the first, but is new and is logged.
     """
+    discount_own_delay(s)
     patience = s.state.settings.report_after
     if not s.state.logged_waits and not any(s.now >= since + patience for since in waiting_since(s.state)):
         return

@@ -12,6 +12,12 @@ def is_computing(proc: Path = Path("/proc")) -> bool:
 
     A thread that waits for another node does not count, because that can last for ever.
     """
+    return "R" in states(proc).values()
+
+
+def states(proc: Path = Path("/proc")) -> dict[int, str]:
+    """Return the letter of each recovery thread's state, by its pid."""
+    found = {}
     for pid in _kernel_threads(proc):
         try:
             stat = (proc / pid / "stat").read_bytes()
@@ -19,9 +25,9 @@ def is_computing(proc: Path = Path("/proc")) -> bool:
             continue
         head, _, tail = stat.rpartition(b") ")
         # Any program can take that name, but none has kthreadd as its parent.
-        if head.partition(b" (")[2] == _NAME and tail.startswith(b"R %d " % _KTHREADD):
-            return True
-    return False
+        if head.partition(b" (")[2] == _NAME and int(tail.split()[1]) == _KTHREADD:
+            found[int(pid)] = chr(tail[0])
+    return found
 
 
 def _kernel_threads(proc: Path) -> list[str]:

@@ -7,8 +7,10 @@ before a join.
     sample.py    what the kernel's files say, and their parsers (pure)
     ocfs2_log.py what the kernel's log says of OCFS2 volumes (pure)
     gfs2_log.py  which GFS2 volumes have skipped a journal, by that log (pure)
+    dlm_log.py   for how long a recovery's last step had run when this daemon started (pure)
     holds.py     how a lockspace is shown that some node keeps stopped
     problems.py  which observations are problems (pure)
+    recoveries.py  whether a lock recovery is at work or hangs (pure)
     cuts.py      which peers have just come back from a cut of the network (pure)
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)
@@ -27,7 +29,9 @@ It shares these problems on a CPG group of its own. problems.py says how long ea
     port_blocked      a member's DLM port accepts no SYN at its address in configfs, while corosync reaches it
     connection_dead   the DLM's connection retransmits, while the port answers
     node_silent       the port does not answer, and corosync delivers nothing either
-    recovery_stuck    the kernel's lock recovery does not finish
+    recovery_running  the kernel's lock recovery takes long
+    recovery_stuck    no member works on it any more, or the network is broken
+    recovery_last_step  its last step, which cannot be interrupted, takes long
     reconnecting      in place of a dead connection or a stuck recovery, while a cut that has ended explains it
     mount_stuck       a filesystem has its lockspace, and its mount or unmount does not finish
     left_frozen       this node has frozen a GFS2 volume, and does not thaw it

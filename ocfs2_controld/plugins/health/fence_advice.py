@@ -10,14 +10,19 @@ from typing import Final
 
 from ocfs2_controld.core.fence_conditions import busy_nodes
 from ocfs2_controld.core.state import State
-from protocol.frozen import EMPTY, frozen
-from protocol.health import DISK_FAULTS, Kind, Problem
+from ocfs2_controld.plugins.health.recoveries import breaks_network
+from protocol.frozen import EMPTY, frozen, replace
+from protocol.handshake import release_number
+from protocol.health import BEHIND_A_CUT, CUTS, DISK_FAULTS, WORKING, Kind, Problem
 
 NOTICE_SECONDS: Final = 20.0
 """The time within which all nodes have reported a stall that began everywhere at once."""
 RETURN_SECONDS: Final = 60.0
 """The time within which all nodes have their paths back after an outage. Each logs in again at its own pace."""
-_CUTS: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
+TELLS_OF_WORK: Final = (0, 9)
+"""The first release that tells a lock recovery at work from one that hangs."""
+UNKNOWN_WORK_SECONDS: Final = 600.0
+"""For how long a recovery is taken to be at work while a member runs an older release."""
 
 
 @frozen
@@ -56,6 +61,50 @@ class Situation:
             return any(self.is_outage(node, x) for x in shared)
         return all(any(x.lockspaces == problem.lockspaces for x in self._disk_faults(other)) for other in others)
 
+    def in_context(self, node: int, problem: Problem) -> Problem:
+        """Return a node's problem as it appears with what the other nodes report."""
+        if problem.idle:
+            return replace(problem, idle=frozenset({node, problem.peer}) not in self._cuts(waiting=True))
+        if problem.kind is not Kind.RECOVERY_STUCK or problem.detail == BEHIND_A_CUT:
+            return problem
+        name = problem.lockspaces[0]
+        if self.has_broken_network(name):
+            return replace(problem, detail=BEHIND_A_CUT)
+        is_at_work = any(other.detail == WORKING for other in self._of_kind(Kind.RECOVERY_RUNNING, name))
+        if is_at_work or (self._has_older_member(name) and problem.seconds < UNKNOWN_WORK_SECONDS):
+            return replace(problem, kind=Kind.RECOVERY_RUNNING, peer=0)
+        return problem
+
+    def follows_from_last_step(self, problem: Problem) -> bool:
+        """Whether a problem only shows that its node waits for another's last step. Older releases report those."""
+        if problem.kind not in {Kind.REPLAY_STUCK, Kind.MOUNT_STUCK}:
+            return False
+        return bool(self._of_kind(Kind.RECOVERY_LAST_STEP, problem.lockspaces[0]))
+
+    def has_broken_network(self, lockspace: str) -> bool:
+        """Whether some member reports that the traffic of this lockspace does not pass."""
+        return any(breaks_network(problem, lockspace) for found in self.problems.values() for problem in found)
+
+    def awaited(self, node: int, stuck: Problem) -> int:
+        """Return the node for which a stuck recovery waits in the end.
+
+        The members ask the one with the lowest nodeid, and that asks the others.
+        """
+        for problem in self.problems.get(stuck.peer, ()):
+            is_same_wait = (problem.kind, problem.lockspaces) == (stuck.kind, stuck.lockspaces)
+            if is_same_wait and problem.peer not in {0, node}:
+                return problem.peer
+        return stuck.peer or node
+
+    def advice_for_cut(self, node: int, peer: int) -> str:
+        """Return the advice on a fence for a broken link. The end that reports it may be the one at fault."""
+        suspects = [end for end in (node, peer) if self._is_cut_off(end)]
+        if len(suspects) == 1:
+            return f"or else {self.last_resort(suspects[0])}"
+        if suspects:
+            return "no fence helps, because other nodes are cut off too"
+        return "either end can be at fault, so fence a node only if you know that its own network is broken"
+
     def instead_of_fence(self, node: int) -> str:
         """What to do because the fence of this node would not help, or not yet. Empty if it would."""
         engine, others = self.state.engine, self.sharers(node)
@@ -91,7 +140,7 @@ class Situation:
 
     def singled_out(self, node: int, problem: Problem) -> int:
         """The node that timeouts.stuck would have fenced for this problem; 0 if none."""
-        if problem.kind in _CUTS:
+        if problem.kind in CUTS:
             suspects = [end for end in (node, problem.peer) if self._is_cut_off(end)]
         elif problem.kind in {*DISK_FAULTS, Kind.JOURNAL_ABORTED} and self.sharers(node, problem.lockspaces):
             suspects = [] if (problem.kind, problem.detail) == (Kind.DISK_STALLED, "write") else [node]
@@ -101,6 +150,18 @@ class Situation:
 
     def _disk_faults(self, node: int) -> Iterator[Problem]:
         return (problem for problem in self.problems.get(node, ()) if problem.kind in DISK_FAULTS)
+
+    def _of_kind(self, kind: Kind, lockspace: str) -> list[Problem]:
+        problems = (problem for found in self.problems.values() for problem in found)
+        return [problem for problem in problems if problem.kind is kind and lockspace in problem.lockspaces]
+
+    def _has_older_member(self, lockspace: str) -> bool:
+        for life in self.state.group(lockspace).members:
+            daemon = self.state.present.get(life.node)
+            release = release_number(daemon.program) if daemon else None
+            if release and release < TELLS_OF_WORK:
+                return True
+        return False
 
     def _is_spared(self, node: int) -> bool:
         """Whether the others keep their quorum without this node. A cluster of one node has no others."""
@@ -114,14 +175,19 @@ class Situation:
         unable = {target, *state.fencing.unable, *([state.engine.local] if state.fencing.fence_obstacle else ())}
         return sorted(node for node, daemon in state.present.items() if daemon.has_method and node not in unable)
 
-    def _cuts(self) -> set[frozenset[int]]:
-        found = self.problems.items()
-        return {frozenset({node, x.peer}) for node, problems in found for x in problems if x.kind in _CUTS}
+    def _cuts(self, *, waiting: bool = False) -> set[frozenset[int]]:
+        """Return the ends of each broken link; with `waiting`, only of those on which the DLM's traffic waits."""
+        cuts = set()
+        for node, problems in self.problems.items():
+            for problem in problems:
+                if problem.kind in CUTS and not (waiting and problem.idle):
+                    cuts.add(frozenset({node, problem.peer}))
+        return cuts
 
     def _is_cut_off(self, node: int) -> bool:
-        """A single broken link may be the fault of either end."""
-        others = self.sharers(node)
-        return len(others) > 1 and self._cuts() >= {frozenset({node, other}) for other in others}
+        """A single broken link may be the fault of either end. Failed probes alone hang nobody."""
+        links = {frozenset({node, other}) for other in self.sharers(node)}
+        return len(links) > 1 and links <= self._cuts() and bool(links & self._cuts(waiting=True))
 
     def _others_are_sound(self, node: int) -> bool:
         others = self.sharers(node)

@@ -15,7 +15,7 @@ from protocol.health import Kind, Problem
 
 FIRST_RELEASE: Final = (0, 3)
 """The first release that keeps such a volume stopped. An older one that is reset last would skip the journals."""
-_CONSEQUENCES: Final = frozenset({Kind.RECOVERY_STUCK, Kind.REPLAY_STUCK, Kind.MOUNT_STUCK})
+_CONSEQUENCES: Final = frozenset({Kind.RECOVERY_STUCK, Kind.RECOVERY_RUNNING, Kind.REPLAY_STUCK, Kind.MOUNT_STUCK})
 
 
 def held_lockspaces(problems: Iterable[Problem]) -> set[str]:

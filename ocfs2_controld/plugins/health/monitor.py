@@ -25,6 +25,7 @@ from ocfs2_controld.plugins.health.problems import (
     Reach,
     running_peers,
 )
+from ocfs2_controld.plugins.health.recoveries import ClusterView
 from ocfs2_controld.plugins.health.replays import Replay, ReplayTracker
 from ocfs2_controld.plugins.health.sample import Sample
 from protocol.health import Problem
@@ -53,6 +54,7 @@ class Monitor:
     Attributes:
         replays: of journals.
         listener: gets each sample.
+        view: gives what the controller and the other nodes know of the recoveries.
     """
 
     def __init__(
@@ -64,6 +66,7 @@ class Monitor:
     ) -> None:
         self.replays = ReplayTracker()
         self.listener: Callable[[Observation], None] | None = None
+        self.view: Callable[[], ClusterView] = ClusterView
         self._context, self._reader, self._ports, self._judged = context, reader, ports, judged
         self._finder, self._cuts = ProblemFinder(), Cuts()
         self._local = 0
@@ -108,7 +111,8 @@ class Monitor:
             self._changed.clear()
             lockspaces, readers = self._lockspaces, [x.pending for x in self._disks.collect().values() if x.pending]
             with suppress(OSError):  # no thread or descriptor to spare: try again next time
-                sample = await in_thread(partial(self._reader.read, lockspaces, self._mounts, readers), "health")
+                read = partial(self._reader.read, lockspaces, self._mounts, readers, self._recovering())
+                sample = await in_thread(read, "health")
                 replayed += sample.replayed  # the kernel reports each only once
                 self._sample = replace(sample, replayed=replayed)
                 if lockspaces is self._lockspaces:  # or else the sample may be from before a STOP
@@ -135,13 +139,23 @@ class Monitor:
         while (left := min(self._busy_until, limit) - time.monotonic()) > 0:  # noqa: ASYNC110 (the deadline moves)
             await asyncio.sleep(min(left, REPLAY_INTERVAL))
 
+    def _recovering(self) -> set[str]:
+        """Return the lockspaces whose recovery removes a node, or was unfinished at the previous sample."""
+        found = set(self.view().removing)
+        for name, recovery in self._sample.recoveries.items():
+            if not recovery.done and name in self._lockspaces and self._lockspaces[name].start is not None:
+                found.add(name)
+        return found
+
     def _judge(self) -> None:
         now = time.monotonic()
         disks, paths = self._disks.collect(), {number: device_node(x.name) for number, x in self._sample.disks.items()}
         self._disks.probe(paths, now, PROBE_INTERVAL)
         self._probe_ports()
         ports, returned = self._port_states(now), self._cuts.excused(self._context.now())
-        problems = self._finder.judge(now, self._lockspaces, self._sample, disks, ports, returned=returned)
+        problems = self._finder.judge(
+            now, self._lockspaces, self._sample, disks, ports, returned=returned, view=self.view()
+        )
         # Refused writes lie in the past, so the listener, which decides on fences, does not hear of them.
         self._judged(problems + self._sample.refused, self.replays.update(now, self._lockspaces, self._sample))
         if self.listener:

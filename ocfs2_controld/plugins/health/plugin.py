@@ -25,16 +25,21 @@ from ocfs2_controld.plugins.health.messages import describe
 from ocfs2_controld.plugins.health.monitor import Monitor
 from ocfs2_controld.plugins.health.ports import PortTester
 from ocfs2_controld.plugins.health.problems import Observation, Reach
+from ocfs2_controld.plugins.health.recoveries import ClusterView
 from ocfs2_controld.plugins.health.replays import Replay
 from ocfs2_controld.status.reasons import title
 from protocol import health
-from protocol.health import DISK_FAULTS, Joining, Kind, Message, Ping, Probed, ProbeMe, Problem, Problems
+from protocol.health import DISK_FAULTS, OF_GFS2, Joining, Kind, Message, Ping, Probed, ProbeMe, Problem, Problems
 
 MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
 """The part of timeouts.join that the port test may take."""
-_OF_THE_VOLUME: Final = frozenset({Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY})
+_OF_THE_VOLUME: Final = frozenset(
+    {Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY, Kind.RECOVERY_LAST_STEP}
+)
 """The kinds of problems that also concern a node which has yet to mount the volume."""
+_PASSING: Final = frozenset({Kind.RECONNECTING, Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP})
+"""The kinds that are logged only as warnings, because nothing has failed."""
 
 
 class KernelHealth(Plugin):
@@ -49,6 +54,7 @@ class KernelHealth(Plugin):
         self._ports = PortTester(self._send)
         self._joins = JoinTester(self._ports, self._send, lambda: self._state, self._reaches_us)
         self._monitor = Monitor(context, self._reader, self._ports, self._judged)
+        self._monitor.view = self._view
         self._seen: tuple[object, ...] = ()
         self._daemons: set[int] = set()
         self._own: tuple[float, tuple[Problem, ...]] = (0.0, ())
@@ -147,6 +153,11 @@ class KernelHealth(Plugin):
             case Delivered():
                 self._handle(event.sender.node, health.decode(event.payload))
 
+    def _view(self) -> ClusterView:
+        state = self._state
+        removing = frozenset(name for name in state.locals if state.driver.removes_members(state, name))
+        return ClusterView(removing, tuple(chain.from_iterable(problems for _, problems in self._remote.values())))
+
     def _handle(self, sender: int, message: Message | None) -> None:
         local = self._state.engine.local
         match message:
@@ -204,7 +215,7 @@ class KernelHealth(Plugin):
             self._log_problem(Event.KERNEL_PROBLEM_ENDED, "info", self._logged.pop(subject))
         for subject in sorted(present.keys() - self._logged.keys()):
             self._logged[subject] = present[subject]
-            level = "warning" if present[subject].kind is Kind.RECONNECTING else "error"
+            level = "warning" if present[subject].kind in _PASSING else "error"
             self._log_problem(Event.KERNEL_PROBLEM, level, present[subject])
         self._log_replays(replayed)
 
@@ -232,7 +243,7 @@ class KernelHealth(Plugin):
             cause = f"{shown.what}: {shown.why}{do}" if event is Event.KERNEL_PROBLEM else shown.what
             fs = problem.lockspaces[0]
             label = self._state.local(fs).label or None
-            entry = log(event, level, kind=shown.kind, fs=fs, label=label, peer=shown.peer, cause=cause)
+            entry = log(event, level, kind=problem.kind.value, fs=fs, label=label, peer=shown.peer, cause=cause)
             self.context.logger.write(entry)
 
     def _log_replays(self, replayed: list[Replay]) -> None:
@@ -250,10 +261,12 @@ class KernelHealth(Plugin):
         for node in sorted(self._remote):
             for problem in situation.problems[node]:
                 shared = any(node in state.local(name).links for name in problem.lockspaces)
-                if (shared or problem.kind in _OF_THE_VOLUME) and not holds.follows_from(problem, held):
+                is_explained = holds.follows_from(problem, held) or situation.follows_from_last_step(problem)
+                if (shared or problem.kind in _OF_THE_VOLUME) and not is_explained:
                     yield self._described(node, problem, situation)
 
     def _described(self, node: int, problem: Problem, situation: Situation) -> KernelProblem:
+        problem = situation.in_context(node, problem)
         engine, to_reset = self._state.engine, holds.reset_order(self._state, problem.lockspaces[0])
         lacking = ["timeouts.stuck"] if self.context.config.timeouts.stuck is None else []
         lacking += [] if situation.has_device else ["a fence device"]
@@ -270,6 +283,7 @@ class KernelHealth(Plugin):
             do=reason.do or None,
             needs_operator=reason.needs_operator,
             outage=situation.is_outage(node, problem),
+            freezes=_freezes(problem),
         )
 
     def _shown(self, replay: Replay, now: float) -> JournalReplay:
@@ -282,3 +296,12 @@ class KernelHealth(Plugin):
             seconds=round(end - replay.began, 2),
             ago=now - end,
         )
+
+
+def _freezes(problem: Problem) -> bool | None:
+    """Return whether I/O waits for a problem; None if its kind says that."""
+    if problem.kind is Kind.RECOVERY_LAST_STEP:
+        return problem.detail == OF_GFS2
+    if problem.kind is Kind.PORT_BLOCKED:
+        return not problem.idle
+    return None

@@ -11,9 +11,10 @@ from dataclasses import field, replace
 from enum import Enum
 from typing import Final
 
-from ocfs2_controld.plugins.health.sample import ReplayFailure, Sample
+from ocfs2_controld.plugins.health.recoveries import ClusterView, RecoveryTracker, breaks_network
+from ocfs2_controld.plugins.health.sample import MIN_RETRANSMITS, ReplayFailure, Sample
 from protocol.frozen import EMPTY, frozen
-from protocol.health import Kind, Problem
+from protocol.health import BEHIND_A_CUT, OF_GFS2, WORKING, Kind, Problem
 
 STALL_SECONDS: Final = 8.0
 READ_SECONDS: Final = 6.0
@@ -26,7 +27,8 @@ ERROR_SECONDS: Final = 3.0
 MAX_STEP: Final = 3.0
 """The most that the time between two judgements counts for. After a longer gap this machine itself was paused or
 starved, and whatever we wait for has had no chance either."""
-MIN_RETRANSMITS: Final = 3
+LAST_STEP_SECONDS: Final = 1.5
+"""For how long the last step of a recovery must have run. Without many cached locks it takes milliseconds."""
 RETRY_SECONDS: Final = 60.0
 """The time without a further error after which a failed replay counts as done.
 
@@ -43,6 +45,7 @@ MOUNT_SECONDS: Final = 60.0
 """For how long a mount or an unmount may hold its lockspace without completing a write."""
 FREEZE_SECONDS: Final = 60.0
 """For how long a snapshot may keep GFS2 frozen."""
+_ALONE: Final = ClusterView()
 
 
 class Reach(Enum):
@@ -116,7 +119,10 @@ class Lockspace:
 
 @frozen
 class _Suspicion:
-    """An observation that becomes a problem if it lasts for `after` seconds, without a change of `progress`."""
+    """An observation that becomes a problem if it lasts for `after` seconds, without a change of `progress`.
+
+    The problem's `seconds` say for how long it had lasted before this daemon could observe it.
+    """
 
     problem: Problem
     after: float = 0.0
@@ -140,6 +146,7 @@ class ProblemFinder:
         self._judged = 0.0
         self._replay_errors: dict[str, _ReplayErrors] = {}
         self._refused_replays: dict[str, tuple[int, float | None]] = {}  # the count, and when it last rose
+        self._recoveries = RecoveryTracker()
 
     def judge(
         self,
@@ -150,26 +157,67 @@ class ProblemFinder:
         ports: Mapping[int, PortProbe] = EMPTY,
         *,
         returned: frozenset[int] = frozenset(),
+        view: ClusterView = _ALONE,
     ) -> tuple[Problem, ...]:
         """Return the problems of this node. Call this at least every MAX_STEP seconds.
 
         Args:
             returned: the peers that have just come back from a cut (cuts.py).
+            view: what the controller and the other nodes know of the recoveries.
         """
         step, self._judged = min(now - self._judged, MAX_STEP), now
         before, self._lasted = self._lasted, {}
         found: dict[Hashable, Problem] = {}
+        started = {name: space.peers for name, space in lockspaces.items() if space.start is not None}
+        self._recoveries.update(step, started, sample, view)
         suspicions = (*_of_filesystems(sample, disks), *_of_network(lockspaces, sample, ports))
-        suspicions += (*_of_recovery(lockspaces, sample), *self._of_replays(now, lockspaces, sample))
-        for each in (*suspicions, *_of_mounts(lockspaces, sample)):
+        suspicions += (*_of_recovery(lockspaces, sample), *self._of_last_steps(sample))
+        suspicions += (*self._of_replays(now, lockspaces, sample), *_of_mounts(lockspaces, sample))
+        for each in suspicions:
+            if self._waits_for_recovery(each.problem, sample, view):
+                continue
             # Recovery may ask one node after another, and is stuck all the same.
             subject = each.problem.lockspaces if each.problem.kind is Kind.RECOVERY_STUCK else each.problem.subject
             key = (each.problem.kind, subject, each.progress)
             lasted = self._lasted[key] = before[key] + step if key in before else 0.0
             shown = _after_a_cut(each, lockspaces, sample, returned) or each
             if lasted >= shown.after and not _is_explained(each.problem, found.values()):
-                found.setdefault(shown.problem.subject, replace(shown.problem, seconds=lasted))
+                problem = replace(shown.problem, seconds=shown.problem.seconds + lasted)
+                if problem.kind is Kind.RECOVERY_STUCK:
+                    problem = self._unfinished_recovery(problem, lockspaces, sample, (*found.values(), *view.remote))
+                found.setdefault(problem.subject, problem)
         return tuple(found.values())
+
+    def _of_last_steps(self, sample: Sample) -> Iterator[_Suspicion]:
+        """Yield a suspicion for each recovery in its last step. That goes on even if the controller wants a STOP."""
+        for name in sorted(self._recoveries.in_last_step):
+            is_gfs2 = name in sample.filesystems and sample.filesystems[name].gfs2
+            earlier = sample.recoveries[name].last_step_before
+            problem = Problem(Kind.RECOVERY_LAST_STEP, (name,), detail=OF_GFS2 if is_gfs2 else "", seconds=earlier)
+            yield _Suspicion(problem, 0.0 if earlier else LAST_STEP_SECONDS)
+
+    def _waits_for_recovery(self, problem: Problem, sample: Sample, view: ClusterView) -> bool:
+        """Whether this is a replay or a mount that cannot go on before lock recovery has ended on all nodes."""
+        name = problem.lockspaces[0]
+        if problem.kind not in {Kind.REPLAY_STUCK, Kind.MOUNT_STUCK}:
+            return False
+        if name in self._recoveries.in_last_step or view.reports(name, Kind.RECOVERY_LAST_STEP):
+            return True
+        return name in sample.recoveries and not sample.recoveries[name].done
+
+    def _unfinished_recovery(
+        self, stuck: Problem, lockspaces: Mapping[str, Lockspace], sample: Sample, others: Iterable[Problem]
+    ) -> Problem:
+        """Return the problem to report for a recovery that takes long. It is stuck only if something shows that."""
+        name = stuck.lockspaces[0]
+        addresses = [sample.endpoints.addresses.get(peer, "") for peer in lockspaces[name].peers]
+        loses_packets = any(sample.retransmits.get(address, 0) >= MIN_RETRANSMITS for address in addresses)
+        if loses_packets or any(breaks_network(other, name) for other in others):
+            return replace(stuck, detail=BEHIND_A_CUT)
+        if self._recoveries.is_stuck(name):
+            return stuck
+        detail = WORKING if self._recoveries.is_working(name) else ""
+        return replace(stuck, kind=Kind.RECOVERY_RUNNING, peer=0, detail=detail)
 
     def _of_replays(self, now: float, lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
         """Yield a suspicion for each replay that is running, or that keeps failing.
@@ -248,7 +296,7 @@ def _of_network(
         address, probe = sample.endpoints.addresses.get(peer, ""), probes.get(peer, PortProbe(Reach.OPEN))
         base = Problem(Kind.PORT_BLOCKED, names, peer, address, sample.endpoints.port, probe.error)
         if probe.reach is Reach.BLOCKED:
-            yield _Suspicion(base)
+            yield _Suspicion(replace(base, idle=address in sample.flowing and not probe.error))
         elif probe.reach is Reach.SILENT:
             yield _Suspicion(replace(base, kind=Kind.NODE_SILENT))
         elif probe.reach is Reach.OPEN and (count := sample.retransmits.get(address)):
@@ -304,4 +352,6 @@ def _after_a_cut(
 
 def _is_explained(problem: Problem, others: Iterable[Problem]) -> bool:
     """Whether this is a stuck mount whose volume has another problem, which says better why it is stuck."""
-    return problem.kind is Kind.MOUNT_STUCK and any(problem.lockspaces[0] in other.lockspaces for other in others)
+    if problem.kind is not Kind.MOUNT_STUCK:
+        return False
+    return any(problem.lockspaces[0] in other.lockspaces and not other.idle for other in others)

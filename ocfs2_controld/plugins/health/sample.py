@@ -2,16 +2,21 @@
 
 import re
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from ipaddress import IPv6Address, ip_address
-from typing import Final
+from typing import Final, NamedTuple
 
 from protocol.frozen import EMPTY, frozen
 from protocol.health import Problem
 
 _DLM_RS_DONE: Final = 0x40
-"""The bit in recover_status which says that this node has been through all steps of lock recovery."""
+"""The bit in recover_status which says that this node has been through all steps of lock recovery but the last."""
 _TCP_ESTABLISHED, _TCP_SYN_SENT = "01", "02"
+_AWAITS_ACK: Final = "01"
+"""The timer of a connection that has data in flight."""
+MIN_RETRANSMITS: Final = 3
+MIN_BULK_BYTES: Final = 2048
+"""Unacknowledged data of this size is more than a few requests for locks. Recovery sends up to 4096 bytes at once."""
 _FREEZE_INITIATOR: Final = re.compile(r"^FS Freeze Initiator: *(\d)", re.MULTILINE)
 _FROZEN: Final = re.compile(r"^FS Frozen: *(\d)", re.MULTILINE)
 
@@ -21,12 +26,31 @@ class LockRecovery:
     """The state of a lockspace's lock recovery, from /sys/kernel/dlm/LOCKSPACE.
 
     Attributes:
-        done: whether it has finished on this node.
+        done: whether it has finished on this node, except perhaps for its last step.
         asked: the node that was asked last, which is the one that it waits for while it is not done.
+        steps: a bit for each step that it has passed.
+        last_step_before: the seconds that it had spent in its last step when this daemon started.
     """
 
     done: bool
     asked: int
+    steps: int = 0
+    last_step_before: float = 0.0
+
+
+@frozen
+class RecoveryThread:
+    """The kernel's thread that runs the recoveries of one lockspace.
+
+    Attributes:
+        runnable: it has a processor, or waits for one.
+        ticks: its processor time.
+        wakeups: how often it has slept.
+    """
+
+    runnable: bool
+    ticks: int
+    wakeups: int
 
 
 @frozen
@@ -128,6 +152,9 @@ class Sample:
         refused: the findings writes_refused.
         full: the lockspaces for whose disks the kernel has reported a lack of space.
         replay_given_up: a recovery of OCFS2 has ended without replaying the failed node's journal.
+        flowing: the addresses to which the DLM has connections, none of which waits in vain for an acknowledgement.
+        sending: those to which it is sending much data.
+        recovery_threads: by pid. They are read only during a recovery.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -142,11 +169,22 @@ class Sample:
     refused: tuple[Problem, ...] = ()
     full: frozenset[str] = frozenset()
     replay_given_up: bool = False
+    flowing: frozenset[str] = frozenset()
+    sending: frozenset[str] = frozenset()
+    recovery_threads: Mapping[int, RecoveryThread] = EMPTY
 
 
-def parse_recovery(status: str, nodeid: str) -> LockRecovery:
+def parse_recovery(status: str, nodeid: str, last_step_before: float = 0.0) -> LockRecovery:
     """Parse a lockspace's files recover_status and recover_nodeid."""
-    return LockRecovery(bool(int(status, 16) & _DLM_RS_DONE), int(nodeid))
+    steps = int(status, 16)
+    return LockRecovery(bool(steps & _DLM_RS_DONE), int(nodeid), steps, last_step_before)
+
+
+def parse_recovery_thread(stat: str, status: str) -> RecoveryThread:
+    """Parse a thread's files stat and status in /proc."""
+    fields = stat.rpartition(")")[2].split()
+    wakeups = status.partition("\nvoluntary_ctxt_switches:")[2].split()[0]
+    return RecoveryThread(runnable=fields[0] == "R", ticks=int(fields[11]) + int(fields[12]), wakeups=int(wakeups))
 
 
 def parse_frozen_here(status: str) -> bool:
@@ -163,17 +201,57 @@ def parse_addr_list(text: str) -> str:
     return str(ip_address(text.split()[1]))
 
 
+class _Connection(NamedTuple):
+    """A line of /proc/net/tcp. Data that cannot even be sent, as without a route, is counted in `probes`."""
+
+    address: str
+    state: str
+    queued: int
+    timer: str
+    retransmits: int
+    probes: int
+
+
+def lines_of_port(table: str, port: int) -> list[str]:
+    """Return the lines of /proc/net/tcp or tcp6 that have this port at either end."""
+    suffix = f":{port:04X} "
+    return [line for line in table.splitlines() if suffix in line]
+
+
+def _connections(table: str, port: int) -> Iterator[_Connection]:
+    for line in lines_of_port(table, port):
+        _, _, remote, state, queues, timer, retransmits, _, probes, *_ = line.split()
+        address, queued = parse_address(remote.partition(":")[0]), int(queues.partition(":")[0], 16)
+        yield _Connection(address, state, queued, timer.partition(":")[0], int(retransmits, 16), int(probes))
+
+
 def parse_retransmits(table: str, port: int) -> dict[str, int]:
     """Return the peers whose connection on this port is retransmitting, and how often, by /proc/net/tcp or tcp6."""
     found: dict[str, int] = {}
-    suffix = f":{port:04X}"
-    for line in table.splitlines():
-        if f"{suffix} " in line:
-            _, _, remote, state, _, _, count, *_ = line.split()
-            if state in {_TCP_ESTABLISHED, _TCP_SYN_SENT} and int(count, 16):
-                address = parse_address(remote.partition(":")[0])
-                found[address] = max(found.get(address, 0), int(count, 16))
+    for connection in _connections(table, port):
+        if connection.state in {_TCP_ESTABLISHED, _TCP_SYN_SENT} and connection.retransmits:
+            found[connection.address] = max(found.get(connection.address, 0), connection.retransmits)
     return found
+
+
+def parse_flowing(table: str, port: int) -> frozenset[str]:
+    """Return the peers that have connections on this port, none of which waits in vain for an acknowledgement."""
+    connected, jammed = set(), set()
+    for connection in _connections(table, port):
+        if connection.state == _TCP_ESTABLISHED:
+            connected.add(connection.address)
+        if max(connection.retransmits, connection.probes) >= MIN_RETRANSMITS:
+            jammed.add(connection.address)
+    return frozenset(connected - jammed)
+
+
+def parse_sending(table: str, port: int) -> frozenset[str]:
+    """Return the peers to which much data is on its way on this port, without having been lost or refused."""
+    found = set()
+    for connection in _connections(table, port):
+        if connection.queued >= MIN_BULK_BYTES and connection.timer == _AWAITS_ACK and not connection.retransmits:
+            found.add(connection.address)
+    return frozenset(found)
 
 
 def parse_address(text: str) -> str:

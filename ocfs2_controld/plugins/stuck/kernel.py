@@ -7,15 +7,13 @@ from typing import Final
 
 from libo2cb.kernel import block
 from libo2cb.kernel.mounts import mountinfo_lines
-from ocfs2_controld.plugins.health.problems import MIN_RETRANSMITS
-from ocfs2_controld.plugins.health.sample import Sample, parse_address
+from ocfs2_controld.plugins.health.sample import Sample, parse_flowing
 from ocfs2_controld.plugins.stuck.paths import Details
 
 _DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkdev_fallocate")
 """Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
 _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
 _NO_REPLAY: Final = frozenset({b"spectator", b"ro"})
-_ESTABLISHED: Final = "01"
 _KTHREADD: Final = "2"
 
 
@@ -33,7 +31,7 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
         discarding=busy if busy and _may_wait_for_discard(root / "proc") else frozenset(),
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
         spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if _NO_REPLAY & {*x.options}),
-        flowing=_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
+        flowing=parse_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
         replaying=sample.replay_given_up or _has_recovery_thread(root / "proc"),
     )
 
@@ -71,17 +69,3 @@ def _may_wait_for_discard(proc: Path) -> bool:
 
 def _is_pathless(device: Path) -> bool:
     return all(block.attribute(leaf, "device/state") in _PATH_DOWN for leaf in block.leaves(device))
-
-
-def _flowing(table: str, port: int) -> frozenset[str]:
-    """From /proc/net/tcp. Data that cannot even be sent, as without a route, is counted in probes instead."""
-    connected, jammed = set(), set()
-    for line in table.splitlines():
-        if f":{port:04X} " in line:
-            _, _, remote, state, _, _, retransmits, _, probes, *_ = line.split()
-            address = parse_address(remote.partition(":")[0])
-            if state == _ESTABLISHED:
-                connected.add(address)
-            if max(int(retransmits, 16), int(probes)) >= MIN_RETRANSMITS:
-                jammed.add(address)
-    return frozenset(connected - jammed)

@@ -10,7 +10,7 @@ from libo2cb.engine.votes import Votes
 from libo2cb.fence.tester import outcome
 from libo2cb.status.facts import Facts
 from libo2cb.status.reason import RebootHere, RebootTested
-from libo2cb.status.schema import FailingCorosync, FenceTest, JournalReplay, QuorumDevice, Wait
+from libo2cb.status.schema import FailingCorosync, FenceTest, JournalReplay, KernelProblem, QuorumDevice, Wait
 from protocol.identity import Ring
 from tests.unit import samples
 
@@ -59,6 +59,15 @@ def test_a_quorum_device_counts_only_if_it_votes_for_the_remaining_nodes():
 def test_no_node_may_be_stopped_during_a_membership_change(report, reason):
     found = answer(3, 3, report=report)
     assert (found.code, found.reasons) == (NO, (reason,))
+
+
+@pytest.mark.parametrize("busy", ["n1", "n2"])
+def test_no_node_may_be_stopped_during_the_last_step_of_a_recovery(busy):
+    step = KernelProblem(
+        kind="recovery_last_step", node=busy, lockspaces=(samples.VM,), seconds=9, what="W", why="Y", do="wait"
+    )
+    found = answer(3, 3, report={"kernel_problems": (step,)})
+    assert (found.code, found.reasons) == (NO, ("W: wait",))
 
 
 def test_a_volume_that_only_this_node_uses_gets_a_note():

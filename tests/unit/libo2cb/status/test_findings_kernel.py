@@ -4,7 +4,7 @@ import pytest
 
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
-from libo2cb.status.schema import CutLink, JournalReplay, KernelProblem
+from libo2cb.status.schema import CutLink, JournalReplay, KernelProblem, Wait
 from libo2cb.status.verdict import exit_code, findings
 from tests.unit import samples
 
@@ -51,3 +51,24 @@ def test_a_running_replay_is_shown_as_a_change_and_a_finished_one_as_history():
     assert [line for line in lines if "was replayed" in line] == [
         "backup: the journal of n3 was replayed 30 s ago, in 1.2 s"
     ]
+
+
+@pytest.mark.parametrize(("state", "first"), [("running", "CHANGING"), ("stopped", "FROZEN")])
+def test_the_last_step_freezes_ocfs2_only_if_a_stop_waits_for_it(state, first):
+    step = problem("recovery_last_step", samples.VM).model_copy(update={"freezes": False, "needs_operator": False})
+    facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(step,), groups=(samples.vm(state=state),)))
+    assert screens.status(facts)[0] == f"{first} 9 s  W  [recovery_last_step]"
+
+
+def test_no_replay_is_said_to_run_while_gfs2_stands_in_the_last_step():
+    step = problem("recovery_last_step", samples.VM).model_copy(update={"freezes": True})
+    replay = JournalReplay(lockspace=samples.VM, node="n3", done=False, seconds=9)
+    facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(step,), journal_replays=(replay,)))
+    assert [finding.code for finding in findings(facts)] == ["recovery_last_step"]
+
+
+@pytest.mark.parametrize(("node", "is_shown"), [(1, False), (2, True)])
+def test_no_restart_is_advised_for_a_daemon_that_waits_for_the_last_step(node, is_shown):
+    wait = Wait(what="not expelled", seconds=9, code="vote_needed", why="Y", do="restart it", node=node)
+    facts = Facts(ocfs2=samples.ocfs2(kernel_problems=(problem("recovery_last_step", samples.VM),), waits=(wait,)))
+    assert any(finding.code == "vote_needed" for finding in findings(facts)) == is_shown

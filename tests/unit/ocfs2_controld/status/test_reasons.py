@@ -3,11 +3,15 @@
 from dataclasses import replace
 from errno import EPERM
 
+import pytest
+
 from libo2cb.engine.port import ChannelRing
 from libo2cb.engine.votes import Votes
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import _daemon, status
 from libo2cb.status.verdict import START_ENGINE, Verdict, findings
+from ocfs2_controld.controller import step
+from ocfs2_controld.core.events import Tick
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.status import reasons
 from protocol.identity import Life
@@ -64,6 +68,22 @@ def test_a_hung_engine_is_named_once_a_message_is_undelivered_for_too_long() -> 
     action = findings(Facts(ocfs2=found))[0]
     assert action.verdict is Verdict.ACTION
     assert any("corosync-quorumtool" in text for key, text in action.lines if key == "do")
+
+
+@pytest.mark.parametrize(("seconds", "code"), [(20.0, "kernel_call"), (300.0, "kernel_call_hung")])
+def test_corosync_is_not_blamed_for_messages_that_wait_behind_a_kernel_call(seconds: float, code: str) -> None:
+    sim = hung()
+    sim.now += seconds  # the state machine makes no step
+    found = findings(Facts(ocfs2=report(sim, 3, kernel_call=("STOP of F", seconds))))
+    assert not any(finding.mentions("delivered") or finding.mentions("corosync") for finding in found)
+    assert [finding.code for finding in found if finding.head == "STOP of F waits"] == [code]
+
+
+def test_corosync_gets_its_whole_time_after_the_daemon_has_been_held_up() -> None:
+    sim = hung()
+    state, actions = step(sim.nodes[3].ocfs2, sim.now + 20, [Tick()])
+    assert not any("delivered" in str(action) for action in actions)
+    assert reasons.undelivered_for(state, sim.now + 26) == pytest.approx(6)
 
 
 def test_a_delivered_message_ends_the_wait() -> None:

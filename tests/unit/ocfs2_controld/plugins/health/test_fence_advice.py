@@ -6,15 +6,16 @@ from types import SimpleNamespace
 import pytest
 
 from libo2cb.config import parse
+from libo2cb.daemon.cli import VERSION
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import StuckFencing, StuckNode
-from libo2cb.status.verdict import findings
+from libo2cb.status.verdict import Verdict, findings
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.plugins.health import plugin
 from ocfs2_controld.plugins.health.fence_advice import NOTICE_SECONDS, RETURN_SECONDS
 from protocol.frozen import replace
-from protocol.health import Kind, Problem, Problems
+from protocol.health import BEHIND_A_CUT, OF_GFS2, WORKING, Kind, Problem, Problems
 from tests.cluster.manual import F, uuid
 from tests.support.reports import report
 from tests.support.stuck_scene import Scene
@@ -39,6 +40,15 @@ class Node:
         context = SimpleNamespace(config=parse(DLM + config), channel=lambda _: ignore, logger=ignore)
         self.plugin = plugin.KernelHealth(context)
         self.plugin._seen = (True,)
+        for node in range(1, size + 1):
+            self.runs(node, VERSION)
+
+    def runs(self, node, release):
+        state = self.scene.cluster.nodes[1].ocfs2
+        state.present = state.present.put(node, replace(state.present[node], program=release))
+
+    def findings(self):
+        return [finding for finding in findings(self.facts()) if finding.code != "no_answer"]
 
     def reports(self, node, *problems):
         self.plugin._state = self.scene.cluster.nodes[1].ocfs2
@@ -184,3 +194,70 @@ def test_the_objection_of_another_plugin_replaces_the_advice(cluster):
 def test_a_broken_link_brings_a_fence_only_if_one_node_is_cut_off_from_several(cluster, size, cut_from, promised):
     status = cluster(size).reports(size, *(replace(fault(Kind.CONNECTION_DEAD, peer=n), port=1) for n in cut_from))
     assert (f"n{size} would be {PROMISE}" in status) == (PROMISE in status) == promised
+
+
+def cut(peer, kind=Kind.CONNECTION_DEAD, **more):
+    return Problem(kind, (F,), peer, f"10.0.0.1{peer}", 7777, seconds=5.0, **more)
+
+
+@pytest.mark.parametrize("cut_from", [[1], [1, 2]])
+@pytest.mark.parametrize("detail", [BEHIND_A_CUT, ""], ids=["this release", "an older one"])
+def test_a_broken_network_comes_before_the_recovery_that_it_blocks_and_no_sound_node_is_fenced(
+    cluster, cut_from, detail
+):
+    it = cluster()
+    it.reports(1, fault(Kind.RECOVERY_STUCK, detail=detail, peer=2), cut(3))
+    it.reports(2, fault(Kind.RECOVERY_STUCK, detail=detail, peer=1), fault(Kind.MOUNT_STUCK))
+    status = it.reports(3, fault(Kind.RECOVERY_STUCK, detail=detail, peer=1), *map(cut, cut_from))
+    assert "[connection_dead]" in status.splitlines()[0]
+    assert "port 7777 as the source port" in status
+    assert "fence now n1" not in status
+    assert "fence now n2" not in status
+    assert ("fence now n3" in status) == (len(cut_from) == 2)
+
+
+def test_failed_probes_alone_freeze_nothing_and_bring_no_fence(cluster):
+    it = cluster()
+    for node in (1, 2, 3):
+        status = it.reports(node, *(cut(peer, Kind.PORT_BLOCKED, idle=True) for peer in {1, 2, 3} - {node}))
+    assert {finding.verdict for finding in it.findings()} == {Verdict.ACTION}
+    assert spares_all(status)
+    assert "allow TCP port 7777" in status
+    assert "new mounts would fail" in status
+
+    it.reports(3, cut(1, Kind.PORT_BLOCKED), cut(2, Kind.PORT_BLOCKED, idle=True))
+    frozen = [finding.head for finding in it.findings() if finding.verdict is Verdict.FROZEN]
+    assert sorted(head.split("DLM on ")[1][:18] for head in frozen) == ["n1 cannot reach n3", "n3 cannot reach n1"]
+
+
+def test_a_stuck_recovery_blames_the_node_for_which_all_wait_in_the_end(cluster):
+    it = cluster()
+    it.reports(1, fault(Kind.RECOVERY_STUCK, peer=3))
+    status = it.reports(2, fault(Kind.RECOVERY_STUCK, peer=1))
+    assert "fence now n3" in status
+    assert "fence now n1" not in status
+
+
+def test_a_recovery_at_work_is_frozen_and_needs_no_operator_whatever_an_older_daemon_reports(cluster):
+    it = cluster()
+    it.runs(2, "0.8.0")
+    assert spares_all(it.reports(2, fault(Kind.RECOVERY_STUCK, peer=1))), "nothing is known of its work"
+    it.now += 600
+    assert "fence now n1" in it.status()
+    assert spares_all(it.reports(1, fault(Kind.RECOVERY_RUNNING, detail=WORKING)))
+    assert {(finding.code, finding.verdict) for finding in it.findings()} == {("recovery_running", Verdict.FROZEN)}
+
+
+@pytest.mark.parametrize("busy", [1, 3])
+@pytest.mark.parametrize(("detail", "verdict"), [("", Verdict.CHANGING), (OF_GFS2, Verdict.FROZEN)])
+def test_every_member_shows_the_last_step_and_no_fence_for_it_however_long_it_takes(cluster, busy, detail, verdict):
+    it = cluster()
+    status = it.reports(busy, fault(Kind.RECOVERY_LAST_STEP, detail=detail, seconds=20.0))
+    assert status.startswith(f"{verdict} 20 s  46464646: lock recovery is in its last step on n{busy}")
+    assert "unmount nothing and do not restart" in status
+    assert "hours" not in status
+    it.now += 7200
+    status = it.reports(2, fault(Kind.REPLAY_STUCK), fault(Kind.MOUNT_STUCK))  # as an older daemon does
+    assert f"can take hours, and only a reset of n{busy} ends it sooner" in status
+    assert spares_all(status)
+    assert [(finding.verdict, finding.needs_operator) for finding in it.findings()] == [(verdict, False)]

@@ -243,7 +243,8 @@ def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by
     assert what
     assert reason.why
     assert reason.code == kind.value
-    assert bool(reason.do) == reason.needs_operator == (kind not in {Kind.NODE_SILENT, Kind.RECONNECTING})
+    assert bool(reason.do) == (kind not in {Kind.NODE_SILENT, Kind.RECONNECTING})
+    assert reason.needs_operator == (bool(reason.do) and kind not in {Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP})
 
 
 def test_a_silent_node_that_corosync_never_removes_needs_an_operator():
