@@ -244,11 +244,14 @@ def register_process(home: Path, program: str = "client", process: Process | Non
             raise SandboxError(f"node {node.name} is off; power it on with: o2cb_sandbox start {node.name}")
         who = process or Process.current()
         for path in node.processes.glob("*.json"):
-            with contextlib.suppress(*RECORD_ERRORS):
+            try:
                 fields, known = load_record(path)
-                # A daemon's record is kept until power-off, as children may survive in its session.
-                if not known.alive() and not fields["session"]:
-                    path.unlink()
+                leads_session = fields["session"]
+            except RECORD_ERRORS:  # another client has removed it, or it is damaged, which a power-off reports
+                continue
+            # A daemon's record is kept until power-off, as children may survive in its session.
+            if not leads_session and not known.alive():
+                path.unlink(missing_ok=True)
         write_record(node.processes / f"{program}-{who.pid}.json", who, program, session=False)
 
 

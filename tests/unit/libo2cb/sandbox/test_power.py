@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from libo2cb.kernel.processes import Process
-from libo2cb.sandbox import power
+from libo2cb.sandbox import homes, power
 from libo2cb.sandbox.homes import NodeHome, SandboxError, write_record
 
 
@@ -47,3 +47,17 @@ def test_an_unreadable_record_does_not_count_as_removed(node):
     (node.processes / "mount-1.json").mkdir()
     with pytest.raises(SandboxError, match=r"mount-1\.json does not identify its process"):
         power.live_processes(node)
+
+
+def test_a_registration_passes_over_a_damaged_record_and_hides_no_other_error(node, monkeypatch):
+    node.mark.touch()
+    (node.processes / "mount-1.json").write_bytes(b"{")
+    homes.register_process(node.root, "first")
+    homes.register_process(node.root, "gone", Process(Process.current().pid, 0))
+
+    def refuse(*_, **__):
+        raise PermissionError
+
+    monkeypatch.setattr(Path, "unlink", refuse)
+    with pytest.raises(PermissionError):
+        homes.register_process(node.root, "second")
