@@ -195,7 +195,8 @@ def _require_writable(files: Sequence[FileChange]) -> None:
 def _describe(change: Change) -> list[str]:
     if isinstance(change, Command):
         return [clean(f"{change.purpose}:"), f"  {clean(shlex.join(change.words))}"]
-    diff = difflib.unified_diff(change.old_text.splitlines(), change.text.splitlines(), n=1, lineterm="")
+    # No line of context is shown, because a neighbour in fstab or iscsid.conf can hold a password.
+    diff = difflib.unified_diff(change.old_text.splitlines(), change.text.splitlines(), n=0, lineterm="")
     lines = [
         f"  {line[0]} {shown(line[1:], len(line))}".rstrip() for line in list(diff)[2:] if not line.startswith("@@")
     ]

@@ -69,3 +69,10 @@ def test_a_failed_command_stops_the_remaining_changes(path):
     with pytest.raises(Failure, match="`false` failed"):
         apply([edit_file(new, lambda old: f"{old}text\n"), Command("Fail", ("false",)), planned(path)], yes=True)
     assert (new.read_text(), path.read_text()) == ("text\n", TEXT)
+
+
+def test_a_plan_shows_no_neighbour_of_a_changed_line(tmp_path, capsys):
+    share = "//nas/{0} /mnt/{0} cifs password=secret 0 0\n"
+    (fstab := tmp_path / "fstab").write_text(f"{share.format('a')}old\n{share.format('b')}")
+    apply([edit_file(fstab, lambda text: text.replace("old", "new") + "added\n")], dry_run=True)
+    assert capsys.readouterr().out.splitlines()[1:] == ["  - old", "  + new", "  + added", ""]
