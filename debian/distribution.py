@@ -1,6 +1,7 @@
 """Decides by what the distribution offers what the package has to carry: `distribution.py QUESTION`.
 
-bundled      the requirements of pyproject.toml that it lacks, has too old, or compiles for one Python; for pip
+bundled      the requirements of pyproject.toml that it lacks, has too old, or compiles for one Python
+pins         those and what they need, with versions and hashes from libraries.txt; for pip
 depends      the others, as Debian dependencies
 
 The package stays installed through an upgrade of the distribution, so the answers must hold for the next release too.
@@ -12,7 +13,7 @@ import re
 import subprocess
 import sys
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -44,11 +45,20 @@ def libraries() -> Iterator[tuple[str, str, str]]:
         yield name, f"python3-{name}", minimum
 
 
+def pins(without: Collection[str]) -> str:
+    """Return the entries of libraries.txt, except for these. Only the libraries that are always bundled need others."""
+    text = Path(__file__).with_name("libraries.txt").read_text("utf-8")
+    entries = text.replace("\\\n", "").splitlines()
+    return "\n".join(entry for entry in entries if entry.partition("==")[0] not in without)
+
+
 def answer(question: str) -> str:
     """See the module's docstring."""
     if WITNESS not in candidates():
         raise SystemExit("apt does not know this distribution's packages. Run: apt-get update")
     usable = {name for name, package, minimum in libraries() if name not in FOR_ONE_PYTHON and offers(package, minimum)}
+    if question == "pins":
+        return pins(without=usable)
     if question == "bundled":
         return " ".join(name for name, _, _ in libraries() if name not in usable)
     return ", ".join(f"{package} (>= {minimum})" for name, package, minimum in libraries() if name in usable)

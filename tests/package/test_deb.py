@@ -35,6 +35,10 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         assert "/pydantic/" in files, "the next release's would not load in this one's Python"
         assert "/psutil/" not in files, "Debian's psutil is new enough in both releases"
         assert "/lvm-adopt" in files
+        notice = debian.run("cat /usr/share/doc/ocfs2-controld/copyright").check()
+        listed = re.findall(r"(?m)^([\w-]+) (\d\S*): ", notice)
+        contained = set(re.findall(r"(?m)/site-packages/(?!ocfs2_)(\w+-\S+)\.dist-info$", files))
+        assert {f"{name.replace('-', '_')}-{version}" for name, version in listed} == contained
         assert debian.run("systemctl is-enabled san-login").out == "disabled\n"
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
         assert not debian.run(f"systemd-analyze verify --man=no {units} san-login.service").check()

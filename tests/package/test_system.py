@@ -62,4 +62,5 @@ def test_debian_holds_only_packaging():
     """Units and scripts belong in libo2cb/system."""
     names = {file.name.removeprefix("ocfs2-controld.") for file in (SOURCE / "debian").iterdir()} - {"__pycache__"}
     build = {"build", "control", "copyright", "distribution.py", "mount-wrapper", "rules", "source"}
+    build |= {"libraries.txt", "list_bundled.py"}
     assert names == build | {"docs", "lintian-overrides", "postinst", "postrm", "prerm", "triggers"}
