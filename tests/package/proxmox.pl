@@ -65,7 +65,8 @@ sub PVE::Storage::DirPlugin::activate_volume { die "volume '$_[1]:$_[3]' does no
 
 sub PVE::Storage::DirPlugin::parse_volname {
     my ($vmid, $name) = $_[1] =~ m{(\d+)/([^/]+)$} or return 'iso';
-    return ('images', $name, $vmid, undef, undef, scalar $name =~ /^base-/);
+    my $type = $_[0]->api < 17 ? 'images' : $name =~ /\.subvol$/ ? 'ct-vol' : $name =~ /-state-/ ? 'vm-state' : 'vm-vol';
+    return ($type, $name, $vmid, undef, undef, scalar $name =~ /^base-/);
 }
 
 # Returns the warnings that activating a volume has put into the task's log.

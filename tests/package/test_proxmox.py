@@ -38,7 +38,7 @@ class Host:
         for name in ("frozen", "touched"):
             (home / name).touch()
 
-    def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=15, seconds=PATIENT, **settings):
+    def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=17, seconds=PATIENT, **settings):
         """Proxmox VE's services run in taint mode."""
         perl = ("perl", "-T", "-I", SOURCE / "libo2cb/system/proxmox", Path(__file__).with_name("proxmox.pl"))
         command = (*self.tracer, *perl, self.home, self.socket, path, str(api), caller, method)
@@ -78,7 +78,7 @@ def host(tmp_path):
     return Host(tmp_path)
 
 
-@pytest.mark.parametrize(("host_api", "ours"), [(11, 11), (12, 12), (15, 15), (16, 15)])
+@pytest.mark.parametrize(("host_api", "ours"), [(11, 11), (12, 12), (15, 15), (16, 16), (17, 17), (18, 17)])
 def test_plugin_declares_the_api_of_ve_8_and_9(host, host_api, ours):
     assert [int(number) for number in host.call("api", api=host_api)] == [ours]
 
@@ -258,6 +258,23 @@ def test_nothing_is_flushed_outside_a_task_or_a_volume_and_a_deleted_image_is_no
     assert host.call("finish_task", "task", task="qmstop", volume="iso/debian.iso") == [""]
     assert host.touched_by() == []
     assert host.call("finish_task", "task", task="qmstop", volume=IMAGE) == [""]
+
+
+@pytest.mark.parametrize("api", [11, 15, 17, 18])
+def test_the_guards_work_whatever_the_host_calls_a_guests_volumes(host, api):
+    host.guest(f"scsi0: vm:{RAW}")
+    (warning,) = host.call("start_guest", "task", volume=RAW, api=api)
+    assert "is a raw image" in warning
+    for volume, is_flushed in {
+        IMAGE: True,
+        "100/vm-100-state-night.raw": True,
+        "101/subvol-101-disk-0.subvol": True,
+        "90/base-90-disk-0.qcow2/100/vm-100-disk-0.qcow2": True,
+        "backup/vzdump-qemu-100-2026_01_01-00_00_00.vma": False,
+    }.items():
+        (host.home / "touched").write_text("")
+        assert host.call("finish_task", "task", task="qmmove", volume=volume, api=api) == [""]
+        assert bool(host.touched_by()) == is_flushed, volume
 
 
 def test_a_flush_waits_for_a_frozen_volume_and_an_interrupted_move_does_not_go_on(host):

@@ -28,7 +28,7 @@ use PVE::RESTEnvironment;
 use base qw(PVE::Storage::DirPlugin);
 
 use constant {
-    NEWEST_API => 15,
+    NEWEST_API => 17,
     DEFAULT_SOCKET => '@ocfs2_controld_sock',
     RECORD_BYTES => 256,
     BRIEF_STOP_SECONDS => 1,    # every mount and unmount stops the volume for a moment
@@ -44,7 +44,8 @@ my $JSON = JSON::PP->new->ascii;
 
 # Configuration
 
-# A host refuses a number above its own, and warns of one below. What is overridden here is the same from 11 to 15.
+# A host refuses a number above its own, and warns of one below. What is overridden here is the same from 11 to 17.
+# Do not drop the upper limit: a higher number can change what the base class returns, as 17 does.
 sub api { return min(PVE::Storage::APIVER(), NEWEST_API) }
 
 sub type { return 'ocfs2' }
@@ -300,6 +301,10 @@ sub gets_writeback {
 
 # Warnings
 
+# Judged by the name, which begins with the owner's id. The type is "images" only up to API 16, and then one of "vm-vol",
+# "vm-state" and "ct-vol". Backups, ISO files and container templates lie in directories with a word for their name.
+sub belongs_to_a_guest { return scalar $_[0] =~ m{^\d+/} }
+
 # Where a virtual machine uses a volume, as pairs of a key and its options. EFI disks always use the page cache.
 # The file is read here, because PVE::QemuConfig itself needs PVE::Storage, and during a migration looks on the wrong node.
 sub guest_disks {
@@ -352,8 +357,8 @@ sub may_change_disk { return !PVE::RESTEnvironment->is_worker() || $0 =~ /^task 
 
 sub volume_warnings {
     my ($class, $storeid, $scfg, $volname) = @_;
-    my ($content, undef, $vmid, undef, undef, $is_template) = $class->parse_volname($volname);
-    return if $content ne 'images' || $is_template || $volname =~ /\.subvol$/;
+    my (undef, undef, $vmid, undef, undef, $is_template) = $class->parse_volname($volname);
+    return if !belongs_to_a_guest($volname) || $is_template || $volname =~ /\.subvol$/;
     my @disks = guest_disks($vmid, "$storeid:$volname");
     return if @disks && may_change_disk();    # that may be what a warning has advised
     my @writable = grep { is_writable($_) } @disks;
@@ -423,7 +428,7 @@ sub deactivate_volume {
     my ($class, $storeid, $scfg, $volname, @rest) = @_;
     my $flushes = PVE::RESTEnvironment->is_worker()
         && filesystem_of($scfg) =~ /^(?:ocfs2|gfs2)$/
-        && ($class->parse_volname($volname))[0] eq 'images';
+        && belongs_to_a_guest($volname);
     if ($flushes && !eval { flush_volume($class, $storeid, $scfg, $volname); 1 }) {
         die $@ if !is_move();
         # A move ignores any error, even that of an interruption. Only the end of its process keeps the source.

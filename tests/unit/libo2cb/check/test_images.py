@@ -19,6 +19,10 @@ OTHERS = "dir: local\n\tpath /var/lib/vz\n\nlvmthin: local-lvm\n\tthinpool data\
         ("ocfs2: vm\n\tpath /srv/vm2", ""),
         ("ocfs2: g\n\tpath /srv/vm/g\n\tformat qcow2", "move the images to OCFS2 or to logical volumes"),
         ("dir: g\n\tpath /srv/vm/g\n\tcontent backup", ""),
+        ("ocfs2: vm\n\tpath /srv/vm\n\tcontent iso,vm-vol", "pvesm set vm --format qcow2"),
+        ("ocfs2: vm\n\tpath /srv/vm\n\tcontent vm-state,ct-vol", ""),
+        ("dir: g\n\tpath /srv/vm/g\n\tcontent ct-vol", "move the images to OCFS2 or to logical volumes"),
+        ("dir: g\n\tpath /srv/vm/g\n\tcontent vm-state", "move the images to OCFS2 or to logical volumes"),
     ],
 )
 def test_a_storage_is_noted_if_its_new_guests_would_be_exposed(section, advice):
@@ -51,3 +55,25 @@ def test_a_raw_disk_that_a_libvirt_guest_writes_on_ocfs2_is_named(tmp_path, plac
     (tmp_path / "images").symlink_to("/srv/vm")
     (tmp_path / "loop").symlink_to("loop")
     assert [line.what.endswith("/ledger") for line in check_libvirt(MOUNTS, tmp_path)] == ([True] if named else [])
+
+
+@pytest.mark.parametrize(
+    ("driver", "path", "remedies"),
+    [
+        ("type='qcow2' cache='none'", "/srv/vm/a", ["set"]),
+        ("type='qcow2' cache='directsync'", "/srv/vm/a", ["set"]),
+        ("type='qcow2' cache='unsafe'", "/srv/vm/a", ["set"]),
+        ("type='raw' cache='none'", "/srv/vm/a", ["convert", "set"]),
+        ("type='qcow2' cache='none'", "/var/lib/a", []),
+        ("type='qcow2' cache='writeback'", "/srv/vm/a", []),
+        ("type='qcow2' cache='writethrough'", "/srv/vm/a", []),
+        ("type='qcow2' cache='default'", "/srv/vm/a", []),
+    ],
+)
+def test_an_unsafe_cache_mode_is_named_while_its_guest_is_off(tmp_path, driver, path, remedies):
+    disk = f"<disk><driver {driver}/><source file='{path}'/></disk>"
+    (file := tmp_path / "etc/libvirt/qemu/shop.xml").parent.mkdir(parents=True)
+    file.write_text(f"<domain><name>shop</name><devices>{disk}</devices></domain>")
+    lines = list(check_libvirt(MOUNTS, tmp_path))
+    assert [line.do.split()[0] for line in lines] == remedies
+    assert all("guest shop" in line.what and path in line.what for line in lines)
