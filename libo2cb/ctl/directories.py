@@ -6,7 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, procfs
+from libo2cb.kernel.mounts import mountinfo_lines
 
 EXT4: Final = Path("/sys/fs/ext4")
 MIN_FREE_BYTES: Final = 256 << 10
@@ -41,7 +42,8 @@ def _free_blocks(directory: Path, usage: os.statvfs_result) -> int:
 
 def _is_read_only_for(pid: int, directory: Path) -> bool:
     """A monitoring agent may run this command in a mount namespace in which everything is read-only."""
-    lines = (line.split(b" ") for line in Path(f"/proc/{pid}/mountinfo").read_bytes().splitlines())
-    options = {fields[4]: (*fields[5].split(b","), *fields[-1].split(b",")) for fields in lines}
-    points = (bytes(it).replace(b" ", rb"\040") for it in (directory, *directory.parents))
-    return b"ro" in next((options[point] for point in points if point in options), ())
+    uppermost = {line.mount.mount_point: line for line in mountinfo_lines(procfs.mountinfo(pid), None)}
+    for point in (directory, *directory.parents):
+        if line := uppermost.get(str(point)):
+            return b"ro" in (*line.mount_options, *line.options)
+    return False

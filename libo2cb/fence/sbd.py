@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.fence.runner import execute
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import procfs
 
 PROGRAM: Final = "/usr/sbin/sbd"
 PROC = Path("/proc")
@@ -201,9 +202,4 @@ def _titles() -> Iterator[tuple[int, str]]:
 
 
 def _watchdogs_of(pid: int) -> list[str]:
-    found = []
-    with suppress(OSError):
-        for descriptor in (PROC / str(pid) / "fd").iterdir():
-            with suppress(OSError):
-                found.append(str(descriptor.readlink()))
-    return [path for path in found if _WATCHDOG.fullmatch(path)]
+    return [file.name for file in procfs.open_files(pid, PROC) if _WATCHDOG.fullmatch(file.name)]

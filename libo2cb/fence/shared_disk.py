@@ -10,12 +10,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-import psutil
-
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel import block, identifiers
 from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
+from libo2cb.kernel.mounts import MOUNTINFO, parse_mountinfo
 
 LOCKSPACES = Path("/", LOCKSPACES_DIRECTORY)
 ALTERNATIVES: Final = (
@@ -124,5 +123,9 @@ def _is_shared(group: str) -> bool:
 
 
 def _cluster_mount(file: str) -> str:
-    mounts = (it for it in psutil.disk_partitions(all=True) if it.fstype in {"ocfs2", "gfs2"}) if file else ()
-    return next((it.mountpoint for it in mounts if Path(file).is_relative_to(it.mountpoint)), "")
+    if not file:
+        return ""
+    for mount in parse_mountinfo(Path(MOUNTINFO).read_bytes(), ("ocfs2", "gfs2")):
+        if Path(file).is_relative_to(mount.mount_point):
+            return mount.mount_point
+    return ""

@@ -1,6 +1,5 @@
 """Finds out whether anything on this node uses a disk. It reads no disk, and does not wait for a frozen volume."""
 
-import os
 import re
 import stat
 from collections.abc import Collection, Iterable, Iterator
@@ -8,11 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, procfs
 from libo2cb.kernel.mounts import Busy, KernelMounts
 from libo2cb.kernel.processes import program_name
 
-_PROC: Final = Path("/proc")
 _MAPPED_PARTITION: Final = re.compile(r"part\d+-")
 """The beginning of the UUID that kpartx gives a partition of a multipath device."""
 
@@ -68,10 +66,8 @@ def _writers(files: Collection[str]) -> Iterator[tuple[str, str]]:
 
     QEMU and sbd do not open a disk exclusively. multipathd and udev keep it open too, but only for reading.
     """
-    for process in (each for each in _PROC.iterdir() if each.name.isdecimal()):
-        with suppress(OSError):  # it has exited
-            for link in (process / "fd").iterdir():
-                with suppress(OSError):  # closed meanwhile
-                    if (file := os.fspath(link.readlink())) in files and link.lstat().st_mode & stat.S_IWUSR:
-                        program = program_name(int(process.name))
-                        yield file, f"{program} (pid {process.name}) has {file} open for writing"
+    for pid in procfs.pids():
+        for file in procfs.open_files(pid):
+            with suppress(OSError):  # closed meanwhile
+                if file.name in files and file.link.lstat().st_mode & stat.S_IWUSR:
+                    yield file.name, f"{program_name(pid)} (pid {pid}) has {file.name} open for writing"

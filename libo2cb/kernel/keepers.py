@@ -5,20 +5,17 @@ device for its file, as losetup does, would wait for a cluster lock.
 """
 
 import os
-import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.kernel import block
-from libo2cb.kernel.mounts import Mount, parse_mountinfo
+from libo2cb.kernel import block, procfs
+from libo2cb.kernel.mounts import Mount, devices_by_mount_id, parse_mountinfo
 from libo2cb.kernel.processes import program_name
 
-PROC = Path("/proc")
 BLOCK = Path("/sys/block")
 _TYPES: Final = ("ocfs2", "gfs2")
-_MOUNT_ID: Final = re.compile(rb"^mnt_id:\s*(\d+)$", re.MULTILINE)
 _OF_THE_KERNEL: Final = ("/memfd:", "/SYSV", "/dev/", "/secretmem", "/dmabuf:", "/proc/", "/sys/")
 """Files that are on no volume, although no mount table may list their filesystem."""
 
@@ -36,7 +33,7 @@ def keepers(is_volume: Callable[[Mount], bool]) -> list[Keeper]:
     If there are none and it has no mount point either, it was unmounted lazily, or its container has ended. The kernel
     does not say to which filesystem the files of such a mount belong, so the result then has all that may be on it.
     """
-    own = (PROC / "self/mountinfo").read_bytes()
+    own = procfs.mountinfo(os.getpid())
     namespaces = dict(_namespaces())
     found, points = [], [mount.mount_point for mount in parse_mountinfo(own, _TYPES) if is_volume(mount)]
     for pid, table in namespaces.items():
@@ -50,22 +47,19 @@ def keepers(is_volume: Callable[[Mount], bool]) -> list[Keeper]:
         return found
     remote = [mount.mount_point for mount in parse_mountinfo(own, (*_TYPES, "nfs", "nfs4", "cifs", "ceph", "autofs"))]
     lost = (loop for loop, file in loops.items() if not _is_below(file, remote) and not os.path.lexists(file))
-    listed = {line.partition(b" ")[0] for table in (own, *namespaces.values()) for line in table.split(b"\n")}
+    listed = {mount_id for table in (own, *namespaces.values()) for mount_id in devices_by_mount_id(table)}
     return [*(_loop(loop, loops[loop], "may have") for loop in lost), *_of_detached_mounts(listed)]
-
-
-def _processes() -> list[int]:
-    return sorted(int(each.name) for each in PROC.iterdir() if each.name.isdecimal())
 
 
 def _namespaces() -> Iterator[tuple[int, bytes]]:
     """The first process of each mount namespace, with its mount table. Other users than root find only their own."""
     seen = set()
-    for pid in _processes():
-        with suppress(OSError):  # it has exited
-            if (namespace := (PROC / f"{pid}/ns/mnt").readlink()) not in seen:
-                table = (PROC / f"{pid}/mountinfo").read_bytes()
-                seen.add(namespace)
+    for pid in procfs.pids():
+        view = procfs.mount_view(pid)
+        if view and view.namespace not in seen:
+            with suppress(OSError):  # it has exited
+                table = procfs.mountinfo(pid)
+                seen.add(view.namespace)
                 yield pid, table
 
 
@@ -83,20 +77,16 @@ def _is_below(file: str, points: list[str]) -> bool:
     return any(file.startswith(f"{point.rstrip('/')}/") for point in points)
 
 
-def _of_detached_mounts(listed: set[bytes]) -> Iterator[Keeper]:
+def _of_detached_mounts(listed: set[int]) -> Iterator[Keeper]:
     """The processes with an open file on a mount that no namespace lists."""
-    for pid in _processes():
-        with suppress(OSError):  # it has exited
-            if file := next(_detached_files(PROC / str(pid), listed), ""):
-                yield Keeper(
-                    f"{program_name(pid)} (pid {pid}) may have its open file {file} on it", "stop that program"
-                )
+    for pid in procfs.pids():
+        if file := next(_detached_files(pid, listed), ""):
+            yield Keeper(f"{program_name(pid)} (pid {pid}) may have its open file {file} on it", "stop that program")
 
 
-def _detached_files(process: Path, listed: set[bytes]) -> Iterator[str]:
-    for link in (process / "fd").iterdir():
-        with suppress(OSError):  # closed meanwhile
-            file = os.fspath(link.readlink())
-            if file.startswith("/") and not file.startswith(_OF_THE_KERNEL):
-                found = _MOUNT_ID.search((process / "fdinfo" / link.name).read_bytes())
-                yield from [file] if found and found[1] not in listed else ()
+def _detached_files(pid: int, listed: set[int]) -> Iterator[str]:
+    for file in procfs.open_files(pid):
+        if file.has_path and not file.name.startswith(_OF_THE_KERNEL):
+            opening = procfs.opening(file.link)
+            if opening and opening.mount_id not in listed:
+                yield file.name

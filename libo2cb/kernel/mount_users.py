@@ -1,81 +1,114 @@
 """Finds the processes that keep a filesystem mounted, by its device number.
 
 It asks procfs, so that no other filesystem can hold it up, as one on a dead NFS server holds up fuser. Only a file on a
-mount that was detached with `umount -l` is asked for its device.
+mount that no table lists is asked for its device, as after `umount -l`, and then without a question to its server.
 """
 
+import ctypes
 import os
 import re
+import struct
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, sock_diag
-from libo2cb.kernel.mounts import MountinfoLine, mountinfo_lines
+from libo2cb.kernel import block, procfs, sock_diag
+from libo2cb.kernel.hung_reads import ask_each
+from libo2cb.kernel.mounts import MountinfoLine, devices_by_mount_id, mountinfo_lines
+from libo2cb.kernel.procfs import PROC, MountView, OpenFile
 
-_PROC: Final = Path("/proc")
-_MOUNT: Final = re.compile(rb"(?m)^(\d+) \d+ (\d+):(\d+) ")
-_MOUNT_ID: Final = re.compile(rb"(?m)^mnt_id:\s*(\d+)$")
 _MAPPING: Final = re.compile(rb"(?m)^\S+ \S+ \S+ (\w+):(\w+) \d+ +(/.*)")
+_AT_FDCWD: Final = -100
+_AT_STATX_DONT_SYNC: Final = 0x4000
+_STATX: Final = struct.Struct("=136xII112x")
+"""Of struct statx, only the major and minor number of the filesystem's device."""
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class MountUsers:
     """All processes with their mount tables, as they are when this is created."""
 
     def __init__(self) -> None:
-        self._namespace_of: dict[int, Path] = {}
-        self._tables: set[tuple[Path, bytes]] = set()  # in a chroot, a process sees only a part of its namespace
-        for process in _PROC.glob("[0-9]*"):
+        self._namespace_of: dict[int, str] = {}
+        self._tables: dict[MountView, bytes] = {}
+        for pid in procfs.pids():
+            if (view := procfs.mount_view(pid)) is None:
+                continue
             with suppress(OSError):  # it has exited
-                namespace = (process / "ns/mnt").readlink()
-                self._tables.add((namespace, (process / "mountinfo").read_bytes()))
-                self._namespace_of[int(process.name)] = namespace
+                if view not in self._tables:
+                    self._tables[view] = procfs.mountinfo(pid)
+                self._namespace_of[pid] = view.namespace
         self._device_of_socket = sock_diag.bound_devices()
-        self._device_of_mount: dict[bytes, int] = {}
-        self._devices_in: defaultdict[Path, set[int]] = defaultdict(set)
-        for namespace, table in self._tables:
-            for mount, major, minor in _MOUNT.findall(table):
-                device = os.makedev(int(major), int(minor))
-                self._device_of_mount[mount] = device
-                self._devices_in[namespace].add(device)
+        self._device_of_mount: dict[int, int] = {}
+        self._devices_in: defaultdict[str, set[int]] = defaultdict(set)
+        for view, table in self._tables.items():
+            devices = devices_by_mount_id(table)
+            self._device_of_mount |= devices
+            self._devices_in[view.namespace].update(devices.values())
 
-    def mounts(self, fstypes: Collection[str]) -> Iterable[MountinfoLine]:
-        """Those of these types in any namespace."""
-        return (line for _, table in self._tables for line in mountinfo_lines(table, fstypes))
+    def mounts(self, fstypes: Collection[str]) -> Iterator[MountinfoLine]:
+        """Yield the mounts of these types in any namespace."""
+        for table in self._tables.values():
+            yield from mountinfo_lines(table, fstypes)
 
     def of(self, devices: Collection[int]) -> dict[int, str]:
-        """By pid, how each process keeps one of these devices mounted.
+        """Return, by pid, how each process keeps one of these devices mounted.
 
         A namespace counts only once ours has lost the device. Each sandboxed service has copies of our mounts, which
         go with their unmount.
         """
         unmounted = set(devices) - self._devices_in[self._namespace_of[os.getpid()]]
-        found = {}
-        for pid, namespace in sorted(self._namespace_of.items()):
-            if kept := unmounted & self._devices_in[namespace]:
-                found[pid] = f"has {block.title(block.by_number(min(kept)))} in its mount namespace"
-            elif file := next((name for device, name in self._files(_PROC / str(pid)) if device in devices), ""):
-                found[pid] = f"uses {file}"
-        return found
 
-    def _files(self, process: Path) -> Iterator[tuple[int, str]]:
-        """The device and the name of each directory, open file, bound socket and mapped file of a process."""
-        with suppress(OSError):  # it has exited
-            for link in (process / "cwd", process / "root", *(process / "fd").iterdir()):
-                with suppress(OSError):  # closed meanwhile
-                    if (file := link.readlink()).is_absolute():
-                        yield self._device_of(link), str(file)
-                    elif device := self._device_of_socket.get(str(file)):
-                        yield device, f"a socket on {block.title(block.by_number(device))}"
-            for major, minor, name in _MAPPING.findall((process / "maps").read_bytes()):
-                yield os.makedev(int(major, 16), int(minor, 16)), os.fsdecode(name)
+        def use_by(pid: int) -> str:
+            if kept := unmounted & self._devices_in[self._namespace_of[pid]]:
+                return f"has {block.title(block.by_number(min(kept)))} in its mount namespace"
+            for device, name in self._files(pid):
+                if device in devices:
+                    return f"uses {name}"
+            return ""
 
-    def _device_of(self, link: Path) -> int:
-        descriptor = os.open(link, os.O_PATH)
+        uses = ask_each(self._namespace_of, use_by)
+        return {pid: use for pid, use in sorted(uses.items()) if use}
+
+    def _files(self, pid: int) -> Iterator[tuple[int, str]]:
+        """Yield the device and the name of each directory, open file, bound socket and mapped file of a process.
+
+        The reads that can hang come last, so that they hide none of its other files.
+        """
+        links = [PROC / f"{pid}/{name}" for name in ("cwd", "root", "exe")]
+        own = [OpenFile(link, procfs.link_target(link)) for link in links]
+        unlisted = []
+        for file in (*own, *procfs.open_files(pid)):
+            if device := self._device_of_socket.get(file.name):
+                yield device, f"a socket on {block.title(block.by_number(device))}"
+            elif file.has_path and (device := self._listed_device(file)):
+                yield device, file.name
+            elif file.has_path:
+                unlisted.append(file)
+        for file in unlisted:
+            with suppress(OSError):  # closed meanwhile
+                yield _cached_device(file), file.name
+        for major, minor, name in _MAPPING.findall((PROC / f"{pid}/maps").read_bytes()):
+            yield os.makedev(int(major, 16), int(minor, 16)), os.fsdecode(name)
+
+    def _listed_device(self, file: OpenFile) -> int | None:
+        """Return the device of a file's mount; None if no table lists that, or the file has been closed."""
         try:
-            (mount,) = _MOUNT_ID.findall((_PROC / f"self/fdinfo/{descriptor}").read_bytes())
-            return self._device_of_mount.get(mount) or os.fstat(descriptor).st_dev
+            descriptor = os.open(file.link, os.O_PATH)
+        except OSError:
+            return None
+        try:
+            opening = procfs.opening(PROC / f"self/fd/{descriptor}")
         finally:
             os.close(descriptor)
+        return self._device_of_mount.get(opening.mount_id) if opening else None
+
+
+def _cached_device(file: OpenFile) -> int:
+    """Return the device of a file. Unlike stat(), this does not wait for the server of a network filesystem."""
+    answer = ctypes.create_string_buffer(_STATX.size)
+    if _LIBC.statx(_AT_FDCWD, os.fsencode(file.link), _AT_STATX_DONT_SYNC, 0, answer):
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return os.makedev(*_STATX.unpack(answer))

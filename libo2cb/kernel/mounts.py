@@ -38,6 +38,7 @@ __all__ = [
     "MountTable",
     "NoDevice",
     "device_of",
+    "devices_by_mount_id",
     "identify",
     "mountinfo_lines",
     "parse_mountinfo",
@@ -55,6 +56,7 @@ _LOOP_INFO64 = struct.Struct("=QQ216x")  # device and inode of the backing file;
 
 _FIELDS_BEFORE_OPTIONAL = 6
 _FIELDS_AFTER_DASH = 2
+_ID_AND_DEVICE = re.compile(rb"^(\d+) \d+ (\d+):(\d+) ", re.MULTILINE)
 _ESCAPE = re.compile(rb"\\([0-7]{3})")
 
 
@@ -95,34 +97,45 @@ class MountinfoLine(NamedTuple):
     Attributes:
         root: the directory of the filesystem that the mount shows.
         options: those of the filesystem, which are the same for all its mounts.
+        mount_id: unique across namespaces. /proc/PID/fdinfo has it for each open file.
+        mount_options: those of this one mount.
     """
 
     mount: Mount
     root: bytes
     options: list[bytes]
+    mount_id: int = 0
+    mount_options: tuple[bytes, ...] = ()
 
 
-def mountinfo_lines(data: bytes, fstypes: Iterable[str]) -> list[MountinfoLine]:
-    """Like `parse_mountinfo`, with those fields."""
-    wanted = {os.fsencode(f) for f in fstypes}
+def mountinfo_lines(data: bytes, fstypes: Iterable[str] | None) -> list[MountinfoLine]:
+    """Like `parse_mountinfo`, with those fields. With None, it returns the mounts of all types."""
+    wanted = None if fstypes is None else {os.fsencode(f) for f in fstypes}
     return [parsed for line in data.split(b"\n") if (parsed := _parse_line(line, wanted)) is not None]
 
 
-def _parse_line(line: bytes, wanted: set[bytes]) -> MountinfoLine | None:
+def devices_by_mount_id(data: bytes) -> dict[int, int]:
+    """Return the device number of every mount in mountinfo. It is several times as fast as `mountinfo_lines`."""
+    found = _ID_AND_DEVICE.findall(data)
+    return {int(mount_id): os.makedev(int(major), int(minor)) for mount_id, major, minor in found}
+
+
+def _parse_line(line: bytes, wanted: set[bytes] | None) -> MountinfoLine | None:
     fields = line.split(b" ")
-    if wanted.isdisjoint(fields):  # true of most lines, and each mount and unmount waits for them
+    if wanted is not None and wanted.isdisjoint(fields):  # most lines, and each mount and unmount waits for them
         return None
     try:
         dash = fields.index(b"-", _FIELDS_BEFORE_OPTIONAL)
         fstype, source = fields[dash + 1 : dash + 1 + _FIELDS_AFTER_DASH]
         major, minor = map(int, fields[2].split(b":"))
         device = os.makedev(major, minor)
+        mount_id = int(fields[0])
     except (ValueError, OverflowError):
         return None
-    if fstype not in wanted:
+    if wanted is not None and fstype not in wanted:
         return None
     mount = Mount(DeviceId(DeviceKind.BLOCK, device), _unescape(fields[4]), os.fsdecode(fstype), _unescape(source))
-    return MountinfoLine(mount, fields[3], fields[-1].split(b","))
+    return MountinfoLine(mount, fields[3], fields[-1].split(b","), mount_id, tuple(fields[5].split(b",")))
 
 
 def _unescape(field: bytes) -> str:

@@ -11,10 +11,11 @@ import re
 import signal
 import socket
 import struct
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
+
+from libo2cb.kernel import procfs
 
 UNKNOWN_PROGRAM: Final = "unknown"
 _STATE = 0  # fields of /proc/PID/stat, counted after the program name
@@ -192,11 +193,13 @@ def holder_of(name: str) -> Process | None:
     listener = _listener(name)
     if listener is not None:
         return listener
-    inodes = _inodes_of(name)
-    return next((process for process in map(Process.of, _owners(inodes)) if process is not None), None)
+    for pid in procfs.socket_owners(_inodes_of(name)):
+        if process := Process.of(pid):
+            return process
+    return None
 
 
-def _inodes_of(name: str) -> set[str]:
+def _inodes_of(name: str) -> set[int]:
     """Return the inodes of the sockets with this name. psutil would miss names that contain a space."""
     wanted = os.fsencode(name)
     try:
@@ -204,31 +207,7 @@ def _inodes_of(name: str) -> set[str]:
     except OSError:
         return set()
     found = (_SOCKET_LINE.fullmatch(line) for line in lines)
-    return {match["inode"].decode("ascii") for match in found if match is not None and match["name"] == wanted}
-
-
-def _owners(inodes: set[str]) -> Iterator[int]:
-    """Yield the pids of the processes that have one of these sockets open."""
-    links = {f"socket:[{inode}]" for inode in inodes}
-    # Not psutil.pids(): every command would pay for its import.
-    for pid in sorted(int(each.name) for each in _entries(Path("/proc")) if each.name.isdecimal()) if links else ():
-        if any(_target(entry) in links for entry in _entries(Path(f"/proc/{pid}/fd"))):
-            yield pid
-
-
-def _entries(directory: Path) -> list[Path]:
-    """List a directory in /proc; empty if its process has exited or belongs to another user."""
-    try:
-        return list(directory.iterdir())
-    except OSError:
-        return []
-
-
-def _target(link: Path) -> str:
-    try:
-        return os.fspath(link.readlink())
-    except OSError:  # closed meanwhile
-        return ""
+    return {int(match["inode"]) for match in found if match is not None and match["name"] == wanted}
 
 
 def _listener(name: str) -> Process | None:
@@ -262,4 +241,4 @@ def _stat(pid: int) -> tuple[str, int, bytes] | None:
 
 def _has_other_threads(pid: int) -> bool:
     """Return whether a "zombie" is only the main thread of a process whose other threads still run."""
-    return len(_entries(Path(f"/proc/{pid}/task"))) > 1
+    return len(procfs.threads(pid)) > 1

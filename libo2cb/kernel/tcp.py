@@ -1,13 +1,14 @@
-"""TCP below the socket interface: single segments, and ending a connect that the kernel itself has begun."""
+"""TCP below the socket interface: single segments, ending a connect that the kernel has begun, and who listens."""
 
 import errno
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
 
-from libo2cb.kernel import sock_diag
+from libo2cb.kernel import procfs, sock_diag
 
 SYN, RST, ACK = 0x02, 0x04, 0x10
 HEADER: Final = struct.Struct("!HHIIBBHHH")
@@ -16,6 +17,8 @@ _QUERY: Final = struct.Struct("=BBxxI48s")
 _SOCKET_ID: Final = struct.Struct("!HH16s16s12x")
 """Local port, remote port, local address and remote address; then the interface and a cookie."""
 _SYN_SENT: Final = 1 << 2
+_LISTEN: Final = b"0A"
+"""The state in /proc/net/tcp."""
 _TRANSPARENT: Final[dict[int, tuple[int, int]]] = {
     socket.AF_INET: (socket.IPPROTO_IP, 19),
     socket.AF_INET6: (socket.IPPROTO_IPV6, 75),
@@ -36,6 +39,28 @@ def segment(addresses: bytes, source: int, target: int, sequence: int, flags: in
     # The pseudo-header of IPv6 has wider fields in another order, which gives the same sum.
     summed = addresses + struct.pack("!HH", socket.IPPROTO_TCP, HEADER.size + padding) + HEADER.pack(*fields, 0, 0)
     return HEADER.pack(*fields, -int.from_bytes(summed) % 0xFFFF, 0) + bytes(padding)  # the checksum of RFC 1071
+
+
+def listeners(addresses: Collection[str], port: int) -> list[int]:
+    """Return the pids of the processes that listen on a port at one of these addresses. The kernel itself has none."""
+    wanted = set()
+    for address in addresses:
+        with suppress(ValueError):  # a configuration can have a name in its place
+            wanted.add(_as_in_procfs(address, port))
+    inodes = []
+    for table in ("tcp", "tcp6"):
+        with suppress(FileNotFoundError), (procfs.PROC / "net" / table).open("rb") as lines:  # IPv6 can be off
+            for line in lines:
+                _, local, _, state, _, _, _, _, _, inode, *_ = line.split()
+                if state == _LISTEN and local in wanted:
+                    inodes.append(int(inode))
+    return list(procfs.socket_owners(inodes))
+
+
+def _as_in_procfs(address: str, port: int) -> bytes:
+    """The kernel prints an address as 32-bit words in the machine's byte order."""
+    words = struct.iter_unpack("=I", ip_address(address).packed)
+    return b"".join(b"%08X" % word for (word,) in words) + b":%04X" % port
 
 
 def abort_connects(address: str, port: int) -> None:

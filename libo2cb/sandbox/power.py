@@ -17,6 +17,7 @@ from typing import Final
 
 import psutil
 
+from libo2cb.kernel import procfs
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox import store
 from libo2cb.sandbox.engine.wire import Json
@@ -298,7 +299,7 @@ def _node_processes(node: NodeHome) -> set[Process]:
         # A session id is not reused as a pid while any member of the session is alive.
         if record["session"] and Process.of(root.pid) in (None, root):
             sessions.add(root.pid)
-    for pid in psutil.pids():
+    for pid in procfs.pids():
         with contextlib.suppress(OSError):
             if os.getsid(pid) in sessions and (process := Process.of(pid)):
                 found.add(process)

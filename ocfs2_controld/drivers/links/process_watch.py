@@ -8,12 +8,12 @@ import asyncio
 import os
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from libo2cb.errors import O2cbError
+from libo2cb.kernel import procfs
 from libo2cb.kernel.mounts import device_of
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.processes import Process, program_name
 from libo2cb.kernel.superblock import read_superblock
 from ocfs2_controld.core.events import ProcessEnded, Tool
 from ocfs2_controld.drivers.links.holders import TOOLS
@@ -31,26 +31,25 @@ def running_tools(volumes: Collection[str]) -> FrozenMap[str, tuple[Tool, ...]]:
     Only tools in this process's network namespace count, since others could not have connected to the daemon.
     """
     found: dict[str, tuple[Tool, ...]] = {}
-    for entry in Path("/proc").iterdir():
-        with suppress(OSError):  # it has exited, or we may not inspect it
-            if not entry.name.isdigit() or (name := (entry / "comm").read_text().rstrip("\n")) not in TOOLS:
-                continue
-            process = Process.of(int(entry.name))
-            here = (entry / "ns" / "net").readlink() == Path("/proc/self/ns/net").readlink()
-            if process is None or not here:
-                continue
-            for uuid in _volumes_open(entry) & set(volumes):
-                found[uuid] = (*found.get(uuid, ()), Tool(name, process.pid, float(process.started)))
+    own_network = procfs.link_target(procfs.PROC / "self/ns/net")
+    for pid in procfs.pids():
+        if (name := program_name(pid)) not in TOOLS:
+            continue
+        process = Process.of(pid)
+        if process is None or procfs.link_target(procfs.PROC / f"{pid}/ns/net") != own_network:
+            continue
+        for uuid in _volumes_open(pid) & set(volumes):
+            found[uuid] = (*found.get(uuid, ()), Tool(name, pid, float(process.started)))
     return FrozenMap(found)
 
 
-def _volumes_open(process: Path) -> set[str]:
+def _volumes_open(pid: int) -> set[str]:
     """UUIDs of the volumes that a process has open."""
     uuids = set()
-    for descriptor in (process / "fd").iterdir():
+    for file in procfs.open_files(pid):
         with suppress(OSError, O2cbError):  # closed meanwhile, or not a volume
-            if device_of(descriptor.stat()) is not None:
-                uuids.add(read_superblock(str(descriptor)).uuid)
+            if device_of(file.link.stat()) is not None:
+                uuids.add(read_superblock(str(file.link)).uuid)
     return uuids
 
 

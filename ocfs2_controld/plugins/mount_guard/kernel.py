@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.config import ConfigError
-from libo2cb.kernel import block, gfs2_sysfs
+from libo2cb.kernel import block, gfs2_sysfs, procfs
 from libo2cb.kernel.labels import labels
 from libo2cb.kernel.mounts import mountinfo_lines
 from libo2cb.volumes import table
@@ -137,8 +137,8 @@ def _mount_commands() -> Iterator[list[str]]:
 
     The highest pid comes first. That is nearly always the wanted one, which saves reading hundreds of others.
     """
-    for pid in sorted(filter(str.isdecimal, os.listdir(PROC)), key=int, reverse=True):  # noqa: PTH208 (much faster)
-        process = PROC / pid
+    for pid in reversed(procfs.pids(PROC)):
+        process = PROC / str(pid)
         with suppress(OSError):
             is_mounter = (process / "comm").read_bytes().strip() in _MOUNTERS
             if is_mounter and b"\nUid:\t0\t" in (process / "status").read_bytes():  # mount is setuid

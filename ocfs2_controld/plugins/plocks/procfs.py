@@ -20,7 +20,7 @@ The kernel walks its list from the start for each page of /proc/locks, so very m
 """
 _FIRST_THAT_CANCELS: Final = (6, 6)
 _LOCK: Final = re.compile(rb"\d+: +(POSIX|OFDLCK) +\w+ +(READ|WRITE) +(-?\d+) +(\w+):(\w+):(\d+) +(\d+) +(\d+|EOF)")
-_PENDING: Final = re.compile(r"^(?:SigPnd|ShdPnd):\s*0*[1-9a-f]|^State:\s*[Tt]", re.MULTILINE)
+_PENDING: Final = re.compile(rb"^(?:SigPnd|ShdPnd):\s*0*[1-9a-f]|^State:\s*[Tt]", re.MULTILINE)
 
 Volumes = Mapping[int, tuple[str, tuple[str, ...]]]
 """By each lockspace's id: its name, and its mount points if it belongs to OCFS2."""
@@ -79,7 +79,7 @@ def is_signalled(pid: int, root: Path = Path("/")) -> bool:
         return True
     for status in (root / f"proc/{pid}/task").glob("*/status"):
         with suppress(OSError):
-            if _PENDING.search(status.read_text(errors="replace")):
+            if _PENDING.search(status.read_bytes()):
                 return True
     return False
 
@@ -92,7 +92,7 @@ def have_a_signal(pids: Iterable[int], root: Path = Path("/")) -> set[int]:
     found = set()
     for pid in pids:
         with suppress(OSError, KeyError):
-            lines = (root / f"proc/{pid}/status").read_text(errors="replace").splitlines()
+            lines = os.fsdecode((root / f"proc/{pid}/status").read_bytes()).split("\n")
             status = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
             pending = (int(status["SigPnd"], 16) | int(status["ShdPnd"], 16)) & ~int(status["SigBlk"], 16)
             if pending and status["Threads"] == "1" and status["State"].startswith("D"):

@@ -1,0 +1,92 @@
+"""Tells an unmount of OCFS2 or GFS2 that makes progress from one that hangs.
+
+The work is done by whichever task lets go of the volume last: `umount`, the last process of a container, or a program
+that closes its file after `umount -l`. Its kernel stack shows that, and its name does not.
+
+OCFS2 gives up its cached locks one by one, and sleeps until each has been answered. So that task wakes up many times a
+second, while one that waits for a frozen volume wakes up at most for a rare time-out. Before that, the task sleeps
+while other threads write the dirty data out, and only the disk shows the progress.
+"""
+
+import re
+import time
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.kernel import block, gfs2_sysfs, procfs
+from libo2cb.kernel.hung_reads import ask_each
+from libo2cb.kernel.procfs import PROC
+
+SAMPLE_SECONDS: Final = 3.0
+MIN_WAKEUPS: Final = 5
+"""In one sample. The kernel's own polls sleep for a second or more."""
+MIN_SECTORS: Final = 2048
+"""Written in one sample. The disk heartbeat of O2CB writes one every two seconds."""
+_OCFS2: Final = Path("/sys/fs/ocfs2")
+_SECTORS_WRITTEN: Final = 6  # the field in a block device's stat
+_STATUS: Final = re.compile(rb"\nState:\t([DR]).*\nvoluntary_ctxt_switches:\t(\d+)", re.DOTALL)
+_UNMOUNT: Final = re.compile(rb"\b(cleanup_mnt|deactivate_locked_super|generic_shutdown_super)\b")
+_CLUSTER: Final = re.compile(rb"\[(ocfs2|gfs2|dlm)\]| (ocfs2|gfs2|dlm)_")
+_FLUSH: Final = re.compile(rb"\bsync_filesystem\b")
+
+
+class Activity(NamedTuple):
+    """What a task has done during a sample, and where in the kernel it is at the end of that."""
+
+    wakeups: int
+    is_running: bool
+    stack: bytes
+
+
+def makes_progress(task: Activity, sectors_written: int) -> bool:
+    """Return whether a task is in an unmount that goes forward. The sectors are those of all cluster volumes."""
+    if not _UNMOUNT.search(task.stack):
+        return False
+    if _FLUSH.search(task.stack) and sectors_written >= MIN_SECTORS:
+        return True
+    return bool(_CLUSTER.search(task.stack)) and (task.is_running or task.wakeups >= MIN_WAKEUPS)
+
+
+def advancing_unmounts() -> list[int]:
+    """Watch for SAMPLE_SECONDS, and return the ids of the tasks whose unmount has made progress. It needs root."""
+    sectors_before = _sectors_written()
+    busy = {}
+    for pid in procfs.pids():
+        for task in procfs.threads(pid):
+            if state := _busy_state(task):
+                busy[task] = state
+    time.sleep(SAMPLE_SECONDS)
+    sectors = _sectors_written() - sectors_before
+
+    def advances(task: int) -> bool:
+        if (state := _busy_state(task)) is None:
+            return False
+        stack = (PROC / f"{task}/stack").read_bytes()
+        return makes_progress(Activity(state.sleeps - busy[task].sleeps, state.is_running, stack), sectors)
+
+    return [task for task, answer in ask_each(busy, advances).items() if answer]
+
+
+class _State(NamedTuple):
+    is_running: bool
+    sleeps: int
+
+
+def _busy_state(task: int) -> _State | None:
+    """Return the state of a task that runs or sleeps uninterruptibly, as one in an unmount does; otherwise None."""
+    try:
+        found = _STATUS.search((PROC / f"{task}/status").read_bytes())
+    except OSError:  # it has exited
+        return None
+    return _State(found[1] == b"R", int(found[2])) if found else None
+
+
+def _sectors_written() -> int:
+    """Return the sum for all volumes of OCFS2 and GFS2. sysfs lists a volume until the end of its unmount."""
+    devices = [block.BY_NAME / volume.name for volume in _OCFS2.glob("*")]
+    devices += [block.BY_NUMBER / volume.device_number for volume in gfs2_sysfs.clustered()]
+    total = 0
+    for device in devices:
+        if counters := block.attribute(device, "stat").split():
+            total += int(counters[_SECTORS_WRITTEN])
+    return total
