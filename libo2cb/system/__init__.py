@@ -11,5 +11,6 @@ The units keep this order, and a shutdown goes backwards:
 On O2CB, `o2cb` and the control volume come before the daemons.
 
 If a volume does not let go at shutdown, systemd tries to unmount for up to four and a half minutes,
-ocfs2-unmount.service for five, and the daemons and corosync get three more.
+ocfs2-unmount.service for five, and the daemons and corosync get three more. An unmount that makes progress gets up to
+20 minutes; docs/internals/design-host.md has the rules.
 """

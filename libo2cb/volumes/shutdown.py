@@ -3,14 +3,15 @@
 systemd ends what a service has left behind, such as a job of cron, only after the cluster and the network. That is too
 late for an unmount, so the node would be fenced. The scripts unmount and lvm-group run this when their wait is over.
 
-The exit code is 0 if a process was signalled. Outside a shutdown none is.
+The exit code is 0 if a process was signalled. Outside a shutdown none is. With --list they are only named, at any time.
 """
 
+import argparse
 import os
 import signal
 import sys
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -79,6 +80,12 @@ def end_users(devices: Collection[int], seconds: float = TERM_SECONDS) -> bool:
     return True
 
 
+def list_users(devices: Collection[int]) -> None:
+    """Print the processes that keep these devices mounted, also those that a shutdown spares."""
+    for pid, how in MountUsers().of(devices).items():
+        common.print_result(clean(f"{program_name(pid)} (pid {pid}) {how}"))
+
+
 def _users(devices: Collection[int]) -> dict[int, str]:
     return {pid: how for pid, how in MountUsers().of(devices).items() if not _is_spared(pid)}
 
@@ -107,11 +114,17 @@ def is_shutting_down() -> bool:
     return False
 
 
-def main() -> int:
+def main(argv: Sequence[str] = ()) -> int:
     """Run the command and return its exit code."""
-    group = "".join(sys.argv[1:2])
-    return 0 if is_shutting_down() and end_users(cluster_volumes(group)) else 1
+    parser = argparse.ArgumentParser(COMMAND)
+    parser.add_argument("--list", action="store_true", help="name the processes, and end none")
+    parser.add_argument("group", nargs="?", default="")
+    options = parser.parse_args(argv)
+    if options.list:
+        list_users(cluster_volumes(options.group))
+        return 0
+    return 0 if is_shutting_down() and end_users(cluster_volumes(options.group)) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

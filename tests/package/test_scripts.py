@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from libo2cb.volumes import long_unmount
 from tests.real.vm.lab.machine import SOURCE
 
 DEBIAN = SOURCE / "debian"
@@ -15,7 +16,7 @@ SYSTEM = SOURCE / "libo2cb" / "system"
 PYTHON = "/usr/lib/ocfs2-controld/bin/python3"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
 PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
-PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2", "/etc/pve", "/usr/sbin/pvesm")
+PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2", "/etc/pve", "/usr/sbin/pvesm", "/run/ocfs2-unmount")
 
 
 class Node:
@@ -86,8 +87,44 @@ def test_a_gfs2_volume_that_was_made_local_stays_mounted(node):
 def test_unmount_goes_on_waiting_once_a_shutdown_has_ended_a_process(node):
     node.file(f"/sys/kernel/dlm/{UUID}/id")
     node.program("sleep")
-    node.program(PYTHON, "case $(grep -c shutdown calls) in 1) exit 0 ;; 3) rm -r sys ;; esac; exit 1")
+    rounds = "case $(grep -c shutdown calls) in 1) exit 0 ;; 3) rm -r sys ;; esac; exit 1"
+    node.program(PYTHON, f"case $3 in *.shutdown) {rounds} ;; esac")
     assert node.run("unmount").returncode == 0
+
+
+def with_a_long_unmount(node, watcher):
+    """Run this in place of the watcher of unmounts. The volume is in use until the file `unmounted` exists."""
+    node.file(f"/sys/kernel/dlm/{UUID}/id")
+    node.program(PYTHON, f"case $3 in *.long_unmount) {watcher} ;; *.shutdown) exit 1 ;; esac; echo vg/vm")
+    node.program("sleep", "[ ! -e unmounted ] || rm -r sys; /bin/sleep 0.05")
+    node.program("lvm", "[ -e unmounted ]")
+
+
+STOPS = [("unmount",), ("lvm-group", "stop", "vg")]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stop", STOPS)
+def test_a_stop_outlasts_its_patience_while_an_unmount_makes_progress(node, stop):
+    node.program("/usr/lib/ocfs2-controld/unmount")
+    with_a_long_unmount(node, "for i in $(seq 50); do kill -USR1 $4; /bin/sleep 0.1; done; touch unmounted")
+    assert node.run(*stop, PATIENCE="4").returncode == 0
+
+
+@pytest.mark.parametrize("stop", STOPS)
+def test_a_stop_gives_up_once_the_time_for_long_unmounts_is_over(node, stop):
+    node.program("/usr/lib/ocfs2-controld/unmount")
+    with_a_long_unmount(node, "kill -USR2 $4; exec /bin/sleep 1h")
+    assert node.run(*stop, PATIENCE="3600").returncode == 1
+
+
+def test_after_a_long_unmount_the_stop_of_the_lockspaces_gets_only_the_rest_of_its_time(node):
+    node.program("timeout")
+    node.file("/run/ocfs2-unmount.deadline", f"{int(long_unmount.uptime()) + 200}\n")
+    assert node.run("lvm-stop", "lvmlocks").returncode == 0
+    seconds, command = node.calls("timeout")[0].split(maxsplit=1)
+    assert 100 < int(seconds) <= 200
+    assert command == "lvmlockctl --stop-lockspaces --wait 1"
 
 
 def test_unmount_waits_until_the_lockspace_is_gone(node):
@@ -343,3 +380,13 @@ def test_needrestart_leaves_corosync_and_the_mounts_alone():
     )
     command = ["perl", "-e", rule, SYSTEM / "config/needrestart.conf", *spared, "ssh.service", "ocfs2_controld.service"]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == spared
+
+
+@pytest.mark.parametrize("has_failed", [True, False])
+def test_an_update_starts_the_units_that_the_next_shutdown_needs(node, has_failed):
+    for program in ("py3compile", "deb-systemd-helper", "deb-systemd-invoke", PYTHON):
+        node.program(program)
+    node.program("systemctl", f'[ "$2" != is-failed ] || exit {int(not has_failed)}')
+    assert node.run("ocfs2-controld.postinst", "configure", "0.8").returncode == 0
+    assert "--no-block --job-mode=ignore-dependencies start ocfs2-guests.target" in node.calls("systemctl")
+    assert ("--no-block start open-iscsi.service" in node.calls("systemctl")) == has_failed

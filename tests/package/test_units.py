@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from libo2cb.check.o2cb import CONTROL_OPTIONS
+from libo2cb.volumes.fstab import GUESTS_TARGET, OUTLAST_GUESTS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.machine import SOURCE
 
@@ -36,9 +37,11 @@ GUESTS = ("pve-ha-lrm.service", "pve-guests.service", "libvirt-guests.service")
 VOTES = ("corosync.service", "corosync-qdevice.service", "sbd.service")
 DISKS = ("open-iscsi.service", "iscsid.service", "multipathd.service", "nvmf-autoconnect.service")
 ENABLED = (*VOTES, *DISKS, *GUESTS, "pve-cluster.service", "pacemaker.service", "blk-availability.service")
-FSTAB = """
-/dev/sdb /srv/vm ocfs2 _netdev,nofail,x-systemd.requires=ocfs2-cluster.service 0 0
-/dev/vg/db /srv/db ocfs2 _netdev,nofail,x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@vg.service 0 0
+OPTIONS = f"_netdev,nofail,{OUTLAST_GUESTS}"
+FSTAB = f"""
+/dev/sdb /srv/vm ocfs2 {OPTIONS},x-systemd.requires=ocfs2-cluster.service 0 0
+/dev/vg/db /srv/db ocfs2 {OPTIONS},x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@vg.service 0 0
+/srv/vm/save /srv/save none bind,{OPTIONS} 0 0
 """
 UNMOUNT, GROUP = "ocfs2-unmount.service", "ocfs2-lvm@vg.service"
 
@@ -124,6 +127,13 @@ def test_users_stop_before_the_last_unmount_and_never_wait_for_quorum():
         assert "ocfs2-cluster.service" not in before[user]
 
 
+def test_idle_mounts_and_the_last_unmount_outlast_the_guests_however_those_are_stopped():
+    """At a shutdown these targets are active, and so have a job. At boot they have none that waits for a mount."""
+    before = started_before("ocfs2-users.target", GUESTS_TARGET, "docker.service")
+    for user in (*GUESTS, "virt-guest-shutdown.target", "docker.service"):
+        assert {"srv-vm.mount", "srv-db.mount", "srv-save.mount", UNMOUNT} <= before[user], user
+
+
 def test_without_a_volume_in_fstab_guests_wait_for_nothing_of_ours():
     before = started_before(fstab="")
     for guests in GUESTS:
@@ -157,7 +167,7 @@ def test_containers_wait_like_guests_if_fstab_has_a_volume(fstab):
 
 def test_active_volume_group_stops_after_the_guests():
     before = started_before("ocfs2-lvm-users@vg.target")
-    for guests in GUESTS:
+    for guests in (*GUESTS, "virt-guest-shutdown.target"):
         assert {GROUP, "lvmlocks.service", "lvmlockd.service"} <= before[guests]
 
 

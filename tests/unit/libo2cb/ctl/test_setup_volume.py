@@ -641,7 +641,8 @@ def test_an_existing_line_keeps_its_options_and_is_made_to_wait_for_the_cluster(
     machine.make(*ocfs2())
     machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 noatime,x-systemd.requires=o2cb.service 0 0\n")
     assert machine.run("--yes")[0] == 0
-    assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 noatime,{fstab.FSTAB_OPTIONS},barrier=1 0 0\n"
+    options = f"noatime,{fstab.FSTAB_OPTIONS},{fstab.OUTLAST_GUESTS},barrier=1"
+    assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 {options} 0 0\n"
 
 
 def test_the_line_names_the_disk_by_its_identifier_and_escapes_the_mount_point(machine, monkeypatch):
