@@ -19,8 +19,9 @@ _DEBUGFS: Final = "/sys/kernel/debug"
 _SHOW: Final = "grep --text --no-messages --with-filename --recursive ''"
 _BLOCKED_TASKS: Final = r"""
 for status in $(grep --no-messages -l '^State:.D' /proc/[0-9]*/task/*/status); do
-  task=${status%/status}; echo "$task $(cat "$task/comm")"; cat "$task/stack"
+  task=${status%/status}; echo "$task $(cat "$task/comm")"; timeout 3 cat "$task/stack"
 done"""
+"""The stack of a task that hangs in an exec cannot be read, and must not cost those of the others."""
 
 
 def own_commands(config: Path) -> dict[str, str]:

@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Final
 
+from libo2cb.kernel import block, procfs
+
 _NAME: Final = b"dlm_recoverd"
 _KTHREADD: Final = 2
 
@@ -31,8 +33,9 @@ def states(proc: Path = Path("/proc")) -> dict[int, str]:
 
 
 def _kernel_threads(proc: Path) -> list[str]:
-    """Return the pids of kthreadd's children. On a kernel that does not list them, return all pids."""
+    """Return the pids of kthreadd's children. If the kernel does not list them, return all of that name."""
     try:
         return (proc / f"{_KTHREADD}/task/{_KTHREADD}/children").read_text().split()
     except OSError:
-        return [entry.name for entry in proc.iterdir() if entry.name.isdecimal()]
+        # The file `stat` of a program can wait for a frozen volume, and `comm` cannot.
+        return [str(pid) for pid in procfs.pids(proc) if block.attribute(proc / str(pid), "comm") == _NAME.decode()]

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel import block, procfs
 from libo2cb.kernel.mounts import mountinfo_lines
 from ocfs2_controld.plugins.health.sample import Sample, parse_flowing
 from ocfs2_controld.plugins.stuck.paths import Details
@@ -14,7 +14,8 @@ _DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkde
 """Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
 _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
 _NO_REPLAY: Final = frozenset({b"spectator", b"ro"})
-_KTHREADD: Final = "2"
+_OF_THE_KERNEL: Final = "\nPPid:\t2\n"
+"""In the file `status` of a child of kthreadd. Unlike `stat`, that file never waits for a process that hangs."""
 
 
 def read_details(sample: Sample, root: Path = Path("/")) -> Details:
@@ -41,11 +42,11 @@ def _has_recovery_thread(proc: Path) -> bool:
 
     The log shows a replay only on the node that does it. Any user can give a process such a name, but not that parent.
     """
-    for process in proc.iterdir():
-        if process.name.isdecimal():
-            name, _, fields = block.attribute(process, "stat").partition("(")[2].rpartition(")")
-            if name.startswith("ocfs2rec") and fields.split()[1] == _KTHREADD:
-                return True
+    for pid in procfs.pids(proc):
+        process = proc / str(pid)
+        has_the_name = block.attribute(process, "comm").startswith("ocfs2rec")
+        if has_the_name and _OF_THE_KERNEL in block.attribute(process, "status"):
+            return True
     return False
 
 
@@ -58,10 +59,10 @@ def _may_wait_for_discard(proc: Path) -> bool:
     """The block layer counts a discard in flight as a write. OCFS2 and GFS2 wait for theirs, so a stack shows it."""
     if not (proc / "self/stack").exists():
         return True
-    for process in proc.iterdir():
+    for pid in procfs.pids(proc):
         with suppress(FileNotFoundError, ProcessLookupError):
-            for task in (process / "task").iterdir() if process.name.isdecimal() else ():
-                is_waiting = block.attribute(task, "stat").rpartition(")")[2].startswith(" D")
+            for task in (proc / f"{pid}/task").iterdir():
+                is_waiting = "\nState:\tD" in block.attribute(task, "status")
                 if is_waiting and _DISCARD.search(block.attribute(task, "stack")):
                     return True
     return False

@@ -81,7 +81,10 @@ TRIM = {"proc/7/task/8/stack": "[<0>] submit_bio_wait+0x5b/0xc0\n[<0>] ocfs2_tri
 )
 def test_the_details_are_read_from_sys_and_proc(tmp_path, files, found):
     usual = dict.fromkeys(("proc/self/mountinfo", "proc/self/stack", "proc/net/tcp"), "")
-    usual |= {"proc/7/task/8/stat": "8 (a) b) D 1", "proc/7/task/8/stack": "[<0>] jbd2_log_wait_commit+0xaf/0x120"}
+    usual |= {
+        "proc/7/task/8/status": "Name:\ta\nState:\tD (disk sleep)",
+        "proc/7/task/8/stack": "[<0>] jbd2_log_wait_commit+0xaf/0x120",
+    }
     for name, text in (usual | files).items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         if text is not None:
@@ -110,12 +113,11 @@ def test_the_evidence_of_an_earlier_release_is_understood():
     assert decode(json.dumps(older).encode()) == EVIDENCE
 
 
-@pytest.mark.parametrize(
-    ("stat", "replaying"), [("9 (ocfs2rec-8F2914) D 2 0", True), ("9 (ocfs2rec) D 2 ) S 7", False)]
-)
-def test_only_the_kernels_own_thread_shows_a_pending_replay(tmp_path, stat, replaying):
-    for name, text in {"9/stat": stat, "self/mountinfo": "", "net/tcp": ""}.items():
-        (tmp_path / "proc" / name).parent.mkdir(parents=True)
+@pytest.mark.parametrize(("parent", "replaying"), [(2, True), (27, False)])
+def test_only_the_kernels_own_thread_shows_a_pending_replay(tmp_path, parent, replaying):
+    process = {"9/comm": "ocfs2rec-8F2914\n", "9/status": f"Pid:\t9\nPPid:\t{parent}\nTracerPid:\t0\n"}
+    for name, text in {**process, "self/mountinfo": "", "net/tcp": ""}.items():
+        (tmp_path / "proc" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "proc" / name).write_text(text)
     assert read_details(Sample(), tmp_path).replaying is replaying
     assert read_details(Sample(replay_given_up=True), tmp_path).replaying
