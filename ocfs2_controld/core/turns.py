@@ -4,8 +4,8 @@ The fault may be the caller's own, such as a dead management port or an old pass
 the others that it cannot fence, which makes the next one the fencer, also if that runs an earlier release. It takes
 the fence back when the higher nodes have had two attempts each. The highest never passes, so some node always tries.
 
-In its first turn each node retries at once. Afterwards all calls are the longest pause apart, whoever makes them,
-because a BMC locks its account after too many failed logins.
+Each node doubles its pause with each of its failures, so that a short fault of the device is soon over. It counts that
+pause from the last failure of any node, because a BMC locks its account after too many failed logins.
 
 fence/coordinator.py applies this to lost nodes, and plugins/stuck to stuck ones.
 """
@@ -21,34 +21,29 @@ MAX_DOUBLINGS: Final = 64
 """Cap on the backoff exponent: a power switch can be down for a weekend, and 2**1024 overflows a float."""
 
 
+def retry_pause(failures: int, settings: Settings) -> float:
+    """Return the seconds from the last failure to the next attempt of a node that has failed this often."""
+    doublings = min(failures - 1, MAX_DOUBLINGS)
+    return min(settings.max_fence_retry, settings.fence_retry_seconds * 2.0**doublings)
+
+
 @frozen
 class Turn:
     """Where a node that has tried a fence stands in the round.
 
     Attributes:
         awaited: how many more attempts of other nodes it waits for; 0 if it has not passed the fence on.
-        shared: another node has tried since this one's first attempt.
     """
 
     awaited: int = 0
-    shared: bool = False
-
-    def pause(self, failures: int, settings: Settings) -> float:
-        """Return the seconds from this node's last failure to its next attempt."""
-        doublings = MAX_DOUBLINGS if self.shared else min(failures - 1, MAX_DOUBLINGS)
-        return min(settings.max_fence_retry, settings.fence_retry_seconds * 2.0**doublings)
 
     def after_own_failure(self, failures: int, successors: int) -> "Turn":
         """Pass the fence on if this turn is over. `successors` is the number of higher nodes that are able to fence."""
-        return Turn(ATTEMPTS * successors if failures % ATTEMPTS == 0 else 0, self.shared)
+        return Turn(ATTEMPTS * successors if failures % ATTEMPTS == 0 else 0)
 
     def after_other_attempt(self) -> "Turn":
         """Count an attempt of another node."""
-        return Turn(max(0, self.awaited - 1), shared=True)
-
-    def taken_back(self) -> "Turn":
-        """Stop waiting for the other nodes."""
-        return Turn(0, self.shared)
+        return Turn(max(0, self.awaited - 1))
 
     def postponed(self, failures: int, due: float, now: float, settings: Settings) -> float:
         """Return when this node's next attempt is due, now that one of another node has failed.
@@ -57,11 +52,12 @@ class Turn:
         """
         makes_up = self.awaited > 0 and failures > ATTEMPTS
         if makes_up:
-            return max(due, now) + settings.max_fence_retry
-        return max(due, now + settings.max_fence_retry)
+            return max(due, now) + retry_pause(failures, settings)
+        return max(due, now + retry_pause(failures, settings))
 
 
 FIRST_TURN: Final = Turn()
+"""That of a node that has not passed the fence on, or has taken it back."""
 
 
 def waits_until(due: float, settings: Settings) -> float:

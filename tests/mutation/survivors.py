@@ -27,7 +27,20 @@ OF_SURVIVORS: tuple[Mutation, ...] = (
     Mutation("a-stuck-fence-is-not-passed-on", "invariant 26", _STUCK, " and not self._turn.awaited", ""),
     Mutation("a-fence-never-comes-back", "invariant 27", _TURNS, "max(0, self.awaited - 1)", "self.awaited"),
     Mutation("a-hung-daemon-keeps-a-fence", "invariant 27", _COORDINATOR, "if is_overdue or not", "if not"),
-    Mutation("each-node-has-its-own-back-off", "invariant 27", _TURNS, "- 1), shared=True)", "- 1))"),
+    Mutation(
+        "each-node-has-its-own-back-off",
+        "invariant 27",
+        _TURNS,
+        "return max(due, now + retry_pause(failures, settings))",
+        "return due",
+    ),
+    Mutation(
+        "a-short-fault-costs-the-longest-pause",
+        "invariant 27",
+        _TURNS,
+        "min(failures - 1, MAX_DOUBLINGS)",
+        "0 if failures < 3 else MAX_DOUBLINGS",
+    ),
     Mutation(
         "a-daemon-judges-before-it-reads",
         "invariant 24",

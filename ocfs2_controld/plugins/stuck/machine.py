@@ -17,7 +17,7 @@ from libo2cb.events import Event, Log, log
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.events import FenceStuck, FencingReadiness, NoLongerStuck
 from ocfs2_controld.core.state import State
-from ocfs2_controld.core.turns import FIRST_TURN, waits_until
+from ocfs2_controld.core.turns import FIRST_TURN, retry_pause, waits_until
 from ocfs2_controld.fence.stuck import can_fence, unrest
 from ocfs2_controld.plugins.health.problems import Observation
 from ocfs2_controld.plugins.stuck import rule
@@ -213,7 +213,7 @@ class Machine:
             return
         is_member = life.node in state.present and state.present[life.node].life == life
         if (fence := state.fences.get(life)) is None:
-            self._target, self._retry_at = None, now + self._turn.pause(self._failures + 1, settings)
+            self._target, self._retry_at = None, now + retry_pause(self._failures + 1, settings)
             if is_member:
                 self._failures += 1
                 self._turn = self._turn.after_own_failure(self._failures, len(self._successors))
@@ -239,7 +239,7 @@ class Machine:
             return
         is_overdue = waits_until(self._retry_at, state.settings) <= now
         if is_overdue or not any(evidence.able for evidence in successors):
-            self._turn = self._turn.taken_back()
+            self._turn = FIRST_TURN
 
     def _remember(self, message: Fencing, now: float) -> None:
         last = self._fenced.get(message.node)

@@ -89,14 +89,26 @@ def test_a_member_without_a_method_is_left_out(how):
     assert (it.callers(), it.runs_without(4)) == ([1, 1, 3], True)
 
 
+@both
+def test_a_device_that_refuses_calls_for_15_s_is_called_again_soon(how):
+    it = Scene(3, refused=(1, 2))
+    it.lose(3, how)
+    while not it.callers():
+        it.on_seconds(1)
+    it.on_seconds(15)
+    it.cluster.refused.clear()
+    it.on_seconds(25)
+    assert it.runs_without(3)
+
+
 @pytest.mark.long
 @both
 def test_it_goes_round_again_with_one_call_a_minute(how):
     it = Scene(4, refused=(1, 2, 3))
     it.lose(4, how)
-    it.on_seconds(15 * 60)
+    it.on_seconds(20 * 60)
     assert it.callers()[:18] == [1, 1, 2, 2, 3, 3] * 3
-    assert all(60 <= pause < 75 for pause in it.pauses()[5:])
+    assert all(60 <= pause < 75 for pause in it.pauses()[-6:])
     it.cluster.refused.remove(2)
     it.on_seconds(6 * 75)
     assert it.runs_without(4)

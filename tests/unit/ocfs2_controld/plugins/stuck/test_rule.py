@@ -336,7 +336,7 @@ def test_a_failed_fence_is_repeated_with_growing_pauses_and_only_while_the_fault
     it.cluster.failure_rate = 1.0
     it.on_disk_fault(3, "F", "stalls", 200.0)
     attempts = it.fenced_after(210)
-    assert 3 <= len(attempts) <= 6
+    assert 3 <= len(attempts) <= 8
     it.cluster.failure_rate = 0.0
     assert it.fenced_after(100) == attempts
     assert it.cluster.nodes[3].power
