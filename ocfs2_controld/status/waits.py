@@ -214,7 +214,6 @@ def log_long_waits(s: Step) -> None:
     A wait is also identified by its start time. A loses quorum and logs that, regains it for a second, and loses it
     again with no Tick in between. The second wait has the same text as the first, but is new and is logged.
     """
-    discount_own_delay(s)
     patience = s.state.settings.report_after
     if not s.state.logged_waits and not any(s.now >= since + patience for since in waiting_since(s.state)):
         return
