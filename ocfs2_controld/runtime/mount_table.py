@@ -294,7 +294,7 @@ class MountMonitor:
         read: Callable[[Callable[[], ev.MountsRead]], Awaitable[ev.MountsRead]],
         write_log: Callable[[Log], None],
         *,
-        sources: bool = False,
+        sources: bool,
     ) -> None:
         self._sources = sources
         self.changed = True  # it may have changed before the watch began

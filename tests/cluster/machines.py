@@ -39,6 +39,7 @@ from protocol.identity import Life
 from tests.cluster.kernel import KernelModel
 from tests.invariants.history import Client as Mounts
 from tests.invariants.history import Engine, Kernel, Process
+from tests.support.settings import settings_for
 
 CLUSTER, PORT, PROGRAM = "demo", 7777, "0.1.0"
 KEPT = 1000
@@ -268,7 +269,7 @@ class Machines:
         """Start ocfs2_controld: it reads mount table and kernel before anything else."""
         node = self.nodes[number]
         node.ocfs2_pid = self._pid(number, OCFS2)
-        settings = Settings(
+        settings = settings_for(
             boot=node.boot,
             incarnation=f"i{node.ocfs2_pid}",
             pid=node.ocfs2_pid,

@@ -2,6 +2,7 @@
 
 import errno
 import io
+import os
 from pathlib import Path
 
 import pytest
@@ -92,3 +93,13 @@ def test_verbose_mode_logs_each_call_and_result(root: Path) -> None:
         'o2cb: symlink("c/heartbeat/F1/n1") = 0',
         'o2cb: unlink("c/heartbeat/F1/n2") = -1 ENOENT (No such file or directory)',
     ]
+
+
+def test_a_reset_writes_no_cache_out(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """The other nodes may have recovered this one, so its cache is stale."""
+    flushes = []
+    monkeypatch.setattr(configfs, "SYSRQ_TRIGGER", str(tmp_path / "trigger"))
+    monkeypatch.setattr(os, "sync", lambda: flushes.append("sync"))
+    monkeypatch.setattr(Path, "write_bytes", lambda path, command: flushes.append((path.name, command)))
+    configfs.RealFs(str(tmp_path), real=True).power_off("why")
+    assert flushes == [("trigger", b"b")]

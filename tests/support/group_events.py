@@ -17,7 +17,6 @@ from ocfs2_controld.core.events import (
     MountsRead,
     OrderingUp,
 )
-from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.drivers.links.driver import LINKS
 from protocol.frozen import EMPTY
@@ -30,6 +29,7 @@ from protocol.group import (
 )
 from protocol.handshake import standard
 from protocol.identity import Life, NodeIdentity, Ring
+from tests.support.settings import settings_for
 
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3))
 BLOCKS = standard(7777).blocks()
@@ -73,7 +73,7 @@ def view(ring: Ring, *numbers: int) -> View:
 
 def started() -> State:
     """The state of n1 in a CPG group with n2 and n3, before it has sent anything."""
-    state = controller.begin(Settings("boot1", "run1", 101, LINKS, blocks=BLOCKS))
+    state = controller.begin(settings_for("boot1", "run1", 101, LINKS, blocks=BLOCKS))
     state, _ = feed(
         state,
         MountsRead(EMPTY),

@@ -26,7 +26,7 @@ from ocfs2_controld.core import filesystem
 from ocfs2_controld.core import table as phases
 from ocfs2_controld.core.cluster import Channel, Engine, Fence, FencePhase
 from ocfs2_controld.core.filesystem import Local, Role, Service, Session, Usage
-from ocfs2_controld.core.settings import FencingKind, Settings
+from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links import mounts
@@ -75,6 +75,7 @@ from tests.cluster.manual import ManualCluster
 from tests.cluster.simulated import CLUSTER, uuid
 from tests.simulation.scheduler import InvariantViolation, Run
 from tests.support.ordering_walks import LINES, possible
+from tests.support.settings import settings_for
 from tests.transcripts.ordering_node import OrderingNode, ScriptedOcfs2
 from tests.transcripts.regeneration import TranscriptError
 
@@ -356,7 +357,7 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
     member = ViewMember(1, 1)
     up = r.random() < 0.8
     return State(
-        Settings("b1", "i", 1, LINKS, fencing=fencing_kind),
+        settings_for("b1", "i", 1, LINKS, fencing=fencing_kind),
         engine=Engine(up=up, cluster=CLUSTER if up else "", local=1, nodes=NODES, ring=RING, quorate=r.random() < 0.7),
         channel=Channel(ring=RING, members=(member,), change=r.choice((None, "c"))),
         table=GroupTable(FrozenMap({F: a_group(r, r.choice(tuple(Phase)))})) if r.random() < 0.7 else None,

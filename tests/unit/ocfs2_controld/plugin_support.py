@@ -8,13 +8,13 @@ from libo2cb.engine.port import ChannelMember, ConfiguredNode
 from ocfs2_controld.core.cluster import Channel, Engine
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.core.plugin import PluginSpec
-from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.runtime.plugin_host import PluginHost, PluginSlot
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable, ViewMember
 from protocol.identity import Life, Ring
+from tests.support.settings import settings_for
 
 A, B, C = (ChannelMember(node, 100 + node) for node in (1, 2, 3))
 
@@ -46,7 +46,7 @@ def state_of(*daemons: ChannelMember, **lockspaces: tuple[int, ...]) -> State:
     groups = {name: Group(tuple(Life(n, "boot") for n in members)) for name, members in lockspaces.items()}
     here = {name: Local(region=True, running=True) for name, members in lockspaces.items() if me.node in members}
     return State(
-        Settings("boot", "run", me.pid, LINKS),
+        settings_for("boot", "run", me.pid, LINKS),
         engine=Engine(up=True, local=me.node, nodes=nodes, ring=ring, quorate=True),
         channel=Channel(ring, tuple(ViewMember(it.node, it.pid) for it in daemons), change="change"),
         table=GroupTable(FrozenMap(groups)),

@@ -4,13 +4,13 @@ from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp
 from ocfs2_controld import controller
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import FenceDone, KernelFound, MountsRead, Proof
-from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.group.membership import has_left
 from protocol.frozen import FrozenMap
 from protocol.identity import Life, NodeIdentity, Ring
 from tests.support.reports import cluster, report
+from tests.support.settings import settings_for
 
 FS = "F" * 32
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3, 4))
@@ -18,7 +18,7 @@ NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3, 
 
 def state_after(*members: Members, spoke: Ring) -> State:
     """n4's state after these membership events. n1 last sent a CPG message in the ring `spoke`."""
-    state = controller.begin(Settings("boot", "run", 100, LINKS))
+    state = controller.begin(settings_for("boot", "run", 100, LINKS))
     state, _ = controller.step(state, 0.0, (EngineUp("demo", 4, NODES), *members))
     return state.__class__(**{**{f: getattr(state, f) for f in state.__slots__}, "last_ring": FrozenMap({1: spoke})})
 
@@ -47,7 +47,7 @@ def test_nonmember_has_departed() -> None:
 
 def test_fence_uses_the_name_that_a_node_had_while_it_was_configured() -> None:
     # n3 dies, and is taken out of the configuration before it is fenced, as for another address.
-    state = controller.begin(Settings("boot", "run", 100, LINKS))
+    state = controller.begin(settings_for("boot", "run", 100, LINKS))
     state, _ = controller.step(state, 0.0, (EngineUp("demo", 4, NODES), Configured(NODES[:2] + NODES[3:])))
     assert state.engine.node(3) is None
     assert (state.engine.name(3), state.engine.known(3)) == ("n3", NODES[2])
@@ -62,19 +62,19 @@ def test_fence_uses_the_name_that_a_node_had_while_it_was_configured() -> None:
 def test_an_address_that_the_kernel_pins_is_kept_until_nothing_pins_it() -> None:
     old, new = NodeIdentity(4, "10.0.0.14", 7777, "n4"), NodeIdentity(4, "10.0.0.99", 7777, "n4")
     moved = (*NODES[:3], ConfiguredNode(4, "n4", new.address))
-    state = controller.begin(Settings("boot", "run", 100, LINKS))
+    state = controller.begin(settings_for("boot", "run", 100, LINKS))
     found = (MountsRead(FrozenMap({FS: ("/mnt",)})), KernelFound(FrozenMap({FS: (4,)}), old))
     state, _ = controller.step(state, 0.0, (*found, EngineUp("demo", 4, moved)))
     assert state.identity == old, "a peer must not link this node at an address that its own kernel does not have"
     without, _ = controller.step(
-        controller.begin(Settings("boot", "run", 100, LINKS)), 0.0, (EngineUp("demo", 4, moved),)
+        controller.begin(settings_for("boot", "run", 100, LINKS)), 0.0, (EngineUp("demo", 4, moved),)
     )
     assert without.identity == new
 
 
 def test_a_fence_that_fails_for_days_is_tried_again() -> None:
     # At one attempt a minute, a power switch that is down for a weekend fails thousands of times.
-    state = controller.begin(Settings("boot", "run", 100, LINKS, fence_retry_seconds=5.0, max_fence_retry=60.0))
+    state = controller.begin(settings_for("boot", "run", 100, LINKS, fence_retry_seconds=5.0, max_fence_retry=60.0))
     state.fences = FrozenMap({Life(1, "b1"): Fence(FencePhase.RUNNING, attempts=5000)})
     state, _ = controller.step(state, 300_000.0, (FenceDone(1, Proof.NOTHING, "no route to the power switch"),))
     fence = state.fences[Life(1, "b1")]

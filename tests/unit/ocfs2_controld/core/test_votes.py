@@ -6,10 +6,10 @@ from hypothesis import strategies as st
 from libo2cb.engine.port import ConfiguredNode
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import Engine, Eviction
-from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.drivers.links.driver import LINKS
 from protocol.frozen import FrozenMap
+from tests.support.settings import settings_for
 
 NOW = 100.0
 
@@ -19,7 +19,7 @@ def state(configured: int, members: set[int], going: dict[int, float], *, two_no
     nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in range(1, configured + 1))
     engine = Engine(up=True, local=min(members), nodes=nodes, two_node=two_node, members=frozenset(members))
     must = FrozenMap({n: Eviction(at, "others have recovered it", daemon=False) for n, at in going.items()})
-    return State(Settings("boot1", "run1", 101, LINKS), engine=engine, evictions=must)
+    return State(settings_for("boot1", "run1", 101, LINKS), engine=engine, evictions=must)
 
 
 def due(

@@ -6,7 +6,6 @@ import pytest
 
 from libo2cb.engine.port import ConfiguredNode
 from ocfs2_controld.core.cluster import Engine
-from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm.driver import DLM
@@ -17,6 +16,7 @@ from protocol.frozen import EMPTY, FrozenMap
 from protocol.group import NO_START, Claim, GroupTable, Inside, Statement, View, ViewMember
 from protocol.handshake import standard
 from protocol.identity import Life, NodeIdentity, Ring
+from tests.support.settings import settings_for
 
 PORT = 7777
 FIXED = standard(PORT, dlm="tcp").blocks()
@@ -31,7 +31,7 @@ MOUNTED = FrozenMap({"F": Claim(Inside.MEMBER, True, NO_START)})
 
 
 def state_of(local, *nodes, driver=DLM):
-    settings = Settings(f"boot{local.number}", "run", 100, driver, blocks=FIXED)
+    settings = settings_for(f"boot{local.number}", "run", 100, driver, blocks=FIXED)
     return State(settings, Engine(up=True, local=local.number, nodes=nodes), kernel_read=True)
 
 

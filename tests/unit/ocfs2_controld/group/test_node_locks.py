@@ -7,7 +7,6 @@ import pytest
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core.cluster import Locks
 from ocfs2_controld.core.filesystem import Local
-from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.driver import LINKS
@@ -15,6 +14,7 @@ from ocfs2_controld.group import node_locks
 from protocol import ordering
 from protocol.frozen import FrozenMap
 from protocol.identity import NodeIdentity
+from tests.support.settings import settings_for
 
 FS = "F" * 32
 GOOD = NodeIdentity(2, "10.0.0.2", 7777, "n2")
@@ -23,7 +23,7 @@ GOOD = NodeIdentity(2, "10.0.0.2", 7777, "n2")
 def asked_for(identity: NodeIdentity) -> Step:
     """The step in which the locks of this node and of a plain one are needed."""
     local = Local(needs=frozenset({GOOD, identity}))
-    state = State(Settings("boot1", "run1", 101, LINKS), locks=Locks(connected=True), locals=FrozenMap({FS: local}))
+    state = State(settings_for("boot1", "run1", 101, LINKS), locks=Locks(connected=True), locals=FrozenMap({FS: local}))
     turn = Step(state, 0.0)
     node_locks.settle(turn)
     return turn

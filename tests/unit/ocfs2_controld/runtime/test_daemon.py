@@ -194,7 +194,7 @@ def test_mount_that_goes_during_startup_is_reported_as_gone(tmp_path: Path, volu
     table.enter(str(volume), "/mnt/a", uuid)
 
     async def scenario() -> None:
-        mounted = MountMonitor(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None)
+        mounted = MountMonitor(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None, sources=False)
         assert await mounted.read() == ev.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
         table.leave("/mnt/a")  # before the watch starts, and before the controller has the first table
         assert await mounted.changes_before([]) == [ev.MountsRead(EMPTY)]

@@ -54,7 +54,7 @@ def test_orphaned_calls_and_the_self_check_are_handed_over():
 
 def test_a_running_call_is_handed_over_even_without_the_file(tmp_path):
     async def inherited_calls():
-        file = HandoverFile(tmp_path, SimpleNamespace(origin=SimpleNamespace(boot="b")))
+        file = HandoverFile(tmp_path, SimpleNamespace(origin=SimpleNamespace(boot="b")), tmp_path)
         inherited = await file.read(0.0)
         await file.close()
         return inherited.calls
@@ -93,7 +93,7 @@ def test_a_file_that_cannot_be_updated_is_removed_and_reported_once(tmp_path):
     logger = SimpleNamespace(origin=SimpleNamespace(boot="b"), write=lines.append)
 
     async def write(*states):
-        file = HandoverFile(tmp_path, logger)
+        file = HandoverFile(tmp_path, logger, tmp_path)
         inherited = await file.read(0.0)
         for each in states:
             file.update(each)

@@ -24,9 +24,14 @@ def answer(name, command, engine=None, *, requested=False):
     async def fence():
         done = asyncio.Future()
         tasks = BackgroundTasks(
-            None, parse(f"{head}command = {command}"), SimpleNamespace(write=logged.append), done.set_result
+            None,
+            parse(f"{head}command = {command}"),
+            SimpleNamespace(write=logged.append),
+            done.set_result,
+            lambda _: True,
+            reservations=lambda: None,
         )
-        tasks.fence(RunFence(Life(3, UNKNOWN_BOOT), name, ""), engine or Engine(), requested=requested)
+        tasks.fence(RunFence(Life(3, UNKNOWN_BOOT), name, ""), engine or Engine(), requested=requested, mounted=False)
         return await asyncio.wait_for(done, 60)
 
     return asyncio.run(fence()), str(logged)
