@@ -80,14 +80,17 @@ class InvariantCluster(SimulatedCluster):
         """Whether a fence of this boot would succeed if this node's daemon tried it."""
         return node.ocfs2.settings.fencing is not FencingKind.MANUAL and node.number not in self.without_device
 
-    def _has_met_only_outdated_tables(self, life, observer):
-        """Whether reason 6 to lose a node applies to this boot in the observer's last state exchange."""
-        statements = observer.ocfs2.channel.statements.values()
-        if not any(x.life == life and x.table is None for x in statements):
-            return False
-        made = max((start for (maker, _), start in self.made.items() if maker == life), default=NO_START)
-        known = [x.table.newest for x in statements if x.table is not None]
-        return bool(known) and max(known) < made
+    def is_displaced(self, _life: Life) -> bool:
+        """Whether another machine has taken this boot's name or address. Only hosts.py exchanges machines."""
+        return False
+
+    def is_replaced(self, _life: Life) -> bool:
+        """Whether another machine has taken this boot's node id."""
+        return False
+
+    def may_have_lost_a_slot(self, _node: SimNode, _fs: str) -> bool:
+        """Whether this node has removed a failed member while its kernel had no slots, or no log to show them."""
+        return False
 
     # Messages of the daemons.
 

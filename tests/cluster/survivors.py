@@ -4,7 +4,6 @@ It must be checked before any repair, because a boot or a healed network also en
 """
 
 from libo2cb.sandbox.engine.model import Activity
-from ocfs2_controld.core.machines import is_displaced
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.status.waits import waits
@@ -17,14 +16,24 @@ PATIENCE = (1.0, 40.0, 40.0, 120.0, 400.0, 400.0)
 
 def expect_progress(cluster, wait):
     """Call `wait(seconds)` until the survivors' volumes run. Raises InvariantViolation if one never does."""
+    failed = list(_links_to_failed_nodes(cluster))
     for seconds in PATIENCE:
         wait(seconds)
         frozen = next(_frozen(cluster), None)
         if frozen is None:
+            cluster.tally.has_recovered |= any(cluster.is_survivor(it) and _runs(cluster, it, fs) for it, fs in failed)
             return
     node, fs = frozen
     reasons = [it.why for it in waits(node.ocfs2, cluster.now)] if isinstance(node.ocfs2, State) else []
     raise InvariantViolation(f"invariant 27: {fs} stays stopped on n{node.number}: {'; '.join(reasons)}")
+
+
+def _links_to_failed_nodes(cluster):
+    for node in filter(cluster.is_survivor, cluster.nodes.values()):
+        ring = set(cluster.engine.engines[node.number].members)
+        for fs in cluster.filesystems:
+            if node.mounts.get(fs) and node.linked(uuid(fs)).keys() - ring:
+                yield node, fs
 
 
 def _frozen(cluster):
@@ -52,10 +61,13 @@ def _runs(cluster, node, fs):
 
 
 def _needs_operator(cluster, ring, fs):
-    """The exceptions that docs/internals/invariants.md lists."""
+    """The exceptions that docs/internals/invariants.md lists.
+
+    The daemons' tables say which fences they wait for. Whether that excuses them is decided by the machines.
+    """
     members = [node for node in ring if node.ocfs2 is not None and node.ocfs2.table is not None]
-    has_lost_a_slot = any(node.ocfs2.local(uuid(fs)).held for node in members)
-    owed = {life for node in members for life in needs_fence(node.ocfs2.table)}
-    is_replaced = any(is_displaced(node.ocfs2, life) for node in members for life in owed)
+    has_lost_a_slot = any(cluster.may_have_lost_a_slot(node, uuid(fs)) for node in members)
+    owed = {life for node in members for life in needs_fence(node.ocfs2.table) if cluster.has_failed(life, ring)}
+    is_replaced = any(map(cluster.is_displaced, owed))
     is_out_of_reach = any(not any(cluster.can_fence(node, life) for node in members) for life in owed)
     return has_lost_a_slot or is_replaced or is_out_of_reach

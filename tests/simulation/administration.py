@@ -26,6 +26,8 @@ from tests.simulation.scheduler import STEPS, at_rest, begin, settle
 from tests.simulation.stuck import StuckFaults, stuck_episode
 
 MOST_NODES = 5
+LAST_FAILURE = 0.4
+"""The share of the runs that get one more failure at their end."""
 _CHANGEABLE = (Method.POWER, Method.SBD, Method.PORT, Method.MANUAL)
 _OWN_TIMEOUTS = ("grace_seconds", "restart_seconds", "join_delay_seconds")
 RESTART_SECONDS = 10.0
@@ -385,6 +387,8 @@ class AdministrationRun:
                 self._episode()
         if self.random.random() < self.stuck_share:
             self._episode(stuck_episode)
+        if self.random.random() < LAST_FAILURE:
+            self._last_failure()
         self.conclude(self)
         return self.cluster.tally
 
@@ -393,6 +397,15 @@ class AdministrationRun:
         if run.decisions[-1:] != [("repair",)]:
             run.faults.apply("repair")
         run.cluster.finish()
+
+    def _last_failure(self):
+        """In the other episodes the survivors have often recovered by the time that their progress is checked."""
+        for n in self.cluster.configured:
+            self.fault("mount", n, "F", False)
+            self.fault("seconds", 1.0)
+        n = self._some_node()
+        self.fault(*self.random.choice((("power loss", n, False), ("partition", (n,)))))
+        self.fault("steps", self.random.choice((0, 5, 20, 60)))
 
     def _maintenance(self):
         self.fault("device times", *self.random.choice(((8.0, 0.0), (30.0, 0.0), (8.0, 40.0))))

@@ -26,11 +26,13 @@ class Coverage:
     """Totals over many runs.
 
     Attributes:
+        recovered: the runs in which the check of progress has seen a recovery from a failed node.
         pairs: the (table, state, event) entries that some run has looked up.
         met: (fault, the phase of a group in some node's table when the fault occurred).
     """
 
     runs: int = 0
+    recovered: int = 0
     steps: int = 0
     starts: int = 0
     mounts: int = 0
@@ -44,6 +46,7 @@ class Coverage:
     def add(self, tally: Tally) -> None:
         """Count one run."""
         self.runs += 1
+        self.recovered += tally.has_recovered
         self.steps += tally.steps
         self.starts += tally.starts
         self.mounts += tally.mounts
@@ -68,6 +71,7 @@ class Coverage:
             f"{self.runs} runs, {self.steps} steps, {self.seconds:.0f} s of simulated time",
             f"{sum(self.faults.values())} faults of {len(self.faults)} kinds",
             f"{self.mounts} mounts answered 0, {self.starts} STARTs, {self.fenced} fences, {self.facts} facts checked",
+            f"{self.recovered / max(self.runs, 1):.0%} of the runs recovered a failed node in the check of progress",
             f"faults x phases: {len(self.met)} of {len(self.faults) * len(Phase)}",
         ]
         lines += [f"pairs of '{t.name}': {self.of(t)} of {sum(1 for _ in t)}" for t in TABLES]

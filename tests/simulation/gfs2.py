@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from ocfs2_controld.core.events import Call
 from tests.cluster.checked import OCFS2
 from tests.cluster.dlm.checked import DlmCheckedCluster
 from tests.cluster.dlm.gfs2 import GFS2, Gfs2Cluster
@@ -10,7 +11,28 @@ from tests.simulation.episodes import WALKS
 
 
 class Gfs2CheckedCluster(DlmCheckedCluster, Gfs2Cluster):
-    """With the checks that depend on time."""
+    """With the checks that depend on time.
+
+    Attributes:
+        blind: the boots whose kernel's log has been overwritten or switched off.
+    """
+
+    blind = _without_slots = frozenset()
+
+    def _carry_out(self, node, call):
+        space = node.kernel.dlm.spaces.get(call.fs)
+        is_failure = call.call is Call.UNLINK and call.recover
+        if is_failure and space and space.slots and (space.slots.erased or node.life in self.blind):
+            self._without_slots |= {node.life}
+        return super()._carry_out(node, call)
+
+    def _ended(self, node, fs):
+        if fs == GFS2:
+            self._without_slots -= {node.life}
+        super()._ended(node, fs)
+
+    def may_have_lost_a_slot(self, node, fs):
+        return fs == GFS2 and node.life in self._without_slots and node.ocfs2.local(fs).held
 
 
 class Gfs2Faults(DlmFaults):
@@ -21,11 +43,13 @@ class Gfs2Faults(DlmFaults):
     def on_overwrite_log(self, n: int) -> bool:
         node = self._node(n)
         node.kernel = replace(node.kernel, log=())
+        self.cluster.blind |= {node.life}
         return node.power
 
     def on_log_off(self, n: int) -> bool:
         node = self._node(n)
         node.kernel = node.kernel.having(node.kernel.dlm.set_setting("log_info", 0))
+        self.cluster.blind |= {node.life}
         return node.power
 
     def on_reset(self, n: int) -> bool:

@@ -18,11 +18,13 @@ from protocol.handshake import Version
 from tests.cluster.checked import FILESYSTEMS, O2CB, OCFS2, CheckedCluster, InvariantViolation, Tally
 from tests.cluster.simulated import Choice, uuid
 from tests.cluster.survivors import expect_progress
-from tests.simulation.episodes import EpisodeGenerator
+from tests.simulation.episodes import MOUNTED, PATIENCE, WALKS, EpisodeGenerator
 from tests.simulation.faults import Decision, Faults
 
 STEPS = 180
 """The default number of steps after which no more faults are injected."""
+LAST_FAILURE = 0.6
+"""The share of the runs that end just after a member's failure. Few others leave the survivors anything to recover."""
 MOST = 200_000
 """The number of steps within which the cluster must become stable."""
 
@@ -92,6 +94,8 @@ class Run(EpisodeGenerator):
         self.prologue()
         self.cluster.tally.steps = 0
         self.play()
+        if self.chance(LAST_FAILURE):
+            self.last_failure()
         self.conclude(self)
         return self.cluster.tally
 
@@ -99,6 +103,23 @@ class Run(EpisodeGenerator):
         """The part of the run in which faults are injected."""
         while self.cluster.tally.steps < self.steps:
             self.episode()
+
+    def last_failure(self) -> None:
+        """Most of the cluster is repaired and mounts. Then a member fails, and the run ends before its recovery."""
+        self.lagging = set()
+        while self.repair():
+            self.walk(PATIENCE)
+        self.recover(PATIENCE)
+        for node in self.here("F", mounted=False)[:MOUNTED]:
+            self.fault("mount", node.number, "F", False)
+        for _ in range(MOUNTED):
+            self.walk(MOST)
+            self.pass_time(0.1)
+        inside = self.here("F", mounted=True)
+        n = self.random.choice(inside).number if inside else self.somebody()
+        how = self.random.choice(("power off", "cut", "hang", "engine crash"))
+        self.fault(how, (n,) if how == "cut" else n, self.lost_senders(n))
+        self.walk(self.random.choice(WALKS))
 
     @staticmethod
     def conclude(run: "Run | Replay") -> None:

@@ -64,3 +64,9 @@ def test_seeds_reach_the_tests_before_a_join_an_update_and_a_device_that_fails_f
         if not missing:
             break
     assert not missing
+
+
+@pytest.mark.long
+def test_a_third_of_the_runs_have_a_failed_node_to_recover_when_progress_is_checked():
+    runs = [kind(seed) for seed in range(12) for kind in styles_of(DlmRun).values()]
+    assert sum(run.go().has_recovered for run in runs) >= len(runs) / 3

@@ -52,6 +52,10 @@ class RemovalCluster(DlmCheckedCluster):
         self._end_steps()
 
     def _ended(self, node, fs):
+        """A leave amid a join gets a STOP of its own, right after the START that has already removed the leaver."""
+        others = (other.kernel for other in self.nodes.values() if other is not node)
+        if (node.number, fs) in self.through and any(fs in it.dlm.spaces and not it.members(fs) for it in others):
+            self.troubles += 1
         self._forget(node.number, fs)
         super()._ended(node, fs)
 
