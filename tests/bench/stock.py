@@ -8,6 +8,9 @@ The last node joins and leaves; the others keep their volumes mounted. No figure
                     a write has returned there on all of them. The fence command returns at once.
     ping_pong...    locks per second, as CTDB's ping_pong reports them, with these options: on two nodes, or alone
     idle            the share of n1's processor that is not idle, in 4 s with 20 volumes mounted and no I/O
+    return          a node dies after it has read a large tree, and boots at once: the longest pause of a survivor's
+                    writer from that node's first attempt to mount until it has mounted, and that time. It has three
+                    guests of its own, with Linux 6.12, and a fifth of the runs. --counted leaves it out.
 
 Each sample goes to stderr as it is taken. The result has means, since a mount is either quick or takes twice as long.
 """
@@ -28,6 +31,7 @@ from statistics import mean, median
 from typing import Any
 from uuid import UUID
 
+from tests.bench import large_tree
 from tests.bench.counted import CountedCluster, library
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.cache import Unavailable
@@ -44,7 +48,7 @@ PING_PONGS = {
     "ping_pong": ("", 2),
 }
 """By row: options and nodes."""
-ROWS = ("idle", "mount", *PING_PONGS, *FREEZES)
+ROWS = ("idle", "mount", *PING_PONGS, *FREEZES, "return")
 VOLUMES = FREEZES | {"idle": 20}
 """The rows that may need several. All rows of a run have as many as the largest needs."""
 MOUNTS_PER_RUN = 3
@@ -224,9 +228,7 @@ def summary(samples: Samples) -> dict[str, Any]:
     return each | {"ratio": round(mean(samples[OURS]) / theirs, 2) if theirs else None}
 
 
-def measure(plan: Plan) -> dict[str, Any]:
-    """Return the summary of each row, or the reason why this machine cannot measure it."""
-    rows: dict[str, Samples] = defaultdict(lambda: defaultdict(list))
+def _in_emulated_guests(plan: Plan) -> Iterator[tuple[str, Samples]]:
     # A counted guest never misses the token for lack of CPU time.
     token = 1000 if plan.counted else 3000
     rig = emulated(
@@ -238,15 +240,30 @@ def measure(plan: Plan) -> dict[str, Any]:
         suite=plan.suite,
         token=token,
     )
+    with stock(rig, CountedCluster if plan.counted else StockCluster) as cluster:
+        for number in range(1, plan.nodes):
+            cluster.run(number, f"echo true >/out/fence.sh\n{_PROBES}").check()
+        for control, runs in plan.turns:
+            for samples in _turn(cluster, plan, control, runs):
+                yield control, samples
+
+
+def _all_samples(plan: Plan) -> Iterator[tuple[str, Samples]]:
+    if set(plan.rows) - {"return"}:
+        yield from _in_emulated_guests(plan)
+    if "return" in plan.rows and not plan.counted:
+        for control in (OURS, THEIRS) * max(1, plan.runs // 5):
+            yield control, large_tree.measure(control)
+
+
+def measure(plan: Plan) -> dict[str, Any]:
+    """Return the summary of each row, or the reason why this machine cannot measure it."""
+    rows: dict[str, Samples] = defaultdict(lambda: defaultdict(list))
     try:
-        with stock(rig, CountedCluster if plan.counted else StockCluster) as cluster:
-            for number in range(1, plan.nodes):
-                cluster.run(number, f"echo true >/out/fence.sh\n{_PROBES}").check()
-            for control, runs in plan.turns:
-                for samples in _turn(cluster, plan, control, runs):
-                    for row, values in samples.items():
-                        print(f"{control}: {row}:", *(f"{it:.1f}" for it in values), file=sys.stderr, flush=True)
-                        rows[row][control] += values
+        for control, samples in _all_samples(plan):
+            for row, values in samples.items():
+                print(f"{control}: {row}:", *(f"{it:.1f}" for it in values), file=sys.stderr, flush=True)
+                rows[row][control] += values
     except Unavailable as why:
         return {"skipped": str(why)}
     return {row: summary(samples) for row, samples in rows.items()}

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from libo2cb.daemon.cli import VERSION
-from tests.failures import absent_nodes, image_rounds, reconnect, rounds, second_link, slow_array, stuck  # noqa: F401 (they add rounds)
+from tests.failures import absent_nodes, image_rounds, large_tree, reconnect, rounds, second_link, slow_array, stuck  # noqa: F401 (they add rounds)
 from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit

@@ -1,0 +1,46 @@
+"""On machines with the package, a node loses power after a backup, and boots long before the kernels have recovered."""
+
+import time
+
+import pytest
+
+from tests.real.vm.lab import bare, many_files
+from tests.real.vm.lab.maintained import maintained
+from tests.real.vm.lab.pair import run
+from tests.support.systemd_guests import POINT
+
+pytestmark = pytest.mark.apart
+
+FILES = 55_000
+HOUR = 3600
+IS_DONE = "dmesg | grep 'dlm_recover [0-9]' | tail -n 1 | grep done"
+
+
+def test_the_others_go_on_and_its_volume_returns_without_an_operator(monkeypatch):
+    monkeypatch.setattr(bare, "MEGABYTES", 600)
+    with maintained(3, 1) as cluster:
+        master, other, victim = cluster.nodes
+        master.run(many_files.create_command(f"{POINT}/tree", FILES, "/usr/bin/python3"), HOUR).check()
+        victim.run(many_files.walk_command(f"{POINT}/tree"), HOUR).check()
+        cluster.give_up(victim)
+        cluster.switch_off(victim)
+        master.until("sleep 1; dmesg | grep dlm_recover_purge")
+        cluster.await_writes()
+        victim.boot()
+        booted = time.monotonic()
+        victim.until("sleep 2; journalctl -b | grep 'is still recovering the locks'")
+        print(*(node.run("ocfs2_ctl status").out for node in cluster.nodes), sep="\n")
+
+        def is_over():
+            cluster.await_writes()
+            return master.run(f"sleep 5; {IS_DONE}").code == 0
+
+        cluster.until("the step has ended", is_over, HOUR)
+        ended = time.monotonic()
+        victim.until(f"sleep 1; mountpoint {POINT}")
+        print(run(master, "dmesg | grep 'generation .* done' | tail -n 2"))
+        print(f"The step outlasted the boot by {ended - booted:.0f} s")
+        assert time.monotonic() - ended < 60, "the boot's pauses have grown"
+        assert "expelled" not in run(other, "journalctl -b -u ocfs2_controld")
+        cluster._start_writer(victim)
+        cluster.verify()
