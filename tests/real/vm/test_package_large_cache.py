@@ -17,7 +17,7 @@ IS_DONE = "dmesg | grep 'dlm_recover [0-9]' | tail -n 1 | grep done"
 
 
 def test_the_others_go_on_and_its_volume_returns_without_an_operator(monkeypatch):
-    monkeypatch.setattr(bare, "MEGABYTES", 600)
+    monkeypatch.setattr(bare, "MEGABYTES", 1500)
     with maintained(3, 1) as cluster:
         master, other, victim = cluster.nodes
         master.run(many_files.create_command(f"{POINT}/tree", FILES, "/usr/bin/python3"), HOUR).check()

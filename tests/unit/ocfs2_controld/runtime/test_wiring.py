@@ -202,7 +202,7 @@ def test_a_reset_that_fails_is_repeated_and_follows_the_log(monkeypatch, config)
 def perform(state, action):
     """Return what stood in for the ports and the components."""
     outside = MagicMock()
-    outside.parts.worker.do = AsyncMock(side_effect=lambda work: work())
+    outside.parts.worker.do = AsyncMock(side_effect=lambda work, *_: work())
 
     async def run():
         waiting = Executor(outside.ports, outside.parts, MagicMock(), outside.result, outside.exit).perform(
