@@ -115,7 +115,7 @@ class Round:
     Attributes:
         fits: whether a plan can have it.
         weight: how often it is drawn once every kind has its quota; with 0 only if it is named.
-        prolonged: why writers may wait longer in it than for one detection and one fence. It is published.
+        prolonged: why writers may wait longer in it than for one detection and one fence.
     """
 
     play: Callable[[RoundContext], None]

@@ -21,7 +21,7 @@ README: Final = SOURCE / "README.md"
 MARGIN: Final = 10
 """Seconds by which a pause may exceed the configured times without an explanation."""
 UNEXPLAINED: Final = "**Not explained yet.**"
-FAILED: Final = "The round failed; its cause is given below."
+FAILED: Final = "The round failed."
 SLOW_AGENT: Final = "The fence agent itself took that much longer."
 FROM_THE_LOGS: Final[dict[tuple[int, str], str]] = {}
 """Explanations of single pauses, by seed and kind of round. They excuse no other series."""
@@ -49,9 +49,12 @@ def _outcomes(title: str, rounds: Sequence[RoundRecord]) -> Row:
 
 def _families(records: Sequence[SeriesRecord]) -> Iterator[Row]:
     rounds = [each for record in records for each in record.rounds]
+    rows = []
     for family in Family:
-        yield _outcomes(family.value, [it for it in rounds if it.name in ROUNDS and ROUNDS[it.name].family is family])
-    yield _outcomes(_AROUND, [it for it in rounds if not it.is_round])
+        members = [played for played in rounds if played.name in ROUNDS and ROUNDS[played.name].family is family]
+        rows.append(_outcomes(family.value, members))
+    rows.append(_outcomes(_AROUND, [played for played in rounds if not played.is_round]))
+    yield from (row for row in rows if any(row[1:]))
     yield _outcomes("**All**", rounds)
 
 
@@ -136,22 +139,28 @@ def _paragraph(records: Sequence[SeriesRecord]) -> str:
     return textwrap.fill(summary(records), 120, break_on_hyphens=False) + "\n"
 
 
-def tables(records: Sequence[SeriesRecord]) -> str:
-    """All results, in Markdown."""
+def _published(records: Sequence[SeriesRecord]) -> str:
+    """The results for the manual, without the rows that count nothing."""
+    quotas = ((name, quota.played) for name, quota in coverage.quotas(records).items() if quota.played)
     outcomes = ("Failure", "Rounds passed", "Failed", "Spoiled", "Node deaths", "GFS2 kept stopped", "Lost data")
     parts = (
         _paragraph(records),
         _markdown(outcomes, _families(records) if records else ()),
-        _markdown(("Rounds", "Played"), ((name, it.played) for name, it in coverage.quotas(records).items())),
+        _markdown(("Rounds", "Played"), quotas),
         _markdown(("Method", "Rounds", "Detection", "Fence", "Median pause", "Longest pause"), _pauses(records)),
-        _markdown((f"Over {MARGIN} s beyond those times", "Rounds", "By at most", "Why"), _long_pauses(records)),
     )
     return "\n".join(filter(None, parts))
 
 
+def tables(records: Sequence[SeriesRecord]) -> str:
+    """All results in Markdown, with the long pauses that whoever runs the rounds has to look into."""
+    head = (f"Over {MARGIN} s beyond those times", "Rounds", "By at most", "Why")
+    return "\n".join(filter(None, (_published(records), _markdown(head, _long_pauses(records)))))
+
+
 def publish(records: Sequence[SeriesRecord], page: Path = PAGE, readme: Path = README) -> None:
     """Replace what stands between the marks of both files."""
-    for file, new in ((page, tables(records)), (readme, _paragraph(records))):
+    for file, new in ((page, _published(records)), (readme, _paragraph(records))):
         text, found = _PLACE.subn(lambda it, new=new: f"{it[1]}\n{new}{it[2]}", file.read_text())
         assert found == 1, f"{file} has no place for the results"
         file.write_text(text)

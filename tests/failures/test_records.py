@@ -175,9 +175,12 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
         "| on a stable Debian's kernel | 2 |",
         "| with a victim that was still running | 2 |",
         "| sbd, one disk | 4 | 6.6 s | 35 s | 52 s | 60 s |",
-        f"| `partition` | 2 | 18 s (seed 8) | {tables.UNEXPLAINED} |",
     }
-    assert "| `pause` |" not in page.read_text()
+    assert "| Loss of one of two links |" not in page.read_text()
+    assert "Over 10 s" not in page.read_text()
+    printed = tables.tables(ledger.present(file))
+    assert f"| `partition` | 2 | 18 s (seed 8) | {tables.UNEXPLAINED} |" in printed
+    assert "| `pause` |" not in printed
 
 
 @pytest.mark.parametrize(("agent", "why"), [(50.0, tables.SLOW_AGENT), (36.0, tables.UNEXPLAINED)])
