@@ -50,8 +50,8 @@ OF_DLM = (
         "a-second-join-inherits-the-wait",
         "invariant 24, rule removals",
         DRIVER,
-        "        rejoin.settle(s.state)\n",
-        "",
+        "rejoin.settle(s.state)",
+        "pass",
     ),
     Mutation(
         "a-new-daemon-stops-its-sole-member",

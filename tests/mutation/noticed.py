@@ -393,4 +393,11 @@ NOTICED: dict[str, str] = {
     "a-restart-loses-the-start-counter": "unit ocfs2_controld/fence/test_handover",
     "gfs2-gets-time-to-reconnect": "unit ocfs2_controld/fence/test_reconnect",
     "the-last-lockspace-passes-its-locks-on": "unit ocfs2_controld/drivers/dlm/test_admission",
+    "join-during-a-removal": "unit ocfs2_controld/drivers/dlm/test_rejoin",
+    "a-removal-times-out-into-consent": "unit ocfs2_controld/drivers/dlm/test_rejoin",
+    "a-leave-waits-for-a-removal": "unit ocfs2_controld/drivers/dlm/test_rejoin",
+    "a-second-join-inherits-the-wait": "unit ocfs2_controld/drivers/dlm/test_rejoin",
+    "a-new-daemon-stops-its-sole-member": "unit ocfs2_controld/drivers/dlm/test_rejoin",
+    "a-member-skips-its-stop": "unit ocfs2_controld/drivers/dlm/test_rejoin",
+    "a-short-fault-costs-the-longest-pause": "unit ocfs2_controld/fence/test_turns",
 }
