@@ -3,7 +3,8 @@
 python -m tests.mutation.trial [--first WITNESS ...] [--seeds A B] [--steps N] [--without-transcripts]
                                [--controller NAME]
 
-A witness is "transcript FOLDER/NAME", "unit MODULE", "seed N" or "dlm-seed N".
+A witness is "transcript FOLDER/NAME", "unit MODULE", "seed N", "dlm-seed N", or "run DRIVER STYLE N" for a seed of
+any other driver of the simulation.
 """
 
 import argparse
@@ -16,7 +17,9 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.simulated import O2CB
+from tests.simulation.__main__ import RUNS
 from tests.simulation.dlm import DlmRun
+from tests.simulation.one_victim import styles_of
 from tests.simulation.scheduler import STEPS, Run
 from tests.transcripts import cluster_transcripts, ordering_node
 
@@ -109,6 +112,9 @@ def ask(witness: str, steps: int) -> str:
             return _seed(Run, int(name), steps)
         case "dlm-seed":
             return _seed(DlmRun, int(name), steps)
+        case "run":
+            driver, style, seed = name.split()
+            return _seed(styles_of(RUNS[driver])[style], int(seed), steps)
         case _:
             raise ValueError(f"no witness: {witness}")
 
