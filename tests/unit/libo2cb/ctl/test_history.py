@@ -1,7 +1,8 @@
 """ocfs2_ctl history, on logs recorded in a sandbox and on scenarios written with the daemon's own log format.
 
 In the recording (tests/data/history) n3 loses power and returns; then n2 is partitioned and fenced. The volume's label
-was added to it afterwards.
+was added to it afterwards. Its folder power-loss has the survivors' journals from three guests that were set up by the
+installation guide, with reservations on LIO.
 """
 
 import gzip
@@ -107,7 +108,7 @@ def phases(incident, node="n1"):
 
 
 def test_recorded_logs_of_three_nodes_merge_into_two_incidents(history):
-    first, second = history(*RECORDED.iterdir())
+    first, second = history(*RECORDED.glob("*.log"))
     assert (first["summary"], second["summary"]) == ("n3 failed and was fenced", "n2 failed and was fenced")
     assert first["lockspaces"] == ["88F01F12DEBF421BAD7206A702A50BB2", "lvm_global"]
     assert phases(first) == {"stop": 0.018, "fence": 2.593, "node removal": 0.206, "lock recovery": 0.015}
@@ -409,6 +410,7 @@ def test_the_legend_explains_every_mark(asked, state):
 
 def test_the_picture_in_the_readme_is_drawn_from_the_recording(tmp_path):
     command = [sys.executable, "-m", "libo2cb.ctl", "history", "--last", "1", "--svg", tmp_path / "out.svg"]
-    subprocess.run([*command, *RECORDED.iterdir()], check=True, capture_output=True, env={**os.environ, "TZ": "UTC"})
-    assert "driver=dlm" in (RECORDED / "n1.log").read_text()
+    journals = sorted((RECORDED / "power-loss").iterdir())
+    subprocess.run([*command, *journals], check=True, capture_output=True, env={**os.environ, "TZ": "UTC"})
+    assert all(phase in (tmp_path / "out.svg").read_text() for phase in ("detection", "fence", "journal replay"))
     expected.check(RECORDED.parents[2] / "docs" / "recovery.svg", (tmp_path / "out.svg").read_text())
