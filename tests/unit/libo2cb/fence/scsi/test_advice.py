@@ -1,5 +1,6 @@
 import pytest
 
+from libo2cb.check.disk_names import check_disk_names
 from libo2cb.check.fencing import check_reservations
 from libo2cb.config import Fencing
 from libo2cb.fence.scsi.advice import refusal
@@ -30,10 +31,17 @@ def test_a_volume_is_covered_only_if_every_disk_under_it_is(tmp_path, monkeypatc
     ("table", "advice"),
     [
         (fencing(devices="/dev/mapper/a"), ["key_value"]),
-        (fencing(devices="/dev/sdb", key_value="hash"), ["by-id"]),
+        (fencing(devices="/dev/sdb", key_value="hash"), []),
         (fencing(devices="/dev/mapper/a", key="1"), []),
         (fencing(agent="fence_mpath", devices="/dev/mapper/a"), []),
     ],
 )
-def test_the_check_warns_of_keys_and_names_that_can_change(table, advice):
+def test_the_check_warns_of_keys_that_can_change(table, advice):
     assert all(word in line.do for word, line in zip(advice, check_reservations(table), strict=True))
+
+
+def test_the_check_warns_once_of_a_disk_name_that_can_change():
+    table = fencing(devices="/dev/sdzz", key_value="hash")
+    (line,) = (*check_reservations(table), *check_disk_names(table, ()))
+    assert "/dev/sdzz" in line.what
+    assert "by-id" in line.do
