@@ -115,7 +115,7 @@ def _gfs2(root: Path) -> Iterator[tuple[str, tuple[str, ...]]]:
     for each in gfs2_sysfs.clustered(root):
         points: tuple[str, ...] = ()
         with suppress(OSError, ValueError):
-            device = os.makedev(*map(int, each.device_number.split(":")))
+            device = block.parse_number(each.device_number)
             mounts = parse_mountinfo((root / "proc/self/mountinfo").read_bytes(), ("gfs2",))
             points = tuple(mount.mount_point for mount in mounts if mount.device.device == device)
         yield each.lockspace, points

@@ -31,6 +31,12 @@ def number_text(device: int) -> str:
     return f"{os.major(device)}:{os.minor(device)}"
 
 
+def parse_number(text: str) -> int:
+    """Return the device number that is written as "MAJOR:MINOR". Raises ValueError for any other text."""
+    major, minor = text.split(":")
+    return os.makedev(int(major), int(minor))
+
+
 def device_node(name: str) -> str:
     """The file that devtmpfs has for a block device of this name."""
     return f"/dev/{name.replace('!', '/')}"

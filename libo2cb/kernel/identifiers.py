@@ -1,7 +1,6 @@
 """The disks that hold a block device's data, and their world-wide identifiers. Nothing here touches a disk."""
 
 import fcntl
-import os
 import re
 import struct
 from contextlib import suppress
@@ -63,7 +62,7 @@ def mapper_targets(device: Path) -> set[str]:
     """The types in the table of a device-mapper device; none for any other device."""
     if not (device / "dm").exists():
         return set()
-    number = os.makedev(*map(int, (device / "dev").read_text().split(":")))
+    number = block.parse_number((device / "dev").read_text())
     size = 16 << 10
     with open(MAPPER_CONTROL, "rb", buffering=0) as control:  # noqa: PTH123 (a constant)
         while True:

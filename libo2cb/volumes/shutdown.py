@@ -45,7 +45,7 @@ _OCFS2: Final = Path("/sys/fs/ocfs2")
 
 def cluster_volumes(group: str) -> set[int]:
     """The device numbers of the mounted volumes that need the cluster: all, or those in one volume group."""
-    devices = {_number(text) for each in gfs2_sysfs.clustered() if (text := each.device_number)}
+    devices = {block.parse_number(text) for volume in gfs2_sysfs.clustered() if (text := volume.device_number)}
     # A volume of another stack needs us only for its logical volume.
     devices |= {device for device, is_ours in _ocfs2_volumes() if is_ours or group}
     return {device for device in devices if not group or block.volume_group(block.by_number(device)) == group}
@@ -58,13 +58,11 @@ def _ocfs2_volumes() -> Iterator[tuple[int, bool]]:
     yield from listed.items()
     # After `umount -l`, only sysfs shows a volume.
     for name in (each.name for each in _OCFS2.glob("*")):
-        if (text := block.attribute(block.BY_NAME / name, "dev")) and _number(text) not in listed:
+        if (text := block.attribute(block.BY_NAME / name, "dev")) and (
+            device := block.parse_number(text)
+        ) not in listed:
             with suppress(SuperblockError):
-                yield _number(text), read_superblock(block.device_node(name)).stack in _STACKS
-
-
-def _number(text: str) -> int:
-    return os.makedev(*map(int, text.split(":")))
+                yield device, read_superblock(block.device_node(name)).stack in _STACKS
 
 
 def end_users(devices: Collection[int], seconds: float = TERM_SECONDS) -> bool:

@@ -8,7 +8,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.mounts import parse_mountinfo
 from ocfs2_controld.plugins.plocks.questions import File, KernelLock, ListLocks
 from protocol.plocks import LAST_BYTE
@@ -64,7 +64,7 @@ def _lines(pids: Collection[int], proc: Path) -> Generator[bytes, None, None]:
 
 def _device(lockspace: str, mount_points: tuple[str, ...], root: Path) -> int | None:
     if gfs2 := gfs2_sysfs.directories(lockspace, root):
-        return os.makedev(*map(int, (gfs2[0] / "id").read_text().split(":")))
+        return block.parse_number((gfs2[0] / "id").read_text())
     mounts = parse_mountinfo((root / "proc/self/mountinfo").read_bytes())
     return next((mount.device.device for mount in mounts if mount.mount_point in mount_points), None)
 
