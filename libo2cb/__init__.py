@@ -41,7 +41,7 @@ only from itself and from those below it, which tests/unit/test_imports.py enfor
     error_table.py   the o2cb error table
     errors.py        the exceptions
     events.py        the events that the daemons log
-    files.py         writes files so that they survive a crash, and reads our JSON files
+    files.py         writes files so that they survive a crash, and reads files that may be missing
     interpreter.py   refuses a Python that lacks a system call which fencing needs
     moved/           keeps the old names of modules and functions working
     programs.py      finds and runs system tools

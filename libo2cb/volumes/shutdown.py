@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.files import read_or_empty
 from libo2cb.kernel import block, gfs2_sysfs
 from libo2cb.kernel.mount_users import MountUsers
 from libo2cb.kernel.processes import program_name
@@ -92,7 +93,7 @@ def _is_spared(pid: int) -> bool:
     name = program_name(pid)
     is_daemon = name.startswith("pacemaker-") or any(name == each[:_NAME_BYTES] for each in DAEMONS)
     # Our daemons have children of any name, such as fence agents.
-    cgroups = block.attribute(Path(f"/proc/{pid}"), "cgroup").splitlines()
+    cgroups = read_or_empty(Path(f"/proc/{pid}/cgroup")).splitlines()
     is_ours = any(line.rpartition("/")[2] in _OWN_UNITS for line in cgroups)
     return pid in {1, os.getpid()} or is_daemon or is_ours
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.files import store
+from libo2cb.files import read_or_empty, store
 from libo2cb.kernel import block
 
 WAIT_SECONDS: Final = 900
@@ -62,7 +62,7 @@ def _disks_of(session: Path) -> list[Path]:
 
 def listed() -> list[str]:
     """The disks in LIST."""
-    lines = block.attribute(LIST.parent, LIST.name).removeprefix("\N{BYTE ORDER MARK}").splitlines()
+    lines = read_or_empty(LIST).removeprefix("\N{BYTE ORDER MARK}").splitlines()
     return [name for line in lines if (name := line.partition("#")[0].strip())]
 
 
@@ -73,13 +73,13 @@ def original_seconds(file: Path) -> int | None:
 
 
 def _seconds(file: Path) -> int | None:
-    text = block.attribute(file.parent, file.name)
+    text = read_or_empty(file)
     return int(text) if text.isdecimal() else None
 
 
 def _recorded() -> dict[Path, _Raised]:
     """The time-outs that we have raised, without those that somebody has changed since."""
-    rows = (line.split() for line in block.attribute(RECORD.parent, RECORD.name).splitlines())
+    rows = (line.split() for line in read_or_empty(RECORD).splitlines())
     found = {Path(file): _Raised(int(before), int(after)) for file, before, after in rows}
     return {file: raised for file, raised in found.items() if _seconds(file) == raised.after}
 

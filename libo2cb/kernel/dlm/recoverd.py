@@ -3,7 +3,8 @@
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, procfs
+from libo2cb.files import read_or_empty
+from libo2cb.kernel import procfs
 
 _NAME: Final = b"dlm_recoverd"
 _KTHREADD: Final = 2
@@ -38,4 +39,4 @@ def _kernel_threads(proc: Path) -> list[str]:
         return (proc / f"{_KTHREADD}/task/{_KTHREADD}/children").read_text().split()
     except OSError:
         # The file `stat` of a program can wait for a frozen volume, and `comm` cannot.
-        return [str(pid) for pid in procfs.pids(proc) if block.attribute(proc / str(pid), "comm") == _NAME.decode()]
+        return [str(pid) for pid in procfs.pids(proc) if read_or_empty(proc / f"{pid}/comm") == _NAME.decode()]
