@@ -145,6 +145,11 @@ class Fencing(ConfigTable):
         return "none" if self.kind == "none" else "manual" if self.kind == "manual" else "command"
 
     @property
+    def is_automatic(self) -> bool:
+        """Whether a failed node is fenced without an operator, by whichever method."""
+        return self.mode == "command"
+
+    @property
     def asks_pacemaker(self) -> bool:
         """Whether a fence goes through Pacemaker, also by way of a command such as stonith_admin."""
         return self.kind == "pacemaker" or any("stonith" in word for word in self.command)
@@ -152,7 +157,7 @@ class Fencing(ConfigTable):
     @property
     def survivor_delay(self) -> float:
         """The effective delay. A command has none by default: it may have its own delay, favoring the other node."""
-        if self.mode != "command":
+        if not self.is_automatic:
             return 0.0
         if self.delay is not None:
             return self.delay

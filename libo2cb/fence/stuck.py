@@ -21,7 +21,7 @@ _NVME_TIMEOUT: Final = Path("/sys/module/nvme_core/parameters")
 
 def fences_members(fencing: Fencing) -> bool:
     """Whether the method acts on a running node without an operator. O2CB's heartbeat only waits for a reset."""
-    return fencing.mode == "command" and not method_for(fencing).description.heartbeat
+    return fencing.is_automatic and not method_for(fencing).description.heartbeat
 
 
 def advised_seconds(disks: Iterable[str]) -> int:

@@ -79,7 +79,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
 
 
 def _fence_agents(config: Config) -> tuple[str, ...] | None:
-    if config.fencing.mode != "command":
+    if not config.fencing.is_automatic:
         return None
     return tuple(sorted({Path(device.agent).name for device in config.fencing.device}))
 

@@ -60,7 +60,7 @@ def _require_method(config: Config) -> None:
         raise Failure("the drill silences corosync, and this cluster runs on O2CB: power a node off instead")
     if config.node.diskless:
         raise Failure(f"{IS_DISKLESS}: run the drill on another node")
-    if config.fencing.mode != "command":
+    if not config.fencing.is_automatic:
         raise Failure(f'fencing.kind is "{config.fencing.kind}", so no fence would come: ocfs2_ctl fence setup --help')
 
 

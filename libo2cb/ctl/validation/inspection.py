@@ -51,7 +51,7 @@ def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterat
     elif method_for(fencing).description.heartbeat:
         yield note("devices", f"{node} relies on O2CB's heartbeat, which needs no fence device")
     elif not is_testable(fencing):
-        do = drill if fencing.mode == "command" else "ocfs2_ctl fence setup --help"
+        do = drill if fencing.is_automatic else "ocfs2_ctl fence setup --help"
         yield skipped("devices", f'{node} has fencing.kind "{fencing.kind}", and so no device to ask', do)
     elif not devices:
         yield passed("devices", f"the fence devices of all other nodes answer {node}")
