@@ -167,3 +167,20 @@ def test_no_message_advises_ocfs2_hb_ctl():
 def test_words_in_the_wrong_order_get_the_right_command(capsys, typed, meant):
     assert main(typed.split()) == 1
     assert f"did you mean `ocfs2_ctl {meant}`" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("typed", "command"),
+    [
+        ("status --jsn", "ocfs2_ctl status"),
+        ("-v fence ack --jsn n1", "ocfs2_ctl fence ack"),
+        ("fence setup scsi --jsn /dev/sdzz", "ocfs2_ctl fence setup scsi"),
+        ("fence --jsn test", "ocfs2_ctl fence"),
+        ("--jsn status", "ocfs2_ctl"),
+    ],
+)
+def test_a_mistyped_flag_shows_the_usage_of_the_subcommand_that_it_follows(typed, command, capsys):
+    assert main(typed.split()) == 1
+    printed = capsys.readouterr()
+    assert printed.err.startswith(f"{command}: unrecognized arguments: --jsn\nusage: {command} [-h]")
+    assert not printed.out
