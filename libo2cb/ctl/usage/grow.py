@@ -6,8 +6,7 @@ volume, has every node refresh it, and then grows the filesystem. Without -L or
 device, enlarge it, rescan it on every node, and then give --rescanned.
 
 The filesystem grows only if every node confirms the new size. A node refuses
-while it has 16 requests queued. For --rescanned, a node of release 0.3.0 or
-older is not asked, and is named instead.
+while it has 16 requests queued.
 
 A mounted OCFS2 cannot grow past 16 TiB. Nor can it grow from exactly 4, 16, 64,
 256 or 1024 GiB, where a backup superblock belongs, so those sizes are avoided.
