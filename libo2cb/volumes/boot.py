@@ -52,36 +52,82 @@ def look(systemd: SystemdMounts, watched: Mapping[str, Watch]) -> dict[str, Watc
     configured = _volumes()
     volumes = {unit: entry for unit, entry in configured.items() if unit in watched and not entry.noauto}
     without_disk = {unit for unit, entry in volumes.items() if table.device_of(entry.source) is None}
-    obstacle = cluster_obstacle(report)
-    held = {unit: obstacle for unit, entry in volumes.items() if obstacle and _needs_daemon(entry)}
-    attempts = systemd.attempts({*watched, *(need for watch in watched.values() for need in watch.needs)})
-    attempts |= {unit: Attempt.ENDED for unit, it in watched.items() if it.role is Role.MOUNT and unit not in volumes}
+    attempts = _attempts(systemd, watched, volumes)
+
+    held = _held_by_cluster(volumes, report)
     for unit, entry in volumes.items():
-        if (loop := _crash_loop(report, entry)) and loop.ends_in is not None:
+        loop = _crash_loop(report, entry)
+        if loop is None:
+            continue
+        if loop.ends_in is not None:
             held[unit] = f"it may have crashed the last boots, and is mounted in {until(loop.ends_in)}"
-        elif loop and attempts[unit] is Attempt.FAILED:
+        elif attempts[unit] is Attempt.FAILED:
             common.print_stderr(COMMAND, f"{entry.mount_point} has crashed the last boots; see ocfs2_ctl status")
             attempts[unit] = Attempt.ENDED
     # A unit whose job is still queued is started by systemd, whatever has been done to the others.
     failed = [unit for unit in watched if attempts[unit] is Attempt.FAILED]
     barred = systemd.obstacles(failed, _unusable(configured)) if failed else {}
-    for unit in barred.keys() - held.keys():
-        held[unit] = f"it is left alone for now, because {barred[unit]}"
+    for unit, why in barred.items():
+        held.setdefault(unit, f"it is left alone for now, because {why}")
+
     now = time.monotonic()
-    watched = without_backoff(watched, [unit for unit, entry in volumes.items() if _may_be_held(entry, report)], report)
-    left, start = decide(watched, attempts, now, without_disk=without_disk, held=held)
-    _leave_alone([Service(unit, barred[unit], now) for unit in start if unit in barred])
-    start = [unit for unit in start if unit not in barred]
-    if start:
-        names = (volumes[unit].mount_point if unit in volumes else unit for unit in start)
-        common.print_stderr(COMMAND, f"trying again: {', '.join(names)}")
-        systemd.start(start)
-    mounts = [_pending(entry, left[unit], held.get(unit, ""), now) for unit, entry in volumes.items() if unit in left]
-    pending.save(mounts)
-    services = (unit for unit, it in left.items() if it.role is Role.DEPENDENT and not unit.endswith(".target"))
-    pending.save_services(pending.WAITING, (Service(unit, barred.get(unit, ""), now) for unit in services))
-    notify(f"STATUS={', '.join(mount.mount_point for mount in mounts)}")
+    held_by_peers = [unit for unit, entry in volumes.items() if _may_be_held(entry, report)]
+    watched = without_backoff(watched, held_by_peers, report)
+    left, due = decide(watched, attempts, now, without_disk=without_disk, held=held)
+    _leave_alone([Service(unit, barred[unit], now) for unit in due if unit in barred])
+    _start(systemd, [unit for unit in due if unit not in barred], volumes)
+    _publish(left, volumes, held, barred, now)
     return left
+
+
+def _attempts(systemd: SystemdMounts, watched: Mapping[str, Watch], volumes: Collection[str]) -> dict[str, Attempt]:
+    """Return the state of the watched units and of those that they need. An unwanted mount counts as ended."""
+    units = set(watched)
+    for watch in watched.values():
+        units.update(watch.needs)
+    attempts = systemd.attempts(units)
+    for unit, watch in watched.items():
+        if watch.role is Role.MOUNT and unit not in volumes:
+            attempts[unit] = Attempt.ENDED
+    return attempts
+
+
+def _held_by_cluster(volumes: Mapping[str, FstabLine], report: Ocfs2Report | None) -> dict[str, str]:
+    """Return the mount units that the cluster would not admit now, each with the reason."""
+    obstacle = cluster_obstacle(report)
+    if not obstacle:
+        return {}
+    return {unit: obstacle for unit, entry in volumes.items() if _needs_daemon(entry)}
+
+
+def _start(systemd: SystemdMounts, units: list[str], volumes: Mapping[str, FstabLine]) -> None:
+    if not units:
+        return
+    names = [volumes[unit].mount_point if unit in volumes else unit for unit in units]
+    common.print_stderr(COMMAND, f"trying again: {', '.join(names)}")
+    systemd.start(units)
+
+
+def _publish(
+    left: Mapping[str, Watch],
+    volumes: Mapping[str, FstabLine],
+    held: Mapping[str, str],
+    barred: Mapping[str, str],
+    now: float,
+) -> None:
+    """Record the mounts and services that are still missing, for `ocfs2_ctl status` and for systemd."""
+    mounts = []
+    for unit, entry in volumes.items():
+        if unit in left:
+            mounts.append(_pending(entry, left[unit], held.get(unit, ""), now))
+    pending.save(mounts)
+
+    services = []
+    for unit, watch in left.items():
+        if watch.role is Role.DEPENDENT and not unit.endswith(".target"):
+            services.append(Service(unit, barred.get(unit, ""), now))
+    pending.save_services(pending.WAITING, services)
+    notify(f"STATUS={', '.join(mount.mount_point for mount in mounts)}")
 
 
 def _may_be_held(entry: FstabLine, report: Ocfs2Report | None) -> bool:

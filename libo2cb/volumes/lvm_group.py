@@ -41,7 +41,8 @@ def activate(group: str, only: Sequence[str]) -> None:
     entries, left, present = table.read_table(), [], set()
     for volume, content, own, mode in _survey(group, entries, only):
         if mode is None and not volume.active:
-            left += [volume.name] if content is None and volume.plain else []
+            if content is None and volume.plain:
+                left.append(volume.name)
             _say(f"{volume.full_name} stays inactive: it is not a cluster volume of this node, and has no tag {TAG}")
             continue
         try:

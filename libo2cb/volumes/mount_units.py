@@ -6,7 +6,7 @@ systemd itself is not asked: the files are what the next boot uses, and status h
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -74,25 +74,30 @@ class MountUnits:
         return [entry for name, line in named if (entry := self._entry(name, line)).source]
 
     def _entry(self, name: str, line: FstabLine) -> FstabLine:
-        own = self._files.get(name) if name in self._overriding or not line.number else None
+        """Return a line of fstab as its unit's own file, its drop-ins and the links that enable it change it."""
+        own = self._own_file(name, line)
         if own and _is_mask(own):
             return replace(line, masked=True)
-        files = [*([own] if own else []), *self._drop_ins_of(name)]
-        enabled, on_access = (f"{name.removesuffix('.mount')}{suffix}" in self._enabled for suffix in _SUFFIXES)
+        files = list(self._drop_ins_of(name))
+        if own:
+            files.insert(0, own)
+        enabled = name in self._enabled
+        on_access = f"{name.removesuffix('.mount')}.automount" in self._enabled
         if line.garbled or not (files or enabled or on_access):
             return line
+
         settings = [setting for file in files for setting in _settings(file)]
         mount = {key: value.replace("%%", "%") for section, key, value in settings if section == "Mount"}
         base = FstabLine(line.number, "", (), "auto", line.mount_point, unit=str(own)) if own else line
         fstype = mount.get("Type") or base.fstype
-        # Dependencies among the options mean something only to the generator that reads fstab.
-        given = mount["Options"].split(",") if "Options" in mount else base.options
-        options = [each for each in given if each not in {"", "auto", "noauto"} and not each.startswith("x-systemd.")]
-        options += [each for each in base.options if each.startswith("x-systemd.")]
+        options = _options(mount, base)
         options += _dependencies(settings)
-        options += ["_netdev"] if own and fstype in fstab.CLUSTER_TYPES else []  # systemd knows that of these types
-        options += ["noauto"] if line.noauto and not enabled else []
-        options += [fstab.AUTOMOUNT] if on_access or line.on_access else []
+        if own and fstype in fstab.CLUSTER_TYPES:
+            options.append("_netdev")  # systemd knows that of these types
+        if line.noauto and not enabled:
+            options.append("noauto")
+        if on_access or line.on_access:
+            options.append(fstab.AUTOMOUNT)
         return replace(
             base,
             source=fstab.normal_source(mount.get("What", base.source)),
@@ -100,6 +105,12 @@ class MountUnits:
             options=tuple(dict.fromkeys(options)),
             drop_ins=tuple(str(file) for file in files if file != own),
         )
+
+    def _own_file(self, name: str, line: FstabLine) -> Path | None:
+        """Return the file of a unit; None if it has none, or if a line of fstab takes precedence over it."""
+        if line.number and name not in self._overriding:
+            return None
+        return self._files.get(name)
 
     def _drop_ins_of(self, name: str) -> list[Path]:
         """In the order in which they apply. Of two with one file name, that for the more specific unit name counts."""
@@ -136,11 +147,22 @@ def _settings(path: Path) -> Iterator[tuple[str, str, str]]:
             yield section, key.strip(), value.strip()
 
 
+def _options(mount: Mapping[str, str], base: FstabLine) -> list[str]:
+    """Return the options of a unit's section [Mount], or else those of its line, without auto and noauto."""
+    given = mount["Options"].split(",") if "Options" in mount else base.options
+    # Dependencies among the options mean something only to the generator that reads fstab.
+    options = [option for option in given if not option.startswith("x-systemd.")]
+    options += [option for option in base.options if option.startswith("x-systemd.")]
+    return [option for option in options if option not in {"", "auto", "noauto"}]
+
+
 def _dependencies(settings: Iterable[tuple[str, str, str]]) -> Iterator[str]:
     """The options of fstab that have the same effect. x-systemd.requires= is Requires= together with After=."""
     keys: defaultdict[str, set[str]] = defaultdict(set)
     for section, key, value in settings:
-        for unit in value.split() if section == "Unit" else ():
+        if section != "Unit":
+            continue
+        for unit in value.split():
             keys[unit].add("Requires" if key == "BindsTo" else key)
     for unit, found in keys.items():
         if {"Requires", "After"} <= found or ({"Wants", "After"} <= found and unit.startswith("ocfs2-")):

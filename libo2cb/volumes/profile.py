@@ -31,7 +31,8 @@ def layout(disk_bytes: int, slots: int, *, small_files: bool) -> list[str]:
     options = ["-N", str(slots), "-b", str(BLOCK_BYTES), "-J", "block64", FEATURES]
     if not small_files and disk_bytes >= _IMAGE_DISK_BYTES:
         options += ["-C", str(_cluster_bytes(disk_bytes))]
-        options += ["-T", "vmstore"] if disk_bytes >= slots * _VMSTORE_BYTES_PER_SLOT else []
+        if disk_bytes >= slots * _VMSTORE_BYTES_PER_SLOT:
+            options += ["-T", "vmstore"]
     return options
 
 

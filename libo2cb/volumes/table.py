@@ -104,8 +104,10 @@ def _with_dependents(points: set[str], entries: Mapping[str, FstabLine], sources
     """These mount points, and those of all entries that need one of them, even by way of others."""
     needed_by: defaultdict[str, list[str]] = defaultdict(list)
     for point, source in sources.items():
+        if not point.startswith("/"):
+            continue
         required = entries[point].values("x-systemd.requires-mounts-for")
-        for path in (point, source, *map(fstab.normal_path, required)) if point.startswith("/") else ():
+        for path in (point, source, *map(fstab.normal_path, required)):
             for above in _ancestors(path):
                 needed_by[above].append(point)
     found, waiting = set(points), list(points)
