@@ -63,9 +63,12 @@ def _tables(devices: Sequence[OldDevice], names: Mapping[int, str], remarks: lis
     """A table for each device and node. A node's devices are tried in the order of the file."""
     connected: dict[int | None, list[OldDevice]] = {}
     for device in devices:
-        for node in [*device.nodes] if device.name else [None]:
-            connected.setdefault(node, []).append(device)
-        if device.name and not device.nodes:
+        if not device.name:
+            connected.setdefault(None, []).append(device)
+            continue
+        for number in device.nodes:
+            connected.setdefault(number, []).append(device)
+        if not device.nodes:
             remarks.append(f"{_where(device)}: left out: no node is connected to it")
     for node, own in connected.items():
         level = 0

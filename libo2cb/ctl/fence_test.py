@@ -63,9 +63,11 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         lacks = not method_for(config.fencing).covers(context.local)
         names = [n.name for n in engine.nodes if n.name != context.local or lacks]
         only = node_name(only, ((n.number, n.name) for n in engine.nodes))
+    if only:
+        names = [only]
     method = method_for(config.fencing, context)
     tests: list[FenceTest] = []
-    for name in [only] if only else dict.fromkeys(names):
+    for name in dict.fromkeys(names):
         found = method.test(name)
         tests += found
         yield from map(check_device_test, found)

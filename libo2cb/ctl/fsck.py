@@ -82,7 +82,8 @@ def _device(typed: str) -> tuple[str, Path]:
     path = str(Path(fstab.device_path(table.source_for(typed))).absolute())
     if (device := block.in_sysfs(path)) is None:
         do = "name the volume's device, or its mount point in fstab"
-        do += "; a logical volume has to be active (lvchange -asy)" if fstab.group_of(path) else ""
+        if fstab.group_of(path):
+            do += "; a logical volume has to be active (lvchange -asy)"
         raise Failure(f"{path} is not a block device: {do}")
     return path, device
 

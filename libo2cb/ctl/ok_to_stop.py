@@ -82,36 +82,71 @@ def judge(
     Raises:
         Failure: there is no such node.
     """
-    nodes = {each.number: each.name for each in engine.nodes}
-    wanted = nodes.get(engine.local, "") if node is None else node_name(node, nodes.items())
-    number = next((number for number, name in nodes.items() if name == wanted), None)
-    if number is None:
-        raise common.Failure(f"{node or 'this node'} is not in the nodelist; the nodes are {names([*nodes.values()])}")
+    nodes = {configured.number: configured.name for configured in engine.nodes}
+    number = _number_of(node, nodes, engine.local)
     name = nodes[number]
-    reported = facts.ocfs2.volume_checks if facts.ocfs2 else ()
-    checked = {it.label or it.lockspace for it in reported if it.node == name and not it.killed}
-    if checked := checked.union(own_checks if number == engine.local else ()):
+    checked = _reported_checks(facts, name)
+    if number == engine.local:
+        checked.update(own_checks)
+    if checked:
         return Answer(name, NO, (f"ocfs2_ctl fsck is checking {listed(sorted(checked))} on {name}",))
     if facts.silent:
-        return Answer(name, UNKNOWN, tuple(f"{each.daemon} does not answer: {each.why}" for each in facts.silent))
+        reasons = [f"{silent.daemon} does not answer: {silent.why}" for silent in facts.silent]
+        return Answer(name, UNKNOWN, tuple(reasons))
     if facts.classic:
         return Answer(name, YES, ("with the disk heartbeat, volumes do not depend on quorum",))
-    if obstacles := (*_quorum_obstacles(facts, engine, members, number), *_recovery_obstacles(facts, nodes, number)):
+    obstacles = (*_quorum_obstacles(facts, engine, members, number), *_recovery_obstacles(facts, nodes, number))
+    if obstacles:
         return Answer(name, NO, obstacles)
     if number not in members.members:
         return Answer(name, YES, ("it is not a member, and the others have quorum",))
+
     broken = list(_broken_fencing(facts, nodes.get(engine.local, "")))
     cured = [why for why, _, to_reboot in broken if to_reboot == name]
     if broken and not cured:
-        return Answer(
-            name, NO, tuple(f"fencing is broken: {why}" + (f"; do: {do}" if do else "") for why, do, _ in broken)
-        )
+        return Answer(name, NO, tuple(_fencing_obstacle(why, do) for why, do, _ in broken))
+
     lost = _lost_with(facts, members, number)
     others = [nodes[other] for other in nodes if other in members.members and other not in {number, *lost}]
-    alone = [facts.fs_name(g.fs) for g in facts.groups if [member.number for member in g.members] == [number]]
-    notes: tuple[str, ...] = (f"only {name} uses {listed(alone)}",) if alone else ()
-    notes += tuple(f"fencing is broken, and a reboot of {name} is the remedy: {why}" for why in cured)
-    return Answer(name, YES, (f"{listed(others)} would keep quorum",), (*notes, *lost.values()))
+    notes = []
+    if alone := _used_only_by(facts, number):
+        notes.append(f"only {name} uses {listed(alone)}")
+    for why in cured:
+        notes.append(f"fencing is broken, and a reboot of {name} is the remedy: {why}")
+    notes += lost.values()
+    return Answer(name, YES, (f"{listed(others)} would keep quorum",), tuple(notes))
+
+
+def _number_of(node: str | None, nodes: dict[int, str], local: int) -> int:
+    """Return the number of the node that the operator has named, or else of this one. Raises Failure if it has none."""
+    wanted = nodes.get(local, "") if node is None else node_name(node, nodes.items())
+    for number, name in nodes.items():
+        if name == wanted:
+            return number
+    raise common.Failure(f"{node or 'this node'} is not in the nodelist; the nodes are {names([*nodes.values()])}")
+
+
+def _reported_checks(facts: Facts, name: str) -> set[str]:
+    """Return the volumes that a node is checking, according to ocfs2_controld."""
+    if facts.ocfs2 is None:
+        return set()
+    running = [check for check in facts.ocfs2.volume_checks if check.node == name and not check.killed]
+    return {check.label or check.lockspace for check in running}
+
+
+def _fencing_obstacle(why: str, do: str) -> str:
+    if do:
+        return f"fencing is broken: {why}; do: {do}"
+    return f"fencing is broken: {why}"
+
+
+def _used_only_by(facts: Facts, number: int) -> list[str]:
+    """Return the names of the volumes that this node uses, and no other."""
+    alone = []
+    for group in facts.groups:
+        if [member.number for member in group.members] == [number]:
+            alone.append(facts.fs_name(group.fs))
+    return alone
 
 
 def _quorum_obstacles(facts: Facts, engine: EngineUp, members: Members, number: int) -> Iterator[str]:

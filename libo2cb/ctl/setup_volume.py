@@ -198,7 +198,9 @@ def _stop_if_copy(config: Config, plan: Sequence[changes.Change], seconds: float
     The new line of fstab is removed again, or a later boot might mount this disk first.
     """
     report = common.facts(config, common.REPORT_TIMEOUT).ocfs2
-    for refused in report.refused_joins if report else ():
+    if report is None:
+        return
+    for refused in report.refused_joins:
         if refused.errno == ENOTUNIQ and refused.ago <= seconds:
             for done in (each for each in plan if isinstance(each, changes.FileChange)):
                 reload = changes.Command("Have systemd forget it", ("systemctl", "daemon-reload"))

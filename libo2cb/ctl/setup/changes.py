@@ -200,7 +200,8 @@ def _describe(change: Change) -> list[str]:
     lines = [
         f"  {line[0]} {shown(line[1:], len(line))}".rstrip() for line in list(diff)[2:] if not line.startswith("@@")
     ]
-    lines += [f"  {change.remark}"] if change.remark else []
+    if change.remark:
+        lines.append(f"  {change.remark}")
     return [clean(f"{'Create' if change.before is None else 'Change'} {change.path}:"), *lines]
 
 

@@ -31,7 +31,9 @@ def mount_again(config: Config, volume: Volume, mount: changes.Command, began: f
 def _refusal(config: Config, volume: Volume, began: float) -> str:
     """Why the last attempt was refused, if waiting is the remedy."""
     report = common.facts(config, common.REPORT_TIMEOUT).ocfs2
-    for join in report.refused_joins if report else ():
+    if report is None:
+        return ""
+    for join in report.refused_joins:
         is_ours = join.lockspace == lockspace_of(volume) and join.ago <= time.monotonic() - began
         if is_ours and join.errno in {EAGAIN, ETIMEDOUT} and not join.do:
             return join.why

@@ -180,7 +180,8 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
                 f"{disk.path} has no PREEMPT AND ABORT, so {tables.PLAIN_PREEMPT} is set: a fence removes the key, and"
                 f" then waits {abort.UNSEEN_ABORT_SECONDS:g} s for the failed node's last writes"
             )
-        warnings += _check_keys(reading, owners, engine, known=known) if engine else []
+        if engine:
+            warnings += _check_keys(reading, owners, engine, known=known)
     warnings += _foreign_data(fencing, found, engine)
     if on_tgt := list(filter(tgt.serves, found.units)):
         warnings.append(f"WARNING: {' and '.join(on_tgt)}: {tgt.FAULTS}. Instead, {tgt.INSTEAD}")
@@ -206,7 +207,8 @@ def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options:
         "agent": like.agent,
         "options": {**dict(like.options), "devices": ",".join(found.units), **options},
     }
-    table |= {"secrets": str(like.secrets)} if like.secrets else {}
+    if like.secrets:
+        table["secrets"] = str(like.secrets)
     # A fence needs the disks of both kinds, so they are no alternatives.
     if levels := [each.level for each in old if not kind.has_table(each)]:
         table["level"] = min(levels)

@@ -280,7 +280,8 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
             start = file.read(USED_BYTES)
     except OSError as error:
         do = "it needs a small shared disk of its own"
-        do += f"; {IF_DISKLESS_HERE}" if isinstance(error, FileNotFoundError) else ""
+        if isinstance(error, FileNotFoundError):
+            do += f"; {IF_DISKLESS_HERE}"
         raise Failure(f"cannot use {disk} for sbd: {error.strerror}; {do}") from None
     if start.startswith(b"SBD_SBD_"):  # never advise erasing it: other nodes may depend on it
         raise Failure(f"{disk} has an sbd header, but sbd cannot read it: see `sbd -d {disk} dump`")

@@ -102,8 +102,11 @@ def _require_empty(point: str) -> None:
 
 
 def _contents(root: Path) -> Iterator[Path]:
-    for each in root.iterdir():
-        yield from each.iterdir() if each.name == _LOST_AND_FOUND and each.is_dir() else [each]
+    for path in root.iterdir():
+        if path.name == _LOST_AND_FOUND and path.is_dir():
+            yield from path.iterdir()
+        else:
+            yield path
 
 
 def _require_reservations_proved(config: Config, daemons: Daemons, mount: FstabLine) -> None:

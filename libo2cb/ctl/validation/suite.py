@@ -34,9 +34,10 @@ def run(daemons: Daemons, output: Output) -> Iterator[CheckLine]:
         name = daemons.name(node)
         output.progress(f"testing the network, the fence devices and the disks of {name}")
         found = daemons.ask_one(Step.INSPECTION, node, INSPECTION_SECONDS)
-        yield from (
-            found[0] if found else [failed("check", f"{name} has not answered", f"see ocfs2_ctl status on {name}")]
-        )
+        if found:
+            yield from found[0]
+        else:
+            yield failed("check", f"{name} has not answered", f"see ocfs2_ctl status on {name}")
     yield from _turns(daemons, nodes, output)
 
 
