@@ -109,7 +109,8 @@ def _volume(given: Any) -> Object:
     flags = ["--errors-panic"] if given.get("errors_panic") else []
     if given.get("format"):
         flags += ["--format", f"--type={given.get('type', 'ocfs2')}"]
-        flags += ["--small-files"] if given.get("small_files") else []
+        if given.get("small_files"):
+            flags.append("--small-files")
     return {"device": device, "path": path, "arguments": [*flags, "--", device, path]}
 
 
@@ -138,8 +139,10 @@ def _node(host: str, variables: Mapping[str, Any]) -> Node:
     if not (number.isascii() and number.isdecimal() and 0 < int(number) <= _MAX_ID):
         raise Stop(f"{host} needs an ocfs2_id from 1 to {_MAX_ID}")
     given = variables.get("ocfs2_addresses", ())
+    if isinstance(given, str):
+        given = [given]
     try:
-        addresses = [ipaddress.ip_address(str(each)) for each in ([given] if isinstance(given, str) else given)]
+        addresses = [ipaddress.ip_address(str(address)) for address in given]
     except (ValueError, TypeError):
         addresses = []
     if not 0 < len(addresses) <= _MAX_LINKS or any(each.is_loopback for each in addresses):
@@ -169,7 +172,8 @@ def render(cluster: Cluster) -> str:
     lines = ["totem {", "    version: 2", f"    cluster_name: {cluster.name}", f"    config_version: {cluster.version}"]
     lines += ["    transport: knet", "    crypto_cipher: aes256", "    crypto_hash: sha256"]
     lines += ["    token_coefficient: 125", "}", "quorum {", "    provider: corosync_votequorum"]
-    lines += ["    two_node: 1"] if len(cluster.nodes) == 2 else []  # noqa: PLR2004
+    if len(cluster.nodes) == 2:  # noqa: PLR2004
+        lines.append("    two_node: 1")
     lines += ["}", "nodelist {"]
     for node in cluster.nodes:
         lines += ["    node {", f"        nodeid: {node.number}", f"        name: {node.name}"]
@@ -229,6 +233,16 @@ def _own_file(host: str, text: str) -> Cluster:
 
 
 # The next step.
+
+
+def _in_order_of_writing(hosts: Sequence[str], starting: Sequence[str]) -> list[list[str]]:
+    """Split the hosts that get a new corosync.conf into two rounds.
+
+    A new node gets its file first. If members listed it before that, it would look like a reinstalled one.
+    """
+    first = [host for host in hosts if host in starting]
+    second = [host for host in hosts if host not in starting]
+    return [first, second]
 
 
 class Planner:
@@ -502,25 +516,43 @@ class Planner:
         write = [host for host in hosts if self.surveys[host]["file"]["text"] != text]
         start = [host for host in hosts if host not in self.running]
         behind = [host for host in self.running if self.running[host] != cluster]
-        if not (write or start or behind or key["keyless"]):
+        changed = {*write, *start, *key["keyless"]}
+        if not (changed or behind):
             return {}
+
         if behind:
-            new = {node.name for host in behind for node in cluster.nodes if node not in self.running[host].nodes}
+            new = self._unknown_to(behind, cluster)
             title = f"Add {_listed(new)} to the cluster" if new else "Reload corosync.conf"
             self._require_all("A change of the nodelist")
             # Members that still wait for the package are judged after that step.
             self._require_health("A change of the nodelist", set(behind) & set(self.having("complete")), new)
         else:
-            title = f"Bring {_listed({*write, *start, *key['keyless']})} into the cluster"
+            title = f"Bring {_listed(changed)} into the cluster"
             if any(self.surveys[host]["file"]["owner"] == "role" for host in write):
                 self._require_all("A change of corosync.conf")
-        for host in start if self.having("fences") and not is_addition else ():
-            self._require_predecessor_gone(host, nodes[host])
-        step = {"action": "corosync", "title": title, "text": text, "start": start, **key}
-        # A new node gets its file first. If members listed it before that, it would look like a reinstalled one.
-        step["write"] = [[it for it in write if it in start], [it for it in write if it not in start]]
-        step |= {"hosts": sorted({*write, *start, *behind, *key["keyless"]}), "reload": behind[:1]}
-        return {**step, "wait": hosts if start or behind else [], "online": [nodes[host].name for host in hosts]}
+        if self.having("fences") and not is_addition:
+            for host in start:
+                self._require_predecessor_gone(host, nodes[host])
+
+        return {
+            "action": "corosync",
+            "title": title,
+            "text": text,
+            "start": start,
+            **key,
+            "write": _in_order_of_writing(write, start),
+            "hosts": sorted(changed.union(behind)),
+            "reload": behind[:1],
+            "wait": hosts if start or behind else [],
+            "online": [nodes[host].name for host in hosts],
+        }
+
+    def _unknown_to(self, hosts: Iterable[str], cluster: Cluster) -> set[str]:
+        """Return the names of the cluster's nodes that are missing from the running nodelist of any of these hosts."""
+        unknown: set[str] = set()
+        for host in hosts:
+            unknown.update(node.name for node in cluster.nodes if node not in self.running[host].nodes)
+        return unknown
 
     def _require_predecessor_gone(self, host: str, node: Node) -> None:
         """The cluster takes a node's new boot as proof that the old one has ended. Another machine proves nothing."""

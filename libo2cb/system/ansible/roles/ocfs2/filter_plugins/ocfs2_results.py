@@ -36,7 +36,10 @@ def volume_work(hosts: Sequence[str], hostvars: Mapping[str, Any]) -> Object:
             formats = any(program.startswith("mkfs") for program in programs)
             # The dry run for an inactive logical volume ends with its activation.
             is_new = formats or "lvchange" in programs or any(each["file"] for each in changes)
-            work["new" if is_new else "begun"][host] += [result["item"]] if changes else []
+            if is_new:
+                work["new"][host].append(result["item"])
+            elif changes:
+                work["begun"][host].append(result["item"])
             work["formats"] |= formats
     adds = any(work["new"].values())
     return {**work, "adds": adds, "any": adds or any(work["begun"].values())}
