@@ -17,10 +17,11 @@ import argparse
 import re
 import sys
 import textwrap
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from typing import Any, Final, NoReturn
 
+from libo2cb.command_line import SubcommandParser
 from libo2cb.status.human import clean
 
 COMMAND: Final = "ocfs2_ctl"
@@ -64,18 +65,11 @@ examples:
 The flags of ocfs2_hb_ctl, such as -I, -S and -K, also work: see `{COMMAND} -I --help`."""
 
 
-class Parser(argparse.ArgumentParser):
+class Parser(SubcommandParser):
     """Accepts no abbreviated options, and exits with 1 on a usage error: for status and check, 2 means a fault."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(allow_abbrev=False, formatter_class=argparse.RawDescriptionHelpFormatter, **settings)
-
-    def parse_known_args(self, args: Iterable[str] | None = None, namespace: Any = None) -> tuple[Any, list[str]]:
-        """Refuse unknown arguments at once. argparse leaves them to the top parser, which shows the general usage."""
-        options, unknown = super().parse_known_args(args, namespace)
-        if unknown:
-            self.error(f"unrecognized arguments: {' '.join(unknown)}")
-        return options, []
 
     def error(self, message: str) -> NoReturn:
         """Report a usage error and exit. If the subcommand is missing, list the subcommands."""

@@ -16,7 +16,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, TextIO
 
-from libo2cb.command_line import parse_arguments
+from libo2cb.command_line import SubcommandParser, parse_arguments
 from libo2cb.errors import O2cbError
 from libo2cb.interpreter import why_unsuitable
 from libo2cb.kernel.processes import Process
@@ -85,7 +85,7 @@ def _print(text: str, to: TextIO | None = None) -> None:
 
 def _parser() -> argparse.ArgumentParser:
     default = arguments.default_home()
-    parser = argparse.ArgumentParser(prog="o2cb_sandbox", description=__doc__)
+    parser = SubcommandParser(prog="o2cb_sandbox", description=__doc__)
     parser.add_argument("--home", help=f"the sandbox's directory (default: ${HOME}, else {default})")
     words = parser.add_subparsers(metavar="COMMAND", required=True)
 

@@ -17,7 +17,7 @@ import pytest
 
 from libo2cb import config
 from libo2cb.kernel.processes import Process
-from libo2cb.sandbox import arguments, power
+from libo2cb.sandbox import arguments, cli, power
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, SandboxError, register_process, write_config
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.refs import SandboxRefs
@@ -395,3 +395,9 @@ def test_spaces_around_names_are_stripped() -> None:
 
 def test_down_reports_a_missing_sandbox(tmp_path: Path) -> None:
     assert Box(tmp_path / "nowhere").ok("down") == f"nothing is up: {tmp_path / 'nowhere'} contains no sandbox\n"
+
+
+def test_a_mistyped_flag_shows_the_usage_of_its_subcommand(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        cli.main(["status", "--jsn"])
+    assert capsys.readouterr().err.startswith("usage: o2cb_sandbox status ")
