@@ -111,7 +111,9 @@ class Facts:
     @property
     def diskless(self) -> frozenset[str]:
         """The names of the members that have no shared disk."""
-        return frozenset(peer.name for peer in (self.ocfs2.nodes if self.ocfs2 else ()) if peer.diskless)
+        if self.ocfs2 is None:
+            return frozenset()
+        return frozenset(peer.name for peer in self.ocfs2.nodes if peer.diskless)
 
     @property
     def reports(self) -> list[O2cbReport | Ocfs2Report]:
@@ -155,7 +157,9 @@ class Facts:
 
     def peer(self, number: int) -> PeerDaemon | None:
         """ocfs2_controld on a node."""
-        return next((peer for peer in (self.ocfs2.nodes if self.ocfs2 else ()) if peer.number == number), None)
+        if self.ocfs2 is None:
+            return None
+        return next((peer for peer in self.ocfs2.nodes if peer.number == number), None)
 
     def fs_name(self, fs: str) -> str:
         """Label of a filesystem, or the start of its UUID; both where two labels are the same."""

@@ -186,12 +186,14 @@ def _fence_reason(facts: Facts, lost: Lost, *, unseen: bool = False) -> Reason:
 
 def unseen_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes that have not been seen since startup; or why joins are blocked, in which case nobody is fenced."""
-    if facts.ocfs2 and (bar := facts.ocfs2.barred):
+    if facts.ocfs2 is None:
+        return
+    if bar := facts.ocfs2.barred:
         reason = Reason(JOINS_BLOCKED, "", needs_operator=bar.lasting)
         yield finding_for(reason, f"no lockspace can be joined: {bar.why}", bar.seconds)
         return
     reported = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
-    for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
+    for lost in facts.ocfs2.unfenced:
         if not lost.fenced and not lost.deferred and lost.number not in reported:
             head = f"{lost.name} has not been seen since startup and may still write: mounts wait for its fence"
             yield finding_for(_fence_reason(facts, lost, unseen=True), head, node=lost.number)

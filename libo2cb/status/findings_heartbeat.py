@@ -30,7 +30,9 @@ def describe(mismatch: TimeoutMismatch) -> tuple[str, str, str]:
 
 def timeout_findings(facts: Facts) -> Iterator[Finding]:
     """A finding for each time-out that differs."""
-    for mismatch in facts.o2cb.heartbeat.mismatches if facts.o2cb and facts.o2cb.heartbeat else ():
+    if facts.o2cb is None or facts.o2cb.heartbeat is None:
+        return
+    for mismatch in facts.o2cb.heartbeat.mismatches:
         head, why, do = describe(mismatch)
         yield finding_for(action("timeouts_differ", why, do), head)
 

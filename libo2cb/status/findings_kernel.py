@@ -38,9 +38,10 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
         if not (problem.kind in CUTS and cut & {problem.node, problem.peer}):
             yield _problem(facts, problem)
     away = {name for problem in facts.ocfs2.kernel_problems if problem.outage for name in problem.lockspaces}
-    for node in facts.ocfs2.stuck.nodes if facts.ocfs2.stuck else ():
-        if not (node.obstacle and away.intersection(node.lockspaces)):  # an outage singles nobody out
-            yield _stuck(facts, node)
+    if facts.ocfs2.stuck:
+        for node in facts.ocfs2.stuck.nodes:
+            if not (node.obstacle and away.intersection(node.lockspaces)):  # an outage singles nobody out
+                yield _stuck(facts, node)
     yield from map(_check, facts.ocfs2.volume_checks)
     running = {it.lockspace for it in facts.ocfs2.volume_checks if not it.killed}
     damaged = [it for it in facts.ocfs2.damaged_volumes if not (it.repair and it.lockspace in running)]

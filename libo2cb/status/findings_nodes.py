@@ -89,7 +89,9 @@ def unreachable_findings(facts: Facts) -> Iterator[Finding]:
         if node.unreached and node.tree == "ok":  # otherwise its pending change is reported
             head = f"other nodes cannot reach {node.name}, and cannot mount what it has mounted"
             yield finding_for(action(NODE_UNREACHABLE, node.unreached, node.do or ""), head)
-    for cut in facts.o2cb.cut_links if facts.o2cb else ():
+    if facts.o2cb is None:
+        return
+    for cut in facts.o2cb.cut_links:
         head, why, do = partition_advice(cut.name, cut.link, cut.address)
         yield finding_for(action("link_down", why, do), head, cut.seconds)
 

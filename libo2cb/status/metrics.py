@@ -52,7 +52,9 @@ class StatusCollector(Collector):
 def _metric(name: str, description: str, samples: Samples, labels: str = "") -> Metric:
     family = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
     metric = family(PREFIX + name, description, labels=labels.split())
-    for key, value in samples.items() if isinstance(samples, Mapping) else [((), samples)]:
+    if not isinstance(samples, Mapping):
+        samples = {(): samples}
+    for key, value in samples.items():
         if value is not None:
             metric.add_metric([clean(label) for label in key], float(value))
     return metric
@@ -145,7 +147,9 @@ def _lock_waits(facts: Facts, local: int | None) -> Iterator[Metric]:
 
 
 def _lockspace_totals(facts: Facts, report: Ocfs2Report) -> Iterator[Metric]:
-    totals = {_labels(facts, it.fs): it for it in (report.counters.lockspaces if report.counters else ())}
+    totals = {}
+    if report.counters:
+        totals = {_labels(facts, lockspace.fs): lockspace for lockspace in report.counters.lockspaces}
     for name, description, field in (
         ("lockspace_stopped_seconds_total", "Time spent stopped, for any reason.", "stopped_seconds"),
         ("recoveries_total", "Recoveries from the failure of a node.", "recoveries"),

@@ -47,39 +47,78 @@ def status(facts: Facts, *, details: bool = False) -> list[str]:
     number. `details` shows every finding by itself, all tables, and the daemons' internal state.
     """
     found = findings(facts)
-    shown = found if details else causes(facts, found)
-    lines = [line for finding in shown for line in _finding(finding)] if found else [_healthy(facts)]
-    if details:
-        lines += [_change(facts, group) for group in facts.groups if group.change and group.state != "running"]
-    affected = {fs for finding in found for fs in (finding.group, *finding.other_groups) if fs}
+    affected = _affected_groups(found)
     brief = not details and any(group.fs in affected or group.state != "running" for group in facts.groups)
     stopped = any(finding.verdict in {Verdict.STOPPED, Verdict.FROZEN} for finding in found)
+
+    lines = _headlines(facts, found, details=details)
     if brief or stopped:
         lines += _still_running(facts, affected)
     if found and facts.ocfs2:
         lines.append(_summary(facts))
     if reasons := degraded(facts):
         lines.append(clean(f"{_DEGRADED}  {'; '.join(reasons)}"))
-    if points := facts.unmounted:
-        named = ", ".join(points) if details else some(points)
-        lines.append(clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check"))
-        tried = facts.pending_mounts[: None if details else _PENDING_SHOWN]
-        lines += (f"  why  {clean(point)}: {clean(why)}; the mount will be retried" for point, why in tried)
-    lines += _services(facts) + _kept(facts, details=details)
+    lines += _unmounted(facts, details=details)
+    lines += _services(facts)
+    lines += _kept(facts, details=details)
+
     lines += _nodes(facts, details=details)
     if not brief:
-        lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)
-        lines += findings_heartbeat.regions(facts)
-    lines += findings_locks.table(facts) if details else ()
+        lines += _volume_tables(facts, found)
+    if details:
+        lines += findings_locks.table(facts)
+
     lines += screens_dlm.refused_joins(facts)
     if details or not stopped:
         lines += _past(facts, details=details)
     else:
         lines += replayed(facts, within=MINUTE)
-    lines += _notes(facts) + findings_locks.notes(facts)
-    if facts.kernel is not None and not brief:
+    lines += _notes(facts)
+    lines += findings_locks.notes(facts)
+    if brief:
+        lines.append("for each volume's state: ocfs2_ctl status --details")
+    elif facts.kernel is not None:
         lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")
-    return [*lines, "for each volume's state: ocfs2_ctl status --details"] if brief else lines
+    return lines
+
+
+def _affected_groups(found: Sequence[Finding]) -> set[str]:
+    affected: set[str] = set()
+    for finding in found:
+        affected.update(fs for fs in (finding.group, *finding.other_groups) if fs)
+    return affected
+
+
+def _headlines(facts: Facts, found: Sequence[Finding], *, details: bool) -> list[str]:
+    """Return the top of the screen: the findings, or the line that says that there are none."""
+    lines = []
+    if not found:
+        lines.append(_healthy(facts))
+    shown = found if details else causes(facts, found)
+    for finding in shown:
+        lines += _finding(finding)
+    if details:
+        lines += [_change(facts, group) for group in facts.groups if group.change and group.state != "running"]
+    return lines
+
+
+def _unmounted(facts: Facts, *, details: bool) -> list[str]:
+    """Return the lines on the volumes that should be mounted, and on why they are not."""
+    points = facts.unmounted
+    if not points:
+        return []
+    named = ", ".join(points) if details else some(points)
+    lines = [clean(f"{_UNMOUNTED}  {named}: programs may write into the bare directory; see ocfs2_ctl check")]
+    tried = facts.pending_mounts if details else facts.pending_mounts[:_PENDING_SHOWN]
+    for point, why in tried:
+        lines.append(f"  why  {clean(point)}: {clean(why)}; the mount will be retried")
+    return lines
+
+
+def _volume_tables(facts: Facts, found: Sequence[Finding]) -> list[str]:
+    """Return the table of the lockspaces or filesystems, and that of the heartbeat regions."""
+    volumes = _lockspaces(facts, found) if facts.dlm else _filesystems(facts)
+    return [*volumes, *findings_heartbeat.regions(facts)]
 
 
 def headline(facts: Facts) -> str:
@@ -241,7 +280,8 @@ def _summary(facts: Facts) -> str:
         volumes = [group for group in facts.groups if is_volume(group.fs) or facts.use(group).owner == "GFS2"]
         others = len(facts.groups) - len(volumes) if facts.dlm else 0
         parts.append(counted(len(facts.groups) - others, "filesystem"))
-        parts += [counted(others, "other lockspace")] if others else []
+        if others:
+            parts.append(counted(others, "other lockspace"))
         parts.append(f"fencing: {_fencing(facts.ocfs2)}")
     elif facts.classic:
         parts.append("classic driver: nodes from the configuration, liveness from the heartbeat on disk")
@@ -430,7 +470,8 @@ def _past(facts: Facts, *, details: bool) -> list[str]:
 def _notes(facts: Facts) -> list[str]:
     lines = [f"note: {clean(note)}" for note in facts.mount_notes]
     for report in (facts.o2cb, facts.ocfs2):
-        lines += [f"note: {clean(note)}" for note in (report.notes if report else ())]
+        if report:
+            lines += [f"note: {clean(note)}" for note in report.notes]
     if facts.changed_keys:
         keys = ", ".join(facts.changed_keys)
         do = "to apply it: ocfs2_ctl replace"

@@ -26,8 +26,10 @@ def _waiting(count: int) -> str:
 
 def refused_joins(facts: Facts, only: str | None = None) -> list[str]:
     """Why joins were refused, of all lockspaces or of one. They are in the past, so they are not findings."""
+    if facts.ocfs2 is None:
+        return []
     by_cause: defaultdict[tuple[int, str], list[RefusedJoin]] = defaultdict(list)
-    for join in facts.ocfs2.refused_joins if facts.ocfs2 else ():
+    for join in facts.ocfs2.refused_joins:
         if only in {None, join.lockspace}:
             by_cause[join.errno, join.why].append(join)
     return [

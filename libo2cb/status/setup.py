@@ -115,7 +115,8 @@ class Setup:
             meanwhile = "if this node uses a volume, the others have it fenced after timeouts.grace"
         else:
             meanwhile = "until then mounts are kept, but no new one is possible"
-            meanwhile += ", and no failed node is recovered" if self.traits.lockspaces else ""
+            if self.traits.lockspaces:
+                meanwhile += ", and no failed node is recovered"
         if self.kind.in_sandbox:
             return f"{self.sandbox('start', self.node)}; {meanwhile}"
         if self.traits.simulated:

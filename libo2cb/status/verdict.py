@@ -88,7 +88,9 @@ def _unanswered(facts: Facts) -> Iterator[Finding]:
 
 
 def _failed_tests(facts: Facts) -> Iterator[Finding]:
-    for test in facts.ocfs2.fencing.tests if facts.ocfs2 else ():
+    if facts.ocfs2 is None:
+        return
+    for test in facts.ocfs2.fencing.tests:
         if not test.ok:
             reason = action("fence_test_failed", test.text, test.do or "")
             yield finding_for(reason, f"fencing of {test.node} has failed its test")
@@ -103,7 +105,9 @@ def _diskless_with_lockspace(facts: Facts) -> Iterator[Finding]:
 
 
 def _failed_plugins(facts: Facts) -> Iterator[Finding]:
-    for plugin in facts.ocfs2.failed_plugins if facts.ocfs2 else ():
+    if facts.ocfs2 is None:
+        return
+    for plugin in facts.ocfs2.failed_plugins:
         head = f"the plugin {plugin.name} of ocfs2_controld has failed"
         yield finding_for(action("plugin_failed", plugin.why, plugin.do), head, plugin.seconds).plus(
             ("now", plugin.impact)
@@ -111,7 +115,9 @@ def _failed_plugins(facts: Facts) -> Iterator[Finding]:
 
 
 def _failing_corosync(facts: Facts) -> Iterator[Finding]:
-    for node in facts.ocfs2.failing_corosync if facts.ocfs2 else ():
+    if facts.ocfs2 is None:
+        return
+    for node in facts.ocfs2.failing_corosync:
         do = f"stop and start no other node; make that directory writable on {node.name}, or shut {node.name} down"
         reason = action("corosync_would_exit", node.why, f"{do} if ocfs2_ctl ok-to-stop agrees there")
         yield finding_for(reason, f"corosync on {node.name} would exit at the next change of membership")
