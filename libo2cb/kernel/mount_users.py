@@ -1,7 +1,7 @@
 """Finds the processes that keep a filesystem mounted, by its device number.
 
-It asks procfs, so that no other filesystem can hold it up, as one on a dead NFS server holds up fuser. Only a file on a
-mount that no table lists is asked for its device, as after `umount -l`, and then without a question to its server.
+It reads only procfs, so that no other filesystem can hold it up, as a dead NFS server holds up fuser. The exception is
+a file on a mount that no table lists, as after `umount -l`. Its device comes from the kernel's cache, not its server.
 """
 
 import ctypes
@@ -22,12 +22,12 @@ _MAPPING: Final = re.compile(rb"(?m)^\S+ \S+ \S+ (\w+):(\w+) \d+ +(/.*)")
 _AT_FDCWD: Final = -100
 _AT_STATX_DONT_SYNC: Final = 0x4000
 _STATX: Final = struct.Struct("=136xII112x")
-"""Of struct statx, only the major and minor number of the filesystem's device."""
+"""The layout of struct statx, which skips all but the major and minor number of the filesystem's device."""
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class MountUsers:
-    """All processes with their mount tables, as they are when this is created."""
+    """A snapshot of all processes and their mount tables."""
 
     def __init__(self) -> None:
         self._namespace_of: dict[int, str] = {}

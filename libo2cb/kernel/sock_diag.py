@@ -14,12 +14,12 @@ _MESSAGE: Final = struct.Struct("=IHHII")
 _ALL_STATES, _SHOW_VFS, _VFS = 0xFFFFFFFF, 2, 1
 _UNIX_QUERY: Final = struct.Struct("=B3xI4xI8x")
 _UNIX_ANSWER: Final = struct.Struct("=4xI8x2xH4xI")
-"""A socket's inode, the type of its first attribute, and the device if that is _VFS."""
+"""The layout of an answer: the socket's inode, the type of its first attribute, and for the type _VFS the device."""
 _MINOR_BITS: Final = 20
 
 
 def connect() -> socket.socket:
-    """A socket for `ask`."""
+    """Return a netlink socket to pass to `ask`."""
     return socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG)
 
 
@@ -40,7 +40,10 @@ def ask(kernel: socket.socket, kind: int, flags: int, query: bytes) -> Iterator[
 
 
 def bound_devices() -> dict[str, int]:
-    """The device on which each Unix socket is bound, by its link in /proc/PID/fd. Empty if the kernel does not tell."""
+    """Return the device on which each Unix socket is bound, by the socket's name in /proc/PID/fd.
+
+    The result is empty if the kernel does not answer such requests.
+    """
     found = {}
     with suppress(OSError), connect() as kernel:
         for answer in ask(kernel, BY_FAMILY, DUMP, _UNIX_QUERY.pack(socket.AF_UNIX, _ALL_STATES, _SHOW_VFS)):

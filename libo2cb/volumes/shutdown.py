@@ -3,7 +3,7 @@
 systemd ends what a service has left behind, such as a job of cron, only after the cluster and the network. That is too
 late for an unmount, so the node would be fenced. The scripts unmount and lvm-group run this when their wait is over.
 
-The exit code is 0 if a process was signalled. Outside a shutdown none is. With --list they are only named, at any time.
+The exit code is 0 if a process was signalled. Outside a shutdown none is. --list only names the processes, at any time.
 """
 
 import argparse
@@ -36,7 +36,7 @@ DAEMONS: Final = frozenset(
         *("lvmlockd", "lvmpolld", "dmeventd", "sanlock", "wdmd", "mdadm", "mdmon"),
     )
 )
-"""Those of the cluster and the storage. The unmount needs them, and the end of some resets the node."""
+"""The daemons of the cluster and the storage, which are spared: the unmount needs them, and some feed a watchdog."""
 _OWN_UNITS: Final = frozenset({"o2cb_controld.service", "ocfs2_controld.service"})
 _NAME_BYTES: Final = 15
 _POLL_SECONDS: Final = 0.5
@@ -45,7 +45,7 @@ _OCFS2: Final = Path("/sys/fs/ocfs2")
 
 
 def cluster_volumes(group: str) -> set[int]:
-    """The device numbers of the mounted volumes that need the cluster: all, or those in one volume group."""
+    """Return the device numbers of the mounted volumes that need the cluster: all, or those in one volume group."""
     devices = {block.parse_number(text) for volume in gfs2_sysfs.clustered() if (text := volume.device_number)}
     # A volume of another stack needs us only for its logical volume.
     devices |= {device for device, is_ours in _ocfs2_volumes() if is_ours or group}
@@ -53,7 +53,7 @@ def cluster_volumes(group: str) -> set[int]:
 
 
 def _ocfs2_volumes() -> Iterator[tuple[int, bool]]:
-    """The device number of each, and whether it uses our stack."""
+    """Yield the device number of each mounted OCFS2 volume, and whether it uses our cluster stack."""
     ours = {f"cluster_stack={stack}".encode() for stack in _STACKS}
     listed = {line.mount.device.device: not ours.isdisjoint(line.options) for line in MountUsers().mounts(["ocfs2"])}
     yield from listed.items()
@@ -67,7 +67,7 @@ def _ocfs2_volumes() -> Iterator[tuple[int, bool]]:
 
 
 def end_users(devices: Collection[int], seconds: float = TERM_SECONDS) -> bool:
-    """Send SIGTERM to the processes that keep these devices mounted, and later SIGKILL. Returns whether any did."""
+    """Send SIGTERM to the processes that keep these devices mounted, and later SIGKILL. Return whether any did."""
     users = _users(devices)
     if not users:
         return False
@@ -107,7 +107,7 @@ def _send(number: signal.Signals, users: Mapping[int, str]) -> None:
 
 
 def is_shutting_down() -> bool:
-    """Whether systemd says so."""
+    """Return whether systemd is shutting the system down."""
     with suppress(OSError):
         return run_program(("systemctl", "is-system-running")).stdout.strip() == "stopping"
     return False

@@ -1,4 +1,4 @@
-"""A fence that keeps failing goes round the members. Pure.
+"""Decides when a fence that keeps failing passes from one member to the next. Pure.
 
 The fault may be the caller's own, such as a dead management port or an old password. So after two failures a node tells
 the others that it cannot fence, which makes the next one the fencer, also if that runs an earlier release. It takes
@@ -16,7 +16,7 @@ from ocfs2_controld.core.settings import Settings
 from protocol.frozen import frozen
 
 ATTEMPTS: Final = 2
-"""The attempts of one turn."""
+"""The number of attempts that a node makes in one turn."""
 MAX_DOUBLINGS: Final = 64
 """Cap on the backoff exponent: a power switch can be down for a weekend, and 2**1024 overflows a float."""
 
@@ -38,11 +38,14 @@ class Turn:
     awaited: int = 0
 
     def after_own_failure(self, failures: int, successors: int) -> "Turn":
-        """Pass the fence on if this turn is over. `successors` is the number of higher nodes that are able to fence."""
+        """Return the turn after this node's attempt has failed. The fence is passed on if that was the turn's last.
+
+        `successors` is the number of higher nodes that are able to fence.
+        """
         return Turn(ATTEMPTS * successors if failures % ATTEMPTS == 0 else 0)
 
     def after_other_attempt(self) -> "Turn":
-        """Count an attempt of another node."""
+        """Return the turn after another node has made an attempt."""
         return Turn(max(0, self.awaited - 1))
 
     def postponed(self, failures: int, due: float, now: float, settings: Settings) -> float:
@@ -57,7 +60,7 @@ class Turn:
 
 
 FIRST_TURN: Final = Turn()
-"""That of a node that has not passed the fence on, or has taken it back."""
+"""The turn of a node that has not passed the fence on, or has taken it back."""
 
 
 def waits_until(due: float, settings: Settings) -> float:

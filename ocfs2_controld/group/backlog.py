@@ -1,4 +1,4 @@
-"""A daemon reads everything that has arrived before it judges another node for being late. Pure.
+"""Makes a daemon read everything that has arrived before it decides that another node is late. Pure.
 
 A's daemon is stopped by a debugger while it waits for B's answer, which arrives a second later. When A wakes, its timer
 has long expired, and comes before its unread messages. So before an expulsion or an eviction, A multicasts a *marker*,
@@ -18,7 +18,7 @@ from protocol.group import Envelope
 
 
 def has_read_until(s: Step, deadline: float) -> bool:
-    """Whether this daemon has read all that had arrived by a deadline that has passed.
+    """Return whether this daemon has read all that had arrived by a deadline that has passed.
 
     If not, a marker is sent, and the caller is asked again in the step in which that comes back.
     """
@@ -31,7 +31,7 @@ def has_read_until(s: Step, deadline: float) -> bool:
 
 
 def note_marker(s: Step, event: MessageDelivered) -> None:
-    """Handle the return of this daemon's marker. One that has taken too long proves nothing about the present."""
+    """Handle the return of this daemon's marker. A marker that has taken too long proves nothing about the present."""
     state, sent = s.state, s.state.channel.marker
     if sent is None or event.sender != state.member or event.envelope != _marker(sent):
         return

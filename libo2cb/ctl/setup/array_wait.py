@@ -36,7 +36,7 @@ class Waiting:
     Attributes:
         retries: no_path_retry of the multipath devices, by their WWIDs.
         iscsi: the names of the disks with one iSCSI path.
-        notes: for the operator, also on the disks that are left alone.
+        notes: what to tell the operator, also about the disks that are left alone.
         undecided: the disks whose volatile cache keeps us from turning a wait on.
     """
 
@@ -49,7 +49,7 @@ class Waiting:
 def on_multipath(
     units: Mapping[str, Path], our_file: Path, their_files: Sequence[Path], timeout: float, *, despite_cache: bool
 ) -> Waiting:
-    """Choose among these multipath devices, which are given by name and directory in sysfs.
+    """Decide which of these multipath devices will wait. `units` maps their names to their directories in sysfs.
 
     Raises:
         DeviceError: multipathd does not answer.
@@ -85,7 +85,10 @@ def on_multipath(
 
 
 def on_single_paths(units: Mapping[str, Path], timeout: float, *, despite_cache: bool) -> Waiting:
-    """Choose among these disks, which have no multipath. Only iSCSI can wait then, and only a whole target."""
+    """Decide which of these disks without multipath will wait.
+
+    Only iSCSI disks can, and the setting holds for all disks of a target.
+    """
     notes = []
     targets: dict[str, dict[str, Path]] = {}
     for name, unit in units.items():
@@ -150,7 +153,7 @@ def _listed_units() -> set[Path]:
 
 
 def _own_shorter_timeout(session: Path, timeout: float) -> int | None:
-    """The time-out in open-iscsi's record of this session, if it is shorter than ours and not just the default."""
+    """Return the time-out in open-iscsi's record of a session, if it is shorter than ours and is not the default."""
     defaults = {iscsi_wait.DEFAULT_SECONDS, *map(int, _REPLACEMENT_TIMEOUT.findall(system_files.read(ISCSID_CONF)))}
     with suppress(OSError):
         record = run_program(("iscsiadm", "-m", "session", "-r", session.name.removeprefix("session")), timeout).stdout
@@ -161,7 +164,7 @@ def _own_shorter_timeout(session: Path, timeout: float) -> int | None:
 
 
 def without(names: Collection[str], our_file: Path) -> Waiting:
-    """What is set up now, without these disks. They may be gone."""
+    """Return the disks that are set up to wait now, except the named ones, which need not exist any more."""
     wwids = {Path(name).name.removeprefix(f"dm-uuid-{block.MULTIPATH_PREFIX}") for name in names}
     wwids.update(map(multipath.wwid, filter(None, map(block.in_sysfs, names))))
     retries = {wwid: value for wwid, value in retries_in(our_file).items() if wwid not in wwids}
@@ -170,19 +173,19 @@ def without(names: Collection[str], our_file: Path) -> Waiting:
 
 
 def retries_in(file: Path) -> dict[str, str]:
-    """The no_path_retry that a file of multipath sets for single devices, by their WWIDs."""
+    """Return the no_path_retry that a file of multipath sets for single devices, by their WWIDs."""
     return {it.wwid: it.value for it in multipath.settings(system_files.read(file), "no_path_retry") if it.wwid}
 
 
 def multipath_section(retries: Mapping[str, str]) -> str:
-    """The text for multipath's configuration."""
+    """Return the section of multipath's configuration that sets no_path_retry for these WWIDs."""
     entry = '    multipath {{\n        wwid "{}"\n        no_path_retry {}\n    }}\n'
     entries = "".join(entry.format(*each) for each in sorted(retries.items()))
     return f"multipaths {{\n{entries}}}\n" if entries else ""
 
 
 def iscsi_changes(names: Sequence[str]) -> Iterator[Change]:
-    """The changes after which exactly these disks wait, now and after each login."""
+    """Yield the changes after which exactly these disks wait, now and after each login."""
     if names:
         text = f"{HEADER}# I/O to the iSCSI targets of these disks {_WAITS}.\n"
         yield edit_file(iscsi_wait.LIST, lambda _: text + "".join(f"{name}\n" for name in names))

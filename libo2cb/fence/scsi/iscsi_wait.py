@@ -1,7 +1,7 @@
 """Makes I/O wait for the array on the iSCSI disks of LIST, and restores the time-outs of all others.
 
 The setups run this module after they have changed the list, and udev does for each disk that appears. It writes to
-sysfs, because a discovery resets open-iscsi's own records, and those do not know whether multipath uses a session.
+sysfs, because a discovery resets open-iscsi's own records, and those do not say whether multipath uses a session.
 """
 
 import fcntl
@@ -16,9 +16,9 @@ from libo2cb.files import read_or_empty, store
 from libo2cb.kernel import block
 
 WAIT_SECONDS: Final = 900
-"""Not for ever: a shutdown would never end, and a fenced node would keep its old writes for days."""
+"""How long I/O waits. Without a limit a shutdown would never end, and a fenced node would keep its writes for days."""
 DEFAULT_SECONDS: Final = 120
-"""open-iscsi's replacement_timeout, which sysfs calls recovery_tmo."""
+"""The default of open-iscsi's replacement_timeout, which sysfs calls recovery_tmo."""
 COMMAND_ATTEMPTS: Final = 6
 """Linux does not retry a command that is older than so many of its time-outs (scsi_cmd_runtime_exceeced).
 
@@ -26,9 +26,12 @@ An array that has booted answers its first command with a unit attention, which 
 30 s, a write would fail after an outage of three minutes, however long the session waits.
 """
 LIST: Final = Path("/etc/ocfs2/iscsi-wait")
-"""A disk's name on each line."""
+"""The file that names the disks that wait, one on each line."""
 RECORD: Final = Path("/run/ocfs2-iscsi-wait/raised")
-"""On each line a file of sysfs, its earlier value, and ours. The package's postrm reads it too."""
+"""The file that records the time-outs that we have raised. The package's postrm reads it too.
+
+Each line has a file of sysfs, its earlier value, and our value.
+"""
 SESSIONS: Final = Path("/sys/class/iscsi_session")
 
 
@@ -38,7 +41,7 @@ class _Raised(NamedTuple):
 
 
 def session_of(disk: Path) -> Path | None:
-    """The directory with the attributes of a disk's session; None if it is not an iSCSI disk."""
+    """Return the directory with the attributes of a disk's session; None if it is not an iSCSI disk."""
     return next(filter(Path.is_dir, (parent / "iscsi_session" / parent.name for parent in disk.parents)), None)
 
 
@@ -49,7 +52,10 @@ def targets_of(disks: Iterable[Path]) -> set[str]:
 
 
 def carries_multipath(session: Path) -> bool:
-    """Whether any LUN of a session is a path of multipath, or about to be. Its failover would wait for the time-out."""
+    """Return whether any LUN of a session is a path of multipath, or is about to become one.
+
+    Such a session must not wait, because multipath would fail over only after its time-out.
+    """
     return any(
         any(map(block.is_multipath, disk.glob("holders/*"))) or block.is_claimed_by_multipath(disk)
         for disk in _disks_of(session)
@@ -61,13 +67,13 @@ def _disks_of(session: Path) -> list[Path]:
 
 
 def listed() -> list[str]:
-    """The disks in LIST."""
+    """Return the names of the disks in LIST."""
     lines = read_or_empty(LIST).removeprefix("\N{BYTE ORDER MARK}").splitlines()
     return [name for line in lines if (name := line.partition("#")[0].strip())]
 
 
 def original_seconds(file: Path) -> int | None:
-    """A time-out in sysfs as it was before we raised it; None if it is off, or there is no such file."""
+    """Return a time-out in sysfs as it was before we raised it; None if it is off, or there is no such file."""
     raised = _recorded().get(file.resolve())
     return raised.before if raised else _seconds(file)
 
@@ -78,14 +84,17 @@ def _seconds(file: Path) -> int | None:
 
 
 def _recorded() -> dict[Path, _Raised]:
-    """The time-outs that we have raised, without those that somebody has changed since."""
+    """Return the time-outs that we have raised, without those that somebody has changed since."""
     rows = (line.split() for line in read_or_empty(RECORD).splitlines())
     found = {Path(file): _Raised(int(before), int(after)) for file, before, after in rows}
     return {file: raised for file, raised in found.items() if _seconds(file) == raised.after}
 
 
 def _least_values(names: Iterable[str]) -> dict[Path, int]:
-    """The time-outs on which these disks depend. A name may lead to another session than the one that is mounted."""
+    """Return the files in sysfs with the time-outs of these disks, each with the least value that it must have.
+
+    All sessions to a disk count, because its name may lead to another session than the one that is mounted.
+    """
     named = {leaf for device in filter(None, map(block.in_sysfs, names)) for leaf in block.leaves(device)}
     identifiers = {block.attribute(disk, "device/wwid") for disk in named} - {""}
     least = {}
@@ -104,7 +113,7 @@ def _too_short(least: dict[Path, int]) -> dict[Path, _Raised]:
 
 
 def is_applied(names: Iterable[str]) -> bool:
-    """Whether `apply` would change nothing, if LIST had these disks."""
+    """Return whether `apply` would change nothing, if LIST had these disks."""
     least = _least_values(names)
     return not _too_short(least) and _recorded().keys() <= least.keys()
 

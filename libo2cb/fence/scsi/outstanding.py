@@ -17,19 +17,19 @@ _POLL_SECONDS: Final = 0.2
 
 
 class Outstanding:
-    """The commands of one kind. Any thread may use it."""
+    """The outstanding commands of one kind, by the path to which they were sent. Any thread may use it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._commands: list[tuple[str, Callable[[], bool]]] = []
 
     def add(self, path: str, has_ended: Callable[[], bool]) -> None:
-        """Remember a command until `has_ended` returns true. That must not block, and is not called afterwards."""
+        """Remember a command until `has_ended` returns true. That function must not block, and is then dropped."""
         with self._lock:
             self._commands.append((os.path.realpath(path), has_ended))
 
     def wait(self, path: str, deadline: float) -> bool:
-        """Wait until the path has none, and return whether that was before this time of the monotonic clock."""
+        """Wait until no command is outstanding on a path. Return False if the monotonic clock reaches the deadline."""
         while self._has_any(path):
             if time.monotonic() >= deadline:
                 return False
@@ -44,14 +44,17 @@ class Outstanding:
 
 
 ioctls: Final = Outstanding()
-"""Those of sg_io.py. They do not wait for programs: a disk that holds a read back can still tell of a fence."""
+"""The outstanding commands of sg_io.py.
+
+A new ioctl does not wait for an outstanding program, because a disk that holds a read back can still report a fence.
+"""
 _programs: Final = Outstanding()
 
 
 def execute(
     path: str, title: str, command: Sequence[str], timeout: float, *, given: bytes = b"", kept: int = MAX_OUTPUT_BYTES
 ) -> FenceResult:
-    """Like `runner.execute`, for a program that uses this path. It starts only when nothing is outstanding there."""
+    """Run a program as `runner.execute` does, but only once no command is outstanding on the path that it uses."""
     deadline = time.monotonic() + timeout
     if not (ioctls.wait(path, deadline) and _programs.wait(path, deadline)):
         return FenceResult(None, "", timeout, f"{path} has still not answered an earlier command")

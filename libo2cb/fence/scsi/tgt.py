@@ -17,7 +17,7 @@ _VENDOR: Final = "IET"
 
 
 def serves(disk: str) -> bool:
-    """Whether any path of a disk shows tgt's default vendor."""
+    """Return whether any path of a disk shows tgt's default vendor."""
     device = block.in_sysfs(disk)
     paths = block.leaves(device) if device else []
     return any(block.attribute(path, "device/vendor") == _VENDOR for path in paths)

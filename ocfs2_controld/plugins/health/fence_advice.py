@@ -1,7 +1,7 @@
-"""Whether the fence of a member would help, and how to ask for it. Pure.
+"""Decides whether the fence of a member would help, and words the advice on it. Pure.
 
 A fence ends all programs on its node, so status advises one only where the other nodes would then go on. The
-conditions follow plugins/stuck/rule.py, which judges the same for an automatic fence, and from stricter evidence.
+conditions follow plugins/stuck/rule.py, which decides the same for an automatic fence, but needs more evidence.
 """
 
 import shlex
@@ -20,9 +20,9 @@ NOTICE_SECONDS: Final = 20.0
 RETURN_SECONDS: Final = 60.0
 """The time within which all nodes have their paths back after an outage. Each logs in again at its own pace."""
 TELLS_OF_WORK: Final = (0, 9)
-"""The first release that tells a lock recovery at work from one that hangs."""
+"""The first release that can distinguish a lock recovery that makes progress from one that hangs."""
 UNKNOWN_WORK_SECONDS: Final = 600.0
-"""For how long a recovery is taken to be at work while a member runs an older release."""
+"""For how long a recovery is assumed to make progress while a member runs an older release."""
 
 
 @frozen
@@ -30,10 +30,10 @@ class Situation:
     """What this node knows of all members' problems.
 
     Attributes:
-        problems: by the node that reports them, with their present age.
-        has_device: the fence method can act on a running node.
+        problems: the problems that each node reports, with their present age.
+        has_device: whether the fence method can act on a running node.
         disks_back: by node, the seconds since its last disk fault has ended.
-        objection: gives the remedy in place of a node's fence if plugins/stuck knows that it would not help.
+        objection: returns what to do instead of a node's fence, if plugins/stuck knows that the fence would not help.
     """
 
     state: State
@@ -43,15 +43,15 @@ class Situation:
     objection: Callable[[int], str] | None = None
 
     def sharers(self, node: int, lockspaces: Iterable[str] | None = None) -> set[int]:
-        """The other members of these lockspaces of a node; by default of all that it has."""
+        """Return the nodes that share one of these lockspaces with a node; by default, any of its lockspaces."""
         groups = self.state.table.groups if self.state.table else {}
         members = ({x.node for x in self.state.group(name).members} for name in lockspaces or groups)
         return {other for nodes in members if node in nodes for other in nodes} - {node}
 
     def is_outage(self, node: int, problem: Problem) -> bool:
-        """Whether this is a fault of a disk that all of its several members have.
+        """Return whether a node's problem is a disk fault that all other members of the volume have too.
 
-        A volume that the node has alone counts as part of an outage of its other volumes.
+        If no other node has the volume mounted, the fault counts as an outage if one of the node's shared volumes does.
         """
         if problem.kind not in DISK_FAULTS:
             return False
@@ -62,7 +62,7 @@ class Situation:
         return all(any(x.lockspaces == problem.lockspaces for x in self._disk_faults(other)) for other in others)
 
     def in_context(self, node: int, problem: Problem) -> Problem:
-        """Return a node's problem as it appears with what the other nodes report."""
+        """Return a node's problem, corrected by what the other nodes report."""
         if problem.idle:
             return replace(problem, idle=frozenset({node, problem.peer}) not in self._cuts(waiting=True))
         if problem.kind is not Kind.RECOVERY_STUCK or problem.detail == BEHIND_A_CUT:
@@ -76,13 +76,16 @@ class Situation:
         return problem
 
     def follows_from_last_step(self, problem: Problem) -> bool:
-        """Whether a problem only shows that its node waits for another's last step. Older releases report those."""
+        """Return whether a problem only means that its node waits for the last step of another node's recovery.
+
+        Older releases report such waits as problems.
+        """
         if problem.kind not in {Kind.REPLAY_STUCK, Kind.MOUNT_STUCK}:
             return False
         return bool(self._of_kind(Kind.RECOVERY_LAST_STEP, problem.lockspaces[0]))
 
     def has_broken_network(self, lockspace: str) -> bool:
-        """Whether some member reports that the traffic of this lockspace does not pass."""
+        """Return whether some member reports that the traffic of this lockspace does not pass."""
         return any(breaks_network(problem, lockspace) for found in self.problems.values() for problem in found)
 
     def awaited(self, node: int, stuck: Problem) -> int:
@@ -106,7 +109,7 @@ class Situation:
         return "either end can be at fault, so fence a node only if you know that its own network is broken"
 
     def instead_of_fence(self, node: int) -> str:
-        """What to do because the fence of this node would not help, or not yet. Empty if it would."""
+        """Return what to do if the fence of this node would not help, or not yet; empty if it would help."""
         engine, others = self.state.engine, self.sharers(node)
         if faulty := [engine.name(other) for other in sorted(others) if any(self._disk_faults(other))]:
             return f"look for a common cause in the array or its switches, because {faulty[0]} has a disk fault too"
@@ -124,7 +127,10 @@ class Situation:
         return self.objection(node) if self.objection else ""
 
     def how_to_fence(self, node: int) -> str:
-        """`fence now` refuses the node on which it is run, and needs a device that works there."""
+        """Return how the operator can fence a node, and on which node to do that.
+
+        `fence now` refuses to fence the node on which it is run, and needs a device that works there.
+        """
         engine = self.state.engine
         name, able = engine.name(node), self._fencers(node) if self.has_device else []
         if not able:
@@ -134,12 +140,12 @@ class Situation:
         return f"{where}ocfs2_ctl fence now {shlex.quote(name)}"
 
     def last_resort(self, node: int, purpose: str = "") -> str:
-        """The advice to fence a node, or what to do instead."""
+        """Return the advice to fence a node, or what to do instead."""
         name = self.state.engine.name(node)
         return self.instead_of_fence(node) or f"fence {name}{purpose}: {self.how_to_fence(node)}"
 
     def singled_out(self, node: int, problem: Problem) -> int:
-        """The node that timeouts.stuck would have fenced for this problem; 0 if none."""
+        """Return the node that timeouts.stuck would have fenced for this problem; 0 if none."""
         if problem.kind in CUTS:
             suspects = [end for end in (node, problem.peer) if self._is_cut_off(end)]
         elif problem.kind in {*DISK_FAULTS, Kind.JOURNAL_ABORTED} and self.sharers(node, problem.lockspaces):
@@ -164,7 +170,7 @@ class Situation:
         return False
 
     def _is_spared(self, node: int) -> bool:
-        """Whether the others keep their quorum without this node. A cluster of one node has no others."""
+        """Return whether the others keep their quorum without this node. A cluster of one node has no others."""
         engine = self.state.engine
         configured = {each.number for each in engine.nodes} | engine.members
         left = engine.members - {node}
@@ -185,7 +191,11 @@ class Situation:
         return cuts
 
     def _is_cut_off(self, node: int) -> bool:
-        """A single broken link may be the fault of either end. Failed probes alone hang nobody."""
+        """Return whether a node has lost its links to all nodes with which it shares a volume, and traffic waits.
+
+        There must be several, because a single broken link may be the fault of either end. Failed probes alone do not
+        count, because they block nobody.
+        """
         links = {frozenset({node, other}) for other in self.sharers(node)}
         return len(links) > 1 and links <= self._cuts() and bool(links & self._cuts(waiting=True))
 

@@ -8,7 +8,7 @@ from ocfs2_controld.core.state import State
 
 
 class MissingKeys:
-    """Follows the readings of the disks.
+    """Tracks which members' keys are missing from the disks, and since when.
 
     A node that has lost the array cannot see that a fence or the array's restart has removed its key, and goes on
     saying that it is registered. Only its fencer may know of that fence. So a key counts as missing only if it has
@@ -25,7 +25,10 @@ class MissingKeys:
     def follow(
         self, readings: Sequence[Reading], cluster: Cluster, present: Collection[int], state: State, now: float
     ) -> None:
-        """Take in a reading of all disks. `present` are the nodes whose running daemon has announced its key."""
+        """Update `since` from a reading of all disks.
+
+        `present` are the nodes whose running daemon has announced its key.
+        """
         self._seen |= {node.number for node in cluster.nodes if all(node.key in each.keys for each in readings)}
         self._seen &= set(present)
         unexplained = set(present) - self._seen - _being_fenced(state)
@@ -33,7 +36,7 @@ class MissingKeys:
 
 
 def _being_fenced(state: State) -> set[int]:
-    """The nodes whose fence is known to be under way, or that have been fenced and have yet to leave."""
+    """Return the nodes whose fence is known to be under way, or that have been fenced and have yet to leave."""
     announced = state.table.begun if state.table else ()
     fenced = (life for life in state.fencing.fenced_boots if life.node not in state.present)
     return {life.node for life in (*state.fences, *announced, *fenced)}.union(state.evictions)

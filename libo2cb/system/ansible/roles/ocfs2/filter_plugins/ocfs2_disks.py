@@ -1,4 +1,6 @@
-"""The role's guards on disks. They stop `fence setup` and `setup volume`, but no installation or update. Pure.
+"""Finds reasons why the role must not touch the disks. Pure.
+
+Such a reason stops `fence setup` and `setup volume`, but no installation or update.
 
 Ansible loads this file by itself. Disks are compared as in protocol/backing.py: only a proof counts as a difference.
 """
@@ -11,7 +13,7 @@ from typing import Any, Final
 
 Object = dict[str, Any]
 Identifiers = Sequence[str]
-"""Those of one disk."""
+"""The world-wide identifiers of one disk."""
 _USE_WWID: Final = (
     "Name it by its link in /dev/disk/by-id, which for multipath is dm-uuid-mpath-WWID. If the array shows one disk"
     " with different identifiers, set cluster.same_disks as in docs/copies.md"
@@ -26,7 +28,7 @@ class Disks:
         self._declared_same = [set(names) for survey in surveys.values() for names in survey["same_disks"]]
 
     def objection(self) -> str:
-        """The first reason not to touch the disks; empty if there is none."""
+        """Return the first reason not to touch the disks; empty if there is none."""
         return next(chain(self._missing(), self._unequal_volumes(), self._unequal_fence_disks(), self._used()), "")
 
     def _missing(self) -> Iterator[str]:
@@ -73,7 +75,7 @@ class Disks:
                     yield f"{host} cannot read {path} or its keys: {do}"
 
     def _is_fence_disk(self, path: str, disk: Object) -> bool:
-        """Whether some host fences with it already. Its name decides only where the identifiers do not."""
+        """Return whether some host fences with a disk already. Its name counts only if no identifier contradicts it."""
         taken = [
             (name, it) for survey in self._surveys.values() for name, it in survey["disks"].items() if it["fences"]
         ]
@@ -88,7 +90,10 @@ class Disks:
         return self._difference(ours["units"], theirs["units"])
 
     def _difference(self, ours: Sequence[Identifiers], theirs: Sequence[Identifiers]) -> tuple[str, str] | None:
-        """A disk of each side that the other lacks. After lvextend, one host may know of more disks than the other."""
+        """Return a disk of each side that the other side lacks; None unless both sides have such a disk.
+
+        A further disk on one side proves nothing: after lvextend, one host may know of more disks than the other.
+        """
         only_ours = [one[0] for one in ours if theirs and all(self._differ(one, other) for other in theirs)]
         only_theirs = [one[0] for one in theirs if ours and all(self._differ(one, other) for other in ours)]
         return (only_ours[0], only_theirs[0]) if only_ours and only_theirs else None
@@ -102,18 +107,21 @@ class Disks:
 
 
 def _format(identifier: str) -> tuple[str, int]:
-    """An array may show a disk to each host in another format. That of NAA is in its first digit."""
+    """Return the format of an identifier: its prefix and its length. For NAA, the prefix includes the first digit.
+
+    An array may show a disk to each host in another format, so only identifiers of one format can be compared.
+    """
     return identifier[: 5 if identifier.startswith("naa.") else 4], len(identifier)
 
 
 def disk_objection(hosts: Sequence[str], hostvars: Mapping[str, Any]) -> str:
-    """Why these hosts, which have `ocfs2_survey`, must set up neither fencing nor volumes; empty if they may."""
+    """Return why these hosts must set up neither fencing nor volumes; empty if they may. Each needs `ocfs2_survey`."""
     return Disks({host: json.loads(hostvars[host]["ocfs2_survey"]["stdout"]) for host in sorted(hosts)}).objection()
 
 
 class FilterModule:
-    """What Ansible looks for in this file."""
+    """The class through which Ansible finds the filters of this file."""
 
     def filters(self) -> dict[str, Callable[..., object]]:
-        """The filters, by name."""
+        """Return the filters, by name."""
         return {"ocfs2_disk_objection": disk_objection}

@@ -7,12 +7,12 @@ from typing import Any, Final
 
 Object = dict[str, Any]
 _REMARK: Final = re.compile(r"(?im)^(?:warning:|note:|.* pves[hm] ).*")
-"""What the operator should read of a setup's text, including the commands that are left to do on Proxmox VE."""
+"""Matches the lines of a setup that the operator should read: warnings, notes, and commands for Proxmox VE."""
 _WAIT_FLAG: Final = "--wait-for-array"
 
 
 def is_ready(output: str, names: Sequence[str]) -> bool:
-    """Whether `ocfs2_ctl status --json` shows ready daemons, with quorum and these nodes."""
+    """Return whether `ocfs2_ctl status --json` shows ready daemons, with quorum and these nodes."""
     status = json.loads(output or "{}")
     # While a new node moves to its id, ocfs2_controld is ready, but o2cb_controld is about to restart it.
     reports = (status.get("o2cb"), status.get("ocfs2"))
@@ -22,12 +22,15 @@ def is_ready(output: str, names: Sequence[str]) -> bool:
 
 
 def changed_on(hosts: Sequence[str], hostvars: Mapping[str, Any], variable: str) -> list[str]:
-    """The hosts on which the task that has registered this variable has changed something."""
+    """Return the hosts on which the task that has registered this variable has changed something."""
     return [host for host in hosts if hostvars[host].get(variable, {}).get("changed")]
 
 
 def volume_work(hosts: Sequence[str], hostvars: Mapping[str, Any]) -> Object:
-    """For each host, the volumes whose dry run has found changes: `begun` if fstab needs none, and otherwise `new`."""
+    """Return the volumes whose dry run has found changes, by host.
+
+    A volume is under `new` if it needs a format, an activation or a change to a file, and otherwise under `begun`.
+    """
     work: Object = {"begun": {host: [] for host in hosts}, "new": {host: [] for host in hosts}, "formats": False}
     for host in hosts:
         for result in hostvars[host].get("ocfs2_needs", {}).get("results", ()):
@@ -46,7 +49,7 @@ def volume_work(hosts: Sequence[str], hostvars: Mapping[str, Any]) -> Object:
 
 
 def summary(result: Mapping[str, Any]) -> Object:
-    """The JSON that a command has printed. If there is none, its `error` says why."""
+    """Return the JSON that a command has printed. If it has printed none, the result's `error` says why."""
     try:
         printed = json.loads(result.get("stdout", ""))
     except ValueError:
@@ -55,7 +58,7 @@ def summary(result: Mapping[str, Any]) -> Object:
 
 
 def setup_outcome(loop: Mapping[str, Any], *, shown: Mapping[str, Any] | None = None) -> Object:
-    """The `notes` and `errors` of a loop of setups, without the notes of the loop `shown`.
+    """Return the `notes` and `errors` of a loop of setups, without the notes of the loop `shown`.
 
     A setup whose own check fails has done its work. The role's last task reports that failure.
     """
@@ -67,7 +70,7 @@ def setup_outcome(loop: Mapping[str, Any], *, shown: Mapping[str, Any] | None = 
 
 
 def check_outcome(result: Mapping[str, Any], objection: str) -> Object:
-    """The `notes` and `errors` of `ocfs2_ctl check`. The errors begin with any objection to the disks."""
+    """Return the `notes` and `errors` of `ocfs2_ctl check`. The errors begin with any objection to the disks."""
     outcome = _outcome(result, lambda line: line["grade"] == "wrong")
     if objection:
         outcome["errors"].insert(0, f"Fencing and volumes are left as they are, because {objection}.")
@@ -75,7 +78,7 @@ def check_outcome(result: Mapping[str, Any], objection: str) -> Object:
 
 
 def validation_outcome(result: Mapping[str, Any], *, formats: bool, in_use: bool) -> Object:
-    """The `notes` and `errors` of `ocfs2_ctl validate`.
+    """Return the `notes` and `errors` of `ocfs2_ctl validate`.
 
     Args:
         formats: the run is about to format a disk.
@@ -108,9 +111,9 @@ def _sentence(line: Object) -> str:
 
 
 class FilterModule:
-    """What Ansible looks for in this file."""
+    """The class through which Ansible finds the filters of this file."""
 
     def filters(self) -> dict[str, Callable[..., object]]:
-        """The filters, by name."""
+        """Return the filters, by name."""
         found = (is_ready, changed_on, volume_work, summary, setup_outcome, check_outcome, validation_outcome)
         return {f"ocfs2_{each.__name__}": each for each in found}
