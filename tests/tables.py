@@ -21,9 +21,9 @@ from protocol.group import Phase
 PREFACE = """\
 # State machines
 
-Each table decides every pair of a state (row) and an event (column). A cell names the rule that decides, and behind an
-arrow the states to which it may lead; without an arrow the state stays. The diagram below each table shows the arrows
-alone, each with its event and, in parentheses, its rule.
+Each table has a row for each state, and a column for each event. A cell names the rule that handles the event in that
+state. The states to which the rule may lead follow an arrow; without an arrow, the state does not change. The diagram
+below each table shows only the transitions, each with its event and, in parentheses, its rule.
 """
 
 
@@ -64,26 +64,26 @@ class Chapter:
 
 
 ADVANCE = (
-    Arrow(Phase.RUN, Phase.LOCK, "advance: somebody is first in the queue"),
+    Arrow(Phase.RUN, Phase.LOCK, "advance: a node is waiting to join"),
     Arrow(Phase.RUN, Phase.STOP, "advance: a member has left"),
     Arrow(Phase.LOCK, Phase.STOP, "advance: all have the locks"),
     Arrow(Phase.STOP, Phase.START, "advance: all have stopped"),
-    Arrow(Phase.STOP, Phase.RUN, "advance: nobody is left"),
+    Arrow(Phase.STOP, Phase.RUN, "advance: no member is left"),
     Arrow(Phase.START, Phase.RUN, "advance: all have started"),
-    Arrow(Phase.RUN, Phase.RECOVER, "advance: a node whose daemon was away is lost"),
-    Arrow(Phase.STOP, Phase.RECOVER, "advance: one has stopped for itself, and a daemon is away"),
-    Arrow(Phase.RECOVER, Phase.RUN, "advance: the lost are fenced, all have started"),
+    Arrow(Phase.RUN, Phase.RECOVER, "advance: a member whose daemon was down is lost"),
+    Arrow(Phase.STOP, Phase.RECOVER, "advance: a member has stopped by itself, and a daemon is down"),
+    Arrow(Phase.RECOVER, Phase.RUN, "advance: the lost members are fenced, and all others have started"),
 )
 """The transitions of `table.advance` after each message, and after each membership change."""
 RECONCILE = (
     *(
-        Arrow(p, Phase.RECOVER, "change: a member is lost, or a daemon went in the midst of it")
+        Arrow(p, Phase.RECOVER, "change: a member is lost, or a daemon has exited during a change")
         for p in Phase
         if p is not Phase.RECOVER
     ),
-    Arrow(Phase.LOCK, Phase.RUN, "change: the joiner is gone, or a daemon is away or restarted"),
+    Arrow(Phase.LOCK, Phase.RUN, "change: the joiner is gone, or a daemon is down or has restarted"),
     *(
-        Arrow(p, Phase.STOP, "change: one is stopped for itself, or all run and nobody is lost")
+        Arrow(p, Phase.STOP, "change: a member has stopped by itself, or all run and none is lost")
         for p in Phase
         if p is not Phase.STOP
     ),
@@ -97,9 +97,10 @@ CHAPTERS = (
         PHASES,
         Phase.RECOVER,
         (*ADVANCE, *RECONCILE),
-        "A group that nobody has begins in RECOVER, since nodes never seen may have had it. The cells say what a word"
-        " does to a group. After each word, and after each change of the membership, the group goes on by itself"
-        " (`advance`) for as long as nobody owes an answer; a change of the membership (`reconcile`) comes before all.",
+        "A new group begins in RECOVER, because nodes that have not been seen may still have its volume mounted. The"
+        " cells show how each message changes a group. A change of the membership can move a group out of any phase"
+        " (`reconcile`). After each message and each such change, the group moves on through every phase in which no"
+        " answer is outstanding (`advance`).",
     ),
     Chapter("ocfs2_controld", "ocfs2_controld/drivers/links/mounts.py", USAGE, Usage.IDLE),
     Chapter(
@@ -112,7 +113,7 @@ CHAPTERS = (
             Arrow(Role.WAITING, Role.MOUNTING, "the MOUNT is answered 0 or 114"),
             *(Arrow(r, None, "CLOSED") for r in Role),
         ),
-        "The answer to a MOUNT that waits is a rule of the usage of its filesystem.",
+        "A waiting MOUNT is answered by a rule of the table above, that of its filesystem's usage.",
     ),
     Chapter(
         "ocfs2_controld",
@@ -126,7 +127,7 @@ CHAPTERS = (
         "o2cb_controld/changes.py",
         NODE,
         next(iter(NODE.states)),
-        note="ABSENT and CORRECT are both rest: which of the two it is, is what stands in the tree.",
+        note="No change is under way in ABSENT and CORRECT. They differ in whether the entry exists in configfs.",
     ),
     Chapter("o2cb_controld", "o2cb_controld/lock_requests.py", REQUEST, next(iter(REQUEST.states))),
     Chapter("o2cb_controld", "o2cb_controld/shutdown.py", SHUTDOWN, next(iter(SHUTDOWN.states))),
