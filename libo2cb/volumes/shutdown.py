@@ -58,12 +58,14 @@ def _ocfs2_volumes() -> Iterator[tuple[int, bool]]:
     listed = {line.mount.device.device: not ours.isdisjoint(line.options) for line in MountUsers().mounts(["ocfs2"])}
     yield from listed.items()
     # After `umount -l`, only sysfs shows a volume.
-    for name in (each.name for each in _OCFS2.glob("*")):
-        if (text := block.attribute(block.BY_NAME / name, "dev")) and (
-            device := block.parse_number(text)
-        ) not in listed:
+    for directory in _OCFS2.glob("*"):
+        number = block.attribute(block.BY_NAME / directory.name, "dev")
+        if not number:
+            continue
+        device = block.parse_number(number)
+        if device not in listed:
             with suppress(SuperblockError):
-                yield device, read_superblock(block.device_node(name)).stack in _STACKS
+                yield device, read_superblock(block.device_node(directory.name)).stack in _STACKS
 
 
 def end_users(devices: Collection[int], seconds: float = TERM_SECONDS) -> bool:
