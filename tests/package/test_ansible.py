@@ -507,6 +507,8 @@ def test_the_manuals_inventory_is_understood(example, tmp_path):
     wanted = role.request(example, str(tmp_path))
     assert (wanted["version"], Path(wanted["package"]).is_file()) == ("1+2", True)
     assert wanted["volumes"][0]["arguments"] == ["--format", "--type=ocfs2", "--", DISK, "/srv/vm"]
+    example["volumes"][0]["small_files"] = True
+    assert "--small-files" in role.request(example, str(tmp_path))["volumes"][0]["arguments"]
     del example["volumes"][0]["format"]
     assert role.request(example, str(tmp_path))["volumes"][0]["arguments"] == ["--", DISK, "/srv/vm"]
 
@@ -549,3 +551,16 @@ def test_ansible_lint_finds_nothing(tmp_path):
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_volumes_are_sorted_by_what_their_dry_runs_would_change():
+    changes = {
+        "done": [],
+        "unmounted": [{"file": None, "command": ["systemctl", "start"]}],
+        "unlisted": [{"file": "/etc/fstab", "command": None}],
+        "blank": [{"file": None, "command": ["mkfs.ocfs2"]}],
+    }
+    runs = [{"item": name, "stdout": json.dumps({"changes": found})} for name, found in changes.items()]
+    work = results.volume_work(["n1"], {"n1": {"ocfs2_needs": {"results": runs}}})
+    assert (work["begun"], work["new"]) == ({"n1": ["unmounted"]}, {"n1": ["unlisted", "blank"]})
+    assert work["formats"]

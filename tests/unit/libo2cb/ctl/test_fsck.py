@@ -7,11 +7,13 @@ import subprocess
 
 import pytest
 
+from libo2cb.ctl import fsck
 from libo2cb.ctl.repair import obstacles
 from libo2cb.ctl.repair.exclusion import Exclusion
 from libo2cb.ctl.repair.passes import Checker, Result, judge
 from libo2cb.programs import find_program
 from libo2cb.status.schema import ListedNode
+from libo2cb.tools.common import Failure
 from libo2cb.volumes import checks
 from protocol import damage
 from protocol.damage import Answer, Check, Damage, Place, Request
@@ -99,3 +101,9 @@ def test_faults_are_seen_although_fsck_ocfs2_exits_with_0(tmp_path, capsys, file
     assert checker.run("yF") is Result.FAULTS
     assert checker.run("n") is Result.CLEAN
     assert "continue" not in capsys.readouterr().out.replace("will not continue", "")
+
+
+@pytest.mark.parametrize(("name", "advice"), [("/dev/no-vg/vm", r"\(lvchange -asy\)$"), ("/dev/no-disk", "in fstab$")])
+def test_only_a_missing_logical_volume_gets_the_advice_to_activate_it(name, advice):
+    with pytest.raises(Failure, match=advice):
+        fsck._device(name)

@@ -4,15 +4,17 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.ctl.ok_to_stop import NO, YES, judge
+from libo2cb.ctl.ok_to_stop import NO, UNKNOWN, YES, judge
 from libo2cb.engine.port import ConfiguredNode, EngineUp, Members
 from libo2cb.engine.votes import Votes
 from libo2cb.fence.tester import outcome
 from libo2cb.status.facts import Facts
 from libo2cb.status.reason import RebootHere, RebootTested
 from libo2cb.status.schema import FailingCorosync, FenceTest, JournalReplay, KernelProblem, QuorumDevice, Wait
+from libo2cb.tools.common import Failure
 from protocol.identity import Ring
 from tests.unit import samples
+from tests.unit.libo2cb.status.test_screens import silent
 
 
 def answer(count, members, *, report=None, quorate=True, **engine):
@@ -115,3 +117,14 @@ def test_a_member_whose_corosync_would_exit_counts_as_gone(count, failing, code)
     found = answer(count, count, report=report, two_node=count == 2)
     assert found.code == code
     assert ("n2 would exit too" in str(found)) == (failing == 2)
+
+
+def test_without_a_report_the_answer_is_unknown_and_a_wrong_name_is_refused():
+    engine = EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))
+    ring = Members(ring=Ring(4, 1), members=frozenset({1}), quorate=True, joined=frozenset(), left=frozenset())
+    facts = replace(silent(), ocfs2=None)
+    found = judge(facts, engine, ring, None)
+    assert found.code == UNKNOWN
+    assert "_controld does not answer" in found.reasons[0]
+    with pytest.raises(Failure, match="n9 is not in the nodelist"):
+        judge(facts, engine, ring, "n9")

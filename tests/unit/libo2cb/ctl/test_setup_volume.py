@@ -28,13 +28,13 @@ from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import changes, conditions, disk, guard, locate, mkfs, outcome, proxmox, volume
+from libo2cb.ctl.setup import changes, conditions, disk, guard, held_mount, locate, mkfs, outcome, proxmox, volume
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.kernel import block
 from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.status.check_line import CheckLine, Grade
-from libo2cb.status.facts import NoAnswer
-from libo2cb.status.schema import ListedNode
+from libo2cb.status.facts import Facts, NoAnswer
+from libo2cb.status.schema import ListedNode, RefusedJoin
 from libo2cb.tools import common
 from libo2cb.volumes import fstab, table
 from libo2cb.volumes.mistakes import ordering_mistakes
@@ -849,3 +849,16 @@ def test_only_format_waits_for_a_logical_volume_that_another_node_has_exclusivel
     options = SimpleNamespace(yes=True, dry_run=False, format=formats)
     with nullcontext() if formats else pytest.raises(changes.CommandFailed):
         assert setup_volume._activate(options, None, SimpleNamespace(full_name="vg/vm"), [])
+
+
+@pytest.mark.parametrize(("code", "why"), [(errno.EAGAIN, "held back"), (errno.EIO, "")])
+def test_a_mount_is_repeated_only_after_a_refusal_that_waiting_cures(monkeypatch, code, why):
+    refusal = RefusedJoin(lockspace="vm", errno=code, why="held back", ago=0, at="")
+    monkeypatch.setattr(common, "facts", lambda *_: Facts(ocfs2=samples.ocfs2(refused_joins=(refusal,))))
+    assert held_mount._refusal(None, SimpleNamespace(label="prod:vm"), 0) == why
+
+
+def test_without_a_report_a_failed_mount_is_neither_repeated_nor_taken_for_a_copy(monkeypatch):
+    monkeypatch.setattr(common, "facts", lambda *_: Facts())
+    assert not held_mount._refusal(None, SimpleNamespace(label="prod:vm"), 0)
+    setup_volume._stop_if_copy(None, [], 60)

@@ -287,3 +287,18 @@ def test_wrapped_lines_fit_the_terminal(text: str, columns: int) -> None:
 def test_exit_code_is_the_worst_of_all() -> None:
     assert exit_code(()) == 0
     assert exit_code((Finding(Verdict.CHANGING, ""), Finding(Verdict.ACTION, ""))) == 2
+
+
+def test_a_missing_volume_shows_why_its_mount_is_pending() -> None:
+    facts = Facts(
+        ocfs2=samples.ocfs2(),
+        expected_mounts=(("/srv/vm", False),),
+        pending_mounts=(("/srv/vm", "there is no quorum"),),
+    )
+    assert "  why  /srv/vm: there is no quorum; the mount will be retried" in screens.status(facts)
+
+
+def test_the_diskless_nodes_are_those_that_the_daemon_names() -> None:
+    nodes = (samples.peer(1), samples.peer(2).model_copy(update={"diskless": True}))
+    assert Facts(ocfs2=samples.ocfs2(nodes=nodes)).diskless == {"n2"}
+    assert not Facts().diskless

@@ -94,3 +94,14 @@ def test_a_record_of_format_1_is_read_and_a_volume_that_has_become_local_is_left
     lvm_record.DIRECTORY.mkdir()
     lvm_record.path_of("vg").write_text("# Format 1.\nguest old-name\r\n\n#vm vm\ndb db\n")
     assert group.do("activate") == {"guest": "sh"}
+
+
+def test_a_volume_that_cannot_be_read_is_left_for_a_retry(group, capsys, monkeypatch):
+    def content(volume):
+        if volume.name == "vm":
+            raise Failure("cannot read vg/vm")
+        return CONTENTS[volume.name]
+
+    monkeypatch.setattr(LogicalVolume, "content", content)
+    group.fstab = f"UUID=1234 /m ocfs2 {UNIT}"
+    assert (group.do("activate"), capsys.readouterr().out) == ({}, "vm\n")

@@ -5,9 +5,11 @@ import signal
 import subprocess
 import sys
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
+from libo2cb.kernel import block
 from libo2cb.kernel.processes import program_name
 from libo2cb.programs import Finished
 from libo2cb.volumes import shutdown
@@ -74,3 +76,14 @@ def test_nothing_is_ended_outside_a_shutdown(volume, monkeypatch, state):
     monkeypatch.setattr(shutdown, "run_program", lambda _: Finished(1, f"{state}\n", ""))
     monkeypatch.setattr(shutdown, "cluster_volumes", lambda _: volume.devices)
     assert (shutdown.main(), user.poll()) == (1, None)
+
+
+@pytest.mark.parametrize(("stack", "is_ours"), [("pcmk", True), ("o2cb", False)])
+def test_a_volume_that_only_sysfs_shows_counts_if_it_has_our_stack(tmp_path, monkeypatch, stack, is_ours):
+    for directory in ("ocfs2/sdzz", "ocfs2/cluster_stack", "block/sdzz"):
+        (tmp_path / directory).mkdir(parents=True)
+    (tmp_path / "block/sdzz/dev").write_text("8:16\n")
+    monkeypatch.setattr(shutdown, "_OCFS2", tmp_path / "ocfs2")
+    monkeypatch.setattr(block, "BY_NAME", tmp_path / "block")
+    monkeypatch.setattr(shutdown, "read_superblock", {"/dev/sdzz": SimpleNamespace(stack=stack)}.get)
+    assert (os.makedev(8, 16) in shutdown.cluster_volumes("")) == is_ours

@@ -1,8 +1,13 @@
 import tomllib
+from types import SimpleNamespace
 
 import pytest
 
+from libo2cb.config import Fencing
+from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.setup import reservations
 from libo2cb.ctl.setup.config_edit import with_device
+from libo2cb.fence.scsi.tables import SCSI
 from libo2cb.tools.common import Failure
 
 NEW = {"agent": "fence_scsi", "options": {"devices": '/dev/a "ü\\', "aptpl": True}}
@@ -52,3 +57,12 @@ def test_a_new_setting_is_placed_where_the_old_one_was():
 def test_a_device_is_refused_if_the_last_fencing_level_is_in_use():
     with pytest.raises(Failure, match="level 9"):
         edited("[fencing]\nkind = 'agents'\n[[fencing.device]]\nagent = 'fence_pve'\nlevel = 9\n")
+
+
+def test_the_table_of_reservations_keeps_its_file_of_secrets(tmp_path):
+    like = FenceDevice(agent=SCSI, secrets="/etc/ocfs2/array.secrets")
+    found = SimpleNamespace(kind=reservations.SCSI, units={"/dev/mapper/a": None})
+    path = tmp_path / "controld.toml"
+    path.write_text('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
+    change = reservations.edit(Fencing(), path, found, like, {})
+    assert 'secrets = "/etc/ocfs2/array.secrets"' in change.text

@@ -215,3 +215,10 @@ def test_setup_and_check_use_the_settings_of_the_running_sbd(plan, tmp_path, mon
     sbd.ENVIRONMENT.write_text("SBD_OPTS=-v")
     assert plan("/dev/used")
     assert not list(fence_disks.check_fence_disks(fencing, "n1", None))
+
+
+def test_a_missing_disk_gets_the_advice_for_a_diskless_node(tmp_path, monkeypatch):
+    monkeypatch.setattr(program, "PROGRAM", "false")
+    with pytest.raises(Failure) as refused:
+        sbd._header_or_blank(str(tmp_path / "missing"))
+    assert str(refused.value).endswith(sbd.IF_DISKLESS_HERE)

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from libo2cb.ctl.validation import drill as command
-from libo2cb.ctl.validation import drill_verdict, journal, records, silence
+from libo2cb.ctl.validation import drill_conditions, drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.journal import Drill, Entry, Journal, Kind
 from libo2cb.tools.common import Failure
 from protocol.validation import Account
@@ -127,3 +127,12 @@ def test_a_drill_that_cannot_begin_deletes_its_files_and_no_others(tmp_path, mon
     with pytest.raises(Failure, match="cannot be written"):
         list(command.run(None, daemons, str(tmp_path), output, sure=True))
     assert [each.name for each in tmp_path.iterdir()] == ["data"]
+
+
+@pytest.mark.parametrize("name", ["image", "lost+found/image"])
+def test_a_volume_with_only_an_empty_lost_and_found_counts_as_empty(tmp_path, name):
+    (tmp_path / "lost+found").mkdir()
+    drill_conditions._require_empty(str(tmp_path))
+    (tmp_path / name).touch()
+    with pytest.raises(Failure, match="image, and a fence that fails would damage it"):
+        drill_conditions._require_empty(str(tmp_path))

@@ -1,12 +1,14 @@
 """The lines for clocks, network, latency and the check, from given measurements."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from libo2cb.config import parse
-from libo2cb.ctl.validation import clocks, inspection, latency, network, output
+from libo2cb.ctl.validation import clocks, inspection, latency, network, output, suite
 from libo2cb.ctl.validation.clocks import UNKNOWN, Offset
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.status.check_line import failed, note, passed, skipped
+from libo2cb.status.check_line import Grade, failed, note, passed, skipped
 
 N1, N2, N3 = (ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
 
@@ -93,3 +95,13 @@ def test_a_skipped_test_makes_the_result_incomplete_and_the_result_is_kept(tmp_p
     assert not output.has_failed(tmp_path / "last")
     assert show(failed("a", "b", "c")) == (2, "FAILED: 0 tests passed, 1 failed")
     assert output.has_failed(tmp_path / "last")
+
+
+def test_a_node_that_does_not_answer_its_inspection_fails(monkeypatch):
+    monkeypatch.setattr(suite, "_offsets", lambda *_: {"n1": SimpleNamespace(least=0, most=0)})
+    monkeypatch.setattr(suite, "_turns", lambda *_: ())
+    daemons = SimpleNamespace(
+        present={1}, names={1: "n1"}, members=SimpleNamespace(members={1}), name={1: "n1"}.get, ask_one=lambda *_: None
+    )
+    *_, line = suite.run(daemons, SimpleNamespace(progress=print))
+    assert (line.grade, line.what) == (Grade.WRONG, "n1 has not answered")
