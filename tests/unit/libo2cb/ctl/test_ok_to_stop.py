@@ -8,13 +8,12 @@ from libo2cb.ctl.ok_to_stop import NO, UNKNOWN, YES, judge
 from libo2cb.engine.port import ConfiguredNode, EngineUp, Members
 from libo2cb.engine.votes import Votes
 from libo2cb.fence.tester import outcome
-from libo2cb.status.facts import Facts
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.reason import RebootHere, RebootTested
 from libo2cb.status.schema import FailingCorosync, FenceTest, JournalReplay, KernelProblem, QuorumDevice, Wait
 from libo2cb.tools.common import Failure
 from protocol.identity import Ring
 from tests.unit import samples
-from tests.unit.libo2cb.status.test_screens import silent
 
 
 def answer(count, members, *, report=None, quorate=True, **engine):
@@ -122,9 +121,9 @@ def test_a_member_whose_corosync_would_exit_counts_as_gone(count, failing, code)
 def test_without_a_report_the_answer_is_unknown_and_a_wrong_name_is_refused():
     engine = EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))
     ring = Members(ring=Ring(4, 1), members=frozenset({1}), quorate=True, joined=frozenset(), left=frozenset())
-    facts = replace(silent(), ocfs2=None)
+    facts = Facts(silent=(NoAnswer("ocfs2_controld", "it is not running", "start it"),))
     found = judge(facts, engine, ring, None)
     assert found.code == UNKNOWN
-    assert "_controld does not answer" in found.reasons[0]
+    assert found.reasons == ("ocfs2_controld does not answer: it is not running",)
     with pytest.raises(Failure, match="n9 is not in the nodelist"):
         judge(facts, engine, ring, "n9")
