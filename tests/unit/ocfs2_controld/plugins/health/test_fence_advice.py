@@ -261,3 +261,10 @@ def test_every_member_shows_the_last_step_and_no_fence_for_it_however_long_it_ta
     assert f"can take hours, and only a reset of n{busy} ends it sooner" in status
     assert spares_all(status)
     assert [(finding.verdict, finding.needs_operator) for finding in it.findings()] == [(verdict, False)]
+
+
+def test_io_is_not_said_to_go_on_once_a_stop_waits_for_the_last_step(cluster):
+    it = cluster()
+    assert "most I/O goes on" in it.reports(3, fault(Kind.RECOVERY_LAST_STEP))
+    it.scene.cluster.nodes[1].ocfs2.local(F).stopped_at = 0.0
+    assert "has had to be stopped" in it.status()
