@@ -1,31 +1,14 @@
 """Status tells a long lock recovery from one that hangs, and names its last step on every node."""
 
 import json
-import shlex
-import sys
-from dataclasses import dataclass, replace
 
 from tests.real.vm.lab.corosync import OCFS2
-from tests.real.vm.lab.parts import Init
+from tests.real.vm.lab.many_files import Roomy, create_command, walk_command
 from tests.real.vm.lab.rig import Rig
 from tests.support.stock_guests import typed
 
-CREATE = """
-import os, sys
-for number in range(int(sys.argv[1]) // 500):
-    os.makedirs(folder := f"/mnt/0/many/{number}")
-    for name in range(500):
-        os.mknod(f"{folder}/{name}")
-"""
+TREE = "/mnt/0/many"
 MOUNT = "sh -c 'mount -t ocfs2 /dev/vda /mnt/0; echo $?'"
-
-
-@dataclass(frozen=True)
-class Roomy(Init):
-    """Enough memory to keep all files in the cache."""
-
-    def equip(self, cluster, hardware):
-        return replace(super().equip(cluster, hardware), memory=1500)
 
 
 def with_files(boot, nodes, files):
@@ -33,7 +16,7 @@ def with_files(boot, nodes, files):
     cluster = boot(Rig(nodes=nodes, megabytes=600, init=Roomy()))
     for node in range(1, nodes):
         cluster.mount(node).check()
-    cluster.run(1, f"{shlex.join((sys.executable, '-ISc', CREATE, str(files)))} && sync", 900).check()
+    cluster.run(1, create_command(TREE, files), 900).check()
     return cluster
 
 
@@ -74,7 +57,7 @@ def test_long_work_is_named_and_neither_a_node_nor_corosync_is_blamed(boot):
             longest = max(longest, found.get("recovery_running", {}).get("seconds", 0.0))
     assert mount.read_text() == "0\n"
     assert longest > 60, "a recovery that hangs would not have been reported yet either"
-    cluster.run(3, "tc qdisc del dev eth0 root; ls -d /mnt/0/many/* | xargs -P 24 -n 4 du -s >/dev/null", 900).check()
+    cluster.run(3, f"tc qdisc del dev eth0 root; {walk_command(TREE)}", 900).check()
 
     cluster.power_off(3)
     for node in cluster.on:
