@@ -13,19 +13,25 @@ LATE_SECONDS: Final = 3.0
 _TURN_SECONDS: Final = 0.05
 
 
-def ask_each(pids: Iterable[int], question: Callable[[int], _T]) -> dict[int, _T]:
+def ask_each(pids: Iterable[int], question: Callable[[int], _T], pending: set[int] | None = None) -> dict[int, _T]:
     """Return the answers by pid. A process is left out if its question hangs, or raises OSError.
 
-    Each question runs in a thread, which is left behind if it hangs. So this is for commands, and not for a daemon.
+    Each question runs in a thread, which is left behind if it hangs. A daemon therefore passes the same `pending`
+    each time. It holds the processes that have not answered yet, and those are not asked again.
     """
+    unanswered = set() if pending is None else pending
     answers: dict[int, _T] = {}
 
     def ask(pid: int) -> None:
         with suppress(OSError):  # it has exited
             answers[pid] = question(pid)
+        unanswered.discard(pid)
 
     slow = []
     for pid in pids:
+        if pid in unanswered:
+            continue
+        unanswered.add(pid)
         thread = threading.Thread(target=ask, args=(pid,), daemon=True)
         try:
             thread.start()

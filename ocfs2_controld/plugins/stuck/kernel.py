@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.kernel import block, procfs
+from libo2cb.kernel.hung_reads import ask_each
 from libo2cb.kernel.mounts import mountinfo_lines
 from ocfs2_controld.plugins.health.sample import Sample, parse_flowing
 from ocfs2_controld.plugins.stuck.paths import Details
@@ -16,6 +17,8 @@ _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
 _NO_REPLAY: Final = frozenset({b"spectator", b"ro"})
 _OF_THE_KERNEL: Final = "\nPPid:\t2\n"
 """In the file `status` of a child of kthreadd. Unlike `stat`, that file never waits for a process that hangs."""
+_hanging_stacks: Final[set[int]] = set()
+"""The tasks whose `stack` is still being read. That file waits while its task hangs in exec on a frozen volume."""
 
 
 def read_details(sample: Sample, root: Path = Path("/")) -> Details:
@@ -59,13 +62,14 @@ def _may_wait_for_discard(proc: Path) -> bool:
     """The block layer counts a discard in flight as a write. OCFS2 and GFS2 wait for theirs, so a stack shows it."""
     if not (proc / "self/stack").exists():
         return True
+    waiting = {}
     for pid in procfs.pids(proc):
         with suppress(FileNotFoundError, ProcessLookupError):
             for task in (proc / f"{pid}/task").iterdir():
-                is_waiting = "\nState:\tD" in block.attribute(task, "status")
-                if is_waiting and _DISCARD.search(block.attribute(task, "stack")):
-                    return True
-    return False
+                if "\nState:\tD" in block.attribute(task, "status"):
+                    waiting[int(task.name)] = task
+    stacks = ask_each(waiting, lambda task: block.attribute(waiting[task], "stack"), _hanging_stacks)
+    return any(_DISCARD.search(stack) for stack in stacks.values())
 
 
 def _is_pathless(device: Path) -> bool:

@@ -1,6 +1,8 @@
 """From the kernel's files to a message: what looks like a fault, and is none."""
 
 import json
+import os
+import threading
 from dataclasses import replace
 
 import pytest
@@ -129,3 +131,19 @@ def test_a_recovery_that_has_given_up_counts_until_the_next_mount():
     assert (log.has_given_up(["8F291498"]), log.has_given_up(["7B61593D"])) == (True, False)
     log.read("dlm: 8F291498: joining the lockspace group...")
     assert not log.has_given_up(["8F291498"])
+
+
+def test_a_task_that_hangs_in_exec_does_not_keep_the_evidence_back(tmp_path):
+    """The kernel's `stack` waits for such a task, as a FIFO does for its writer."""
+    waiting = {f"proc/7/task/{task}/status": "Name:\tx\nState:\tD (disk sleep)\n" for task in (8, 9)}
+    for name, text in (TRIM | waiting | {"proc/self/stack": "", "proc/self/mountinfo": "", "proc/net/tcp": ""}).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    os.mkfifo(hanging := tmp_path / "proc/7/task/9/stack")
+    before = set(threading.enumerate())
+    assert read_details(SAMPLE, tmp_path).discarding == {"8:0"}
+    (tmp_path / "proc/7/task/8/stack").write_text("")
+    assert read_details(SAMPLE, tmp_path).discarding == set()
+    [left_behind] = set(threading.enumerate()) - before
+    hanging.write_text("trim")
+    left_behind.join()
