@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.kernel import block, gfs2_sysfs, procfs
 from libo2cb.kernel.hung_reads import ask_each
+from libo2cb.kernel.mounts import devices_by_mount_id
 from libo2cb.kernel.procfs import PROC
 
 SAMPLE_SECONDS: Final = 3.0
@@ -23,6 +24,7 @@ MIN_WAKEUPS: Final = 5
 MIN_SECTORS: Final = 2048
 """Written in one sample. The disk heartbeat of O2CB writes one every two seconds."""
 _OCFS2: Final = Path("/sys/fs/ocfs2")
+_MOUNTINFO: Final = PROC / "self/mountinfo"
 _SECTORS_WRITTEN: Final = 6  # the field in a block device's stat
 _STATUS: Final = re.compile(rb"\nState:\t([DR]).*\nvoluntary_ctxt_switches:\t(\d+)", re.DOTALL)
 _UNMOUNT: Final = re.compile(rb"\b(cleanup_mnt|deactivate_locked_super|generic_shutdown_super)\b")
@@ -39,7 +41,7 @@ class Activity(NamedTuple):
 
 
 def makes_progress(task: Activity, sectors_written: int) -> bool:
-    """Return whether a task is in an unmount that goes forward. The sectors are those of all cluster volumes."""
+    """Return whether a task is in an unmount that goes forward. The sectors are of `_departing_devices`."""
     if not _UNMOUNT.search(task.stack):
         return False
     if _FLUSH.search(task.stack) and sectors_written >= MIN_SECTORS:
@@ -49,14 +51,15 @@ def makes_progress(task: Activity, sectors_written: int) -> bool:
 
 def advancing_unmounts() -> list[int]:
     """Watch for SAMPLE_SECONDS, and return the ids of the tasks whose unmount has made progress. It needs root."""
-    sectors_before = _sectors_written()
+    devices = _departing_devices()
+    sectors_before = _sectors_written(devices)
     busy = {}
     for pid in procfs.pids():
         for task in procfs.threads(pid):
             if state := _busy_state(task):
                 busy[task] = state
     time.sleep(SAMPLE_SECONDS)
-    sectors = _sectors_written() - sectors_before
+    sectors = _sectors_written(devices) - sectors_before
 
     def advances(task: int) -> bool:
         if (state := _busy_state(task)) is None:
@@ -81,10 +84,19 @@ def _busy_state(task: int) -> _State | None:
     return _State(found[1] == b"R", int(found[2])) if found else None
 
 
-def _sectors_written() -> int:
-    """Return the sum for all volumes of OCFS2 and GFS2. sysfs lists a volume until the end of its unmount."""
+def _departing_devices() -> list[Path]:
+    """Return the devices of the volumes of OCFS2 and GFS2 that are being unmounted.
+
+    Such a volume has left the mount table, but sysfs lists it until the end of its unmount. The writes to a volume that
+    is still mounted say nothing about an unmount.
+    """
+    mounted = {block.number_text(device) for device in devices_by_mount_id(_MOUNTINFO.read_bytes()).values()}
     devices = [block.BY_NAME / volume.name for volume in _OCFS2.glob("*")]
     devices += [block.BY_NUMBER / volume.device_number for volume in gfs2_sysfs.clustered()]
+    return [device for device in devices if block.attribute(device, "dev") not in mounted]
+
+
+def _sectors_written(devices: list[Path]) -> int:
     total = 0
     for device in devices:
         if counters := block.attribute(device, "stat").split():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from libo2cb.kernel import block, gfs2_sysfs, unmounts
 from libo2cb.kernel.unmounts import Activity, makes_progress
 
 
@@ -37,3 +38,26 @@ WRITER = stack("ocfs2_cluster_lock [ocfs2]", "ocfs2_file_write_iter [ocfs2]", "v
 )
 def test_only_an_unmount_of_a_cluster_volume_that_goes_forward_counts(task, sectors, is_progress):
     assert makes_progress(task, sectors) == is_progress
+
+
+@pytest.mark.parametrize(("busy", "advancing"), [("sda", []), ("sdb", [7])], ids=["still mounted", "departing"])
+def test_only_writes_to_a_volume_that_is_being_unmounted_count(tmp_path, monkeypatch, busy, advancing):
+    def write(name, text):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+
+    for disk, number in (("sda", "8:0"), ("sdb", "8:16")):
+        write(f"ocfs2/{disk}/filecheck", "")
+        write(f"block/{disk}/dev", number)
+        write(f"block/{disk}/stat", "0 0 0 0 0 0 0")
+    write("mountinfo", "40 1 8:0 / /vm rw - ocfs2 /dev/sda rw\n")
+    write("7/status", "Name:\tumount\nState:\tD (disk sleep)\nvoluntary_ctxt_switches:\t3\n")
+    write("7/stack", FLUSH.decode())
+    for name, path in (("PROC", ""), ("_OCFS2", "ocfs2"), ("_MOUNTINFO", "mountinfo")):
+        monkeypatch.setattr(unmounts, name, tmp_path / path)
+    monkeypatch.setattr(block, "BY_NAME", tmp_path / "block")
+    monkeypatch.setattr(gfs2_sysfs, "ROOT", tmp_path)
+    monkeypatch.setattr(unmounts.procfs, "pids", lambda: [7])
+    monkeypatch.setattr(unmounts.procfs, "threads", lambda pid: [pid])
+    monkeypatch.setattr(unmounts.time, "sleep", lambda _: write(f"block/{busy}/stat", "0 0 0 0 0 0 100000"))
+    assert unmounts.advancing_unmounts() == advancing
