@@ -30,7 +30,7 @@ def set_up_under_a_mount(machines, second, stuck):
         everywhere(machines, *typed(block))
     for node, block in zip(machines.nodes, ("format", "volume"), strict=True):
         assert f"I/O to {POINT} fails" in machines.type(node, *typed(block)).check()
-    setup = f"{typed('fencing')[0]} --wait-for-array {second}"
+    setup = f"{typed('fencing')[0]} {second} --wait-for-array"
     everywhere(machines, setup)
     for node in machines.nodes:
         node.until("sleep 2; ocfs2_ctl status --strict")
