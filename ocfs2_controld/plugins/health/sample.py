@@ -3,6 +3,7 @@
 import re
 import struct
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
@@ -220,9 +221,10 @@ def lines_of_port(table: str, port: int) -> list[str]:
 
 def _connections(table: str, port: int) -> Iterator[_Connection]:
     for line in lines_of_port(table, port):
-        _, _, remote, state, queues, timer, retransmits, _, probes, *_ = line.split()
-        address, queued = parse_address(remote.partition(":")[0]), int(queues.partition(":")[0], 16)
-        yield _Connection(address, state, queued, timer.partition(":")[0], int(retransmits, 16), int(probes))
+        with suppress(ValueError, struct.error):  # a line in another format must not cost the whole sample
+            _, _, remote, state, queues, timer, retransmits, _, probes, *_ = line.split()
+            address, queued = parse_address(remote.partition(":")[0]), int(queues.partition(":")[0], 16)
+            yield _Connection(address, state, queued, timer.partition(":")[0], int(retransmits, 16), int(probes))
 
 
 def parse_retransmits(table: str, port: int) -> dict[str, int]:
