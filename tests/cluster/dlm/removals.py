@@ -4,6 +4,7 @@ The lockspace runs meanwhile. But a STOP returns only at the end of the step, an
 STOP fails the run, unless something else has happened besides the departure that caused the step.
 """
 
+from libo2cb.kernel.dlm.port import Waits
 from libo2cb.sandbox.engine.model import Activity
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelRemoving
@@ -40,7 +41,8 @@ class RemovalCluster(DlmCheckedCluster):
 
     def _carry_out(self, node, call):
         done = super()._carry_out(node, call)
-        if call.call is Call.UNLINK and not done[0].errno:
+        # The kernel removes only a node that its last START had, and not one that was merely linked.
+        if call.call is Call.UNLINK and not done[0].errno and call.number in node.kernel.members(call.fs):
             self.removed.add((node.number, call.fs, call.number))
         return done
 
@@ -150,7 +152,7 @@ class RemovalCluster(DlmCheckedCluster):
         is_late = any(choice[0] != "o2cb tick" for choice in self.choices())
         if is_late or not all(map(self._is_healthy, running)):
             self.troubles += 1
-        elif all(self._has_recovered(node, fs) for node in running for fs in node.kernel.dlm.spaces):
+        elif all(map(self._is_calm, running)):
             self.troubles = int(bool(self.step_ends))
 
     def _is_healthy(self, node):
@@ -158,6 +160,18 @@ class RemovalCluster(DlmCheckedCluster):
         has_daemons = node.o2cb is not None and node.ocfs2 is not None and not node.paused and not node.ocfs2_todo
         is_in_cluster = engine.state is Activity.UP and engine.quorate and not engine.side
         return has_daemons and is_in_cluster and not node.refusals and node.life not in self.falsely_fenced
+
+    def _is_calm(self, node):
+        """An earlier trouble can still bring a STOP.
+
+        An unmount does when its turn comes. So does the return of a node that has left while a daemon was restarted,
+        because that daemon cannot rule out that the node has had quorum meanwhile.
+        """
+        if any(program.wants is Waits.LEAVE for program in node.kernel.programs):
+            return False
+        if node.ocfs2.table and node.ocfs2.table.unseen:
+            return False
+        return all(self._has_recovered(node, fs) for fs in node.kernel.dlm.spaces)
 
     def _has_recovered(self, node, fs):
         """A lockspace whose join still waits has no members."""
