@@ -101,7 +101,7 @@ class Situation:
 
     def advice_for_cut(self, node: int, peer: int) -> str:
         """Return the advice on a fence for a broken link. The end that reports it may be the one at fault."""
-        suspects = [end for end in (node, peer) if self._is_cut_off(end)]
+        suspects = self._cut_off_ends(node, peer)
         if len(suspects) == 1:
             return f"or else {self.last_resort(suspects[0])}"
         if suspects:
@@ -147,7 +147,7 @@ class Situation:
     def singled_out(self, node: int, problem: Problem) -> int:
         """Return the node that timeouts.stuck would have fenced for this problem; 0 if none."""
         if problem.kind in CUTS:
-            suspects = [end for end in (node, problem.peer) if self._is_cut_off(end)]
+            suspects = self._cut_off_ends(node, problem.peer)
         elif problem.kind in {*DISK_FAULTS, Kind.JOURNAL_ABORTED} and self.sharers(node, problem.lockspaces):
             suspects = [] if (problem.kind, problem.detail) == (Kind.DISK_STALLED, "write") else [node]
         else:
@@ -189,6 +189,9 @@ class Situation:
                 if problem.kind in CUTS and not (waiting and problem.idle):
                     cuts.add(frozenset({node, problem.peer}))
         return cuts
+
+    def _cut_off_ends(self, node: int, peer: int) -> list[int]:
+        return [end for end in (node, peer) if self._is_cut_off(end)]
 
     def _is_cut_off(self, node: int) -> bool:
         """Return whether a node has lost its links to all nodes with which it shares a volume, and traffic waits.

@@ -135,6 +135,11 @@ class Endpoints:
     port: int = 0
     addresses: Mapping[int, str] = EMPTY
 
+    @property
+    def tcp_table(self) -> str:
+        """The name of the file in /proc/net that lists the connections to these addresses."""
+        return "tcp6" if any(":" in address for address in self.addresses.values()) else "tcp"
+
 
 @frozen
 class Sample:

@@ -29,13 +29,12 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
     """
     devices = {number: (root / "sys/dev/block" / number).resolve() for number in sample.disks}
     busy = frozenset(x for x, disk in sample.disks.items() if disk.writes_pending and _supports_discard(devices[x]))
-    table = "tcp6" if any(":" in address for address in sample.endpoints.addresses.values()) else "tcp"
     gfs2 = mountinfo_lines((root / "proc/self/mountinfo").read_bytes(), ("gfs2",))
     return Details(
         discarding=busy if busy and _may_wait_for_discard(root / "proc") else frozenset(),
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
         spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if _NO_REPLAY & {*x.options}),
-        flowing=parse_flowing((root / "proc/net" / table).read_text(), sample.endpoints.port),
+        flowing=parse_flowing((root / "proc/net" / sample.endpoints.tcp_table).read_text(), sample.endpoints.port),
         replaying=sample.replay_given_up or _has_recovery_thread(root / "proc"),
     )
 
