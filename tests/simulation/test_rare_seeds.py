@@ -48,6 +48,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ArrayRun, 258404301, id="an operator registers the key of a node whose corosync hangs"),
         pytest.param(CopiesRun, 920000026, id="a daemon ignores its expulsion by a restarted one; fencing is manual"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
+        pytest.param(ReplayRun, 940000086, id="a restarted daemon inherits that a clean shutdown has cost the quorum"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

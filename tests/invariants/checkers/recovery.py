@@ -42,7 +42,8 @@ class StopAndStart(Rule):
     is first a Doubt.
 
     If MEMBERS has `excused_by`, quorum was lost by clean shutdowns: groups may keep running, and may START if they lost
-    no member.
+    no member. A restarted daemon inherits that excuse while the ring stays the same. Its first MEMBERS lacks the field,
+    because it does not know yet whether its peers support clean shutdowns.
     """
 
     invariant = 6
@@ -50,7 +51,7 @@ class StopAndStart(Rule):
 
     def handlers(self) -> Mapping[Key, Handler]:
         self._owed: dict[At, Owed] = {}
-        self._excused: dict[str, bool] = {}
+        self._excused_ring: dict[str, str] = {}
         return {
             (_D, Event.LIFE_LOST): self.lost,
             (_D, Event.MEMBERS): self.members,
@@ -70,7 +71,11 @@ class StopAndStart(Rule):
         if fact.daemon != OCFS2:
             return iter(())
         gone = set(fact.numbers("left"))
-        self._excused[fact.node or ""] = bool(fact.numbers("excused_by"))
+        is_first_report = fact.numbers("joined") == fact.numbers("members")
+        if fact.numbers("excused_by"):
+            self._excused_ring[fact.node or ""] = fact.text("ring")
+        elif not is_first_report:
+            self._excused_ring.pop(fact.node or "", None)
         for fs, group in self.cluster.node(fact.node or "").groups.items():
             if not group.running:
                 continue
@@ -128,9 +133,10 @@ class StopAndStart(Rule):
         reported = daemon.membership if daemon else None
         # A START may be performed in a later ring than the one in its name. The current ring counts.
         ring = fact.text("ring") or fact.text("start").rpartition("#")[0]
+        excused_ring = None if self.cluster.lives(fact, "lost") else self._excused_ring.get(node.name)
         if reported is None:
             yield self.violation(f"{start} without any quorum event since the engine came up", fact.order)
-        elif not reported.quorate and (self.cluster.lives(fact, "lost") or not self._excused.get(node.name)):
+        elif not reported.quorate and reported.ring != excused_ring:
             yield self.violation(
                 f"{start} in ring {reported.ring}, which was reported as inquorate", reported.order, fact.order
             )

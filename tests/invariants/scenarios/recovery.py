@@ -26,6 +26,18 @@ def start_without_quorum() -> Scenario:
     return s
 
 
+def start_with_the_excuse_of_another_ring() -> Scenario:
+    s = mounted_pair()
+    for n in (1, 2):
+        s.stop(n)
+    alone = {"quorate": False, "members": [1], "joined": [1], "left": []}
+    s.daemon_logs("n1", OCFS2, Event.MEMBERS, ring=s.ring, excused_by=[2], **alone)
+    s.next_ring()
+    s.daemon_logs("n1", OCFS2, Event.MEMBERS, ring=s.ring, **alone)
+    s.start(1, s.lives(1, 2))
+    return s
+
+
 def start_in_stale_ring() -> Scenario:
     s = mounted_pair()
     for n in (1, 2):
@@ -214,6 +226,7 @@ BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
     6: (
         start_without_stop,
         start_without_quorum,
+        start_with_the_excuse_of_another_ring,
         start_in_stale_ring,
         start_before_fence,
         start_before_all_stopped,
