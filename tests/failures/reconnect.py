@@ -22,6 +22,11 @@ def _fits(plan: Plan) -> bool:
     return plan.nodes > 2 and not plan.sbd_disks and not plan.is_site
 
 
+def _gets_the_time(plan: Plan) -> bool:
+    """A node that shares a GFS2 volume with two others is fenced at once, whatever the setting."""
+    return _fits(plan) and "gfs2" not in plan.filesystems
+
+
 def _restart_with(context: RoundContext, edit: str) -> None:
     def restart(boot: Boot) -> None:
         context.cluster.run(boot.number, f"sed -i '{edit}' {_CONFIG}").check()
@@ -45,7 +50,7 @@ def _blamed(context: RoundContext) -> list[str]:
     return [line["cause"] for line in problems if line["kind"] in _BLAMING]
 
 
-@_round(_fits, family=Family.NETWORK, prolonged=_WAITS)
+@_round(_gets_the_time, family=Family.NETWORK, prolonged=_WAITS)
 def cut_that_ends_in_time(context: RoundContext) -> None:
     """Nobody is harmed, and no node is blamed while the kernels find each other again."""
     with time_to_reconnect(context):

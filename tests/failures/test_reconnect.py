@@ -27,6 +27,11 @@ def death(context):
         context.checker.await_writes(context.nodes)
 
 
+@pytest.mark.parametrize(("filesystems", "fits"), [(("ocfs2",), True), (("gfs2",), False), (("ocfs2", "gfs2"), False)])
+def test_a_node_is_expected_to_outlast_a_cut_only_where_it_gets_the_time(filesystems, fits):
+    assert rounds.ROUNDS["cut-that-ends-in-time"].fits(Plan(0, FASTEST, 3, "power", filesystems)) is fits
+
+
 @pytest.mark.apart
 def test_they_outlast_a_cut_of_30_s_and_recover_from_a_death(tmp_path, monkeypatch):
     monkeypatch.setitem(rounds.ROUNDS, "death", rounds.Round(death, bool, 0, rounds.Family.POWER, ""))
