@@ -20,6 +20,8 @@ TIMING: Final = frozenset({"healthy node lost", "no recovery", "status OK"})
 """The findings that a fault of the lab can cause. It excuses no other."""
 _DAMAGE: Final = frozenset({"files lost", "increments lost", "images damaged", "commits lost", "fsck"})
 _STATUS_PAUSE: Final = 15
+_FURTHER_LOOKS: Final = 3
+_LONG_RECOVERY: Final = re.compile(r"\[recovery_(running|last_step)\]")
 _STARVED: Final = 0.75
 _WINDOW: Final = 10
 """A guest is starved if it has waited for a processor for that share of so many seconds."""
@@ -144,15 +146,29 @@ class Checker:
                 panicked = [it for it in self._cluster.running if "Kernel panic" in it.guest.machine.console_tail()]
 
     def _ask_status(self, boot: Boot, job: Job, progress: int, since: float) -> None:
-        seconds = time.monotonic() - since
+        """Check status while a writer hangs.
+
+        Right after a START, OK can be correct in two ways. A recovery that has just ended needs a moment to reach the
+        writer. And status needs a few seconds to tell a long lock recovery from a usual one.
+        """
         with suppress(GuestDied, OSError):
-            status = boot.guest.run(f"{self._cluster.ctl} status")
-            with (boot.guest.out / "status").open("a") as kept:
-                kept.write(f"{time.strftime('%T')}: {job.point} hangs for {seconds:.0f} s\n{status.out}\n")
-            # A recovery that has just ended needs a moment to reach the writer.
-            wrong = status.code == 0 and not self._ends.wait(STATUS_SECONDS) and job.progress() == progress
-            if wrong and boot.lives and job in boot.jobs and not job.errors():
+            if self._status(boot, job, since).code != 0:
+                return
+            for _ in range(_FURTHER_LOOKS):
+                if self._ends.wait(STATUS_SECONDS / _FURTHER_LOOKS) or job.progress() != progress:
+                    return
+                if _LONG_RECOVERY.search(self._status(boot, job, since).out):
+                    return
+            if job.progress() == progress and boot.lives and job in boot.jobs and not job.errors():
                 self.find("status OK", f"n{boot.number} said OK while {job.point} hung")
+
+    def _status(self, boot: Boot, job: Job, since: float):
+        """Run status, and keep its output with the logs."""
+        seconds = time.monotonic() - since
+        status = boot.guest.run(f"{self._cluster.ctl} status")
+        with (boot.guest.out / "status").open("a") as kept:
+            kept.write(f"{time.strftime('%T')}: {job.point} hangs for {seconds:.0f} s\n{status.out}\n")
+        return status
 
     def _watch_host(self) -> None:
         waits: dict[object, deque[float]] = {}
