@@ -8,7 +8,7 @@ from tests.real.vm.lab import many_files
 NAME: Final = "quick-reboot-after-a-backup"
 SEED: Final = 2
 """With three nodes and a power agent, its plan fits this round."""
-FILES: Final = 26_000
+FILES: Final = 50_000
 
 
 def _fits(plan) -> bool:
