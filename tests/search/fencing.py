@@ -225,7 +225,7 @@ class TurnsModel(UnequalModel):
                 each.ocfs2 = replace(each.ocfs2, fences=FrozenMap({x: _bounded(it) for x, it in fences.items()}))
 
     def _own_fences(self, node: SimNode):
-        return node.ocfs2.fences if isinstance(node.ocfs2, State) else {}
+        return node.ocfs2.fences if node.ocfs2 is not None else {}
 
 
 def _bounded(fence: Fence) -> Fence:

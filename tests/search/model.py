@@ -32,6 +32,11 @@ def _time_out(local):
     return local if mount.deadline is None else replace(local, driver_state=replace(mount, deadline=0.0))
 
 
+def _is_in(fence, *phases):
+    """The phases are compared by name, because a node with an earlier release has an enumeration of its own."""
+    return fence.phase.name in {phase.name for phase in phases}
+
+
 def _retry_now(local):
     return local if local.retry_at is None else replace(local, retry_at=0.0)
 
@@ -118,7 +123,7 @@ class SearchModel(Machines):
     def _due(self, node: SimNode) -> bool:
         """Whether a fence waits only for time, which passes when nothing else can happen."""
         fences = node.ocfs2.fences.values() if node.ocfs2 is not None else ()
-        return any(f.phase in (FencePhase.WAITING, FencePhase.FAILED) and f.due > 0 for f in fences)
+        return any(_is_in(f, FencePhase.WAITING, FencePhase.FAILED) and f.due > 0 for f in fences)
 
     def choices(self) -> list[Choice]:
         full = self.scenario.full
@@ -317,7 +322,7 @@ class SearchModel(Machines):
                 state = self.nodes[int(me)].ocfs2
                 assert state is not None
                 long_ago = dict.fromkeys(state.engine.appeared, -state.settings.grace_seconds)
-                again = {x: replace(f, due=0.0) if f.phase is FencePhase.FAILED else f for x, f in state.fences.items()}
+                again = {x: replace(f, due=0.0) if _is_in(f, FencePhase.FAILED) else f for x, f in state.fences.items()}
                 engine = replace(state.engine, appeared=FrozenMap(long_ago))
                 self.nodes[int(me)].ocfs2 = replace(state, engine=engine, fences=FrozenMap(again))
                 self.ocfs2(int(me), ocev.Tick())
