@@ -224,9 +224,6 @@ class TurnsModel(UnequalModel):
             if fences := self._own_fences(each):
                 each.ocfs2 = replace(each.ocfs2, fences=FrozenMap({x: _bounded(it) for x, it in fences.items()}))
 
-    def _own_fences(self, node: SimNode):
-        return node.ocfs2.fences if node.ocfs2 is not None else {}
-
 
 def _bounded(fence: Fence) -> Fence:
     """Later turns are like the second, and it only matters whether an attempt is due. That keeps the model finite."""

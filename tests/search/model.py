@@ -120,9 +120,12 @@ class SearchModel(Machines):
     def _comes_first(self, choice: Choice) -> bool:
         return int(choice[1]) in self.scenario.quick or (self.scenario.fast_network and choice[0] == "deliver")
 
+    def _own_fences(self, node: SimNode):
+        return node.ocfs2.fences if node.ocfs2 is not None else {}
+
     def _due(self, node: SimNode) -> bool:
         """Whether a fence waits only for time, which passes when nothing else can happen."""
-        fences = node.ocfs2.fences.values() if node.ocfs2 is not None else ()
+        fences = self._own_fences(node).values()
         return any(_is_in(f, FencePhase.WAITING, FencePhase.FAILED) and f.due > 0 for f in fences)
 
     def choices(self) -> list[Choice]:
