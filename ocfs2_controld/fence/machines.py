@@ -122,6 +122,9 @@ def fence_delivered(s: Step, message: Fenced) -> None:
     """Remember that a boot was fenced, so that it must reset if it returns with a mount.
 
     Also forget which sbd disks it watched, because the node's next boot may not watch them.
+
+    The fence of an unseen node ends its known boots too, but the table does not count it for them. A boot that may
+    still need its own fence therefore keeps its disks. Without them, sbd would refuse that fence for good.
     """
     state, fenced = s.state, message.life
     boots = {*state.fencing.fenced_boots, fenced}
@@ -130,10 +133,19 @@ def fence_delivered(s: Step, message: Fenced) -> None:
     for life in state.fencing.machines:
         covered = life.node == fenced.node and fenced.unknown and not is_replaced(state, life)
         if (life == fenced or covered) and life not in {p.life for p in state.present.values()}:
-            disks_announced(s, life, ())
+            if life == fenced or not _may_need_fence(state, life):
+                disks_announced(s, life, ())
             if linked or _peer_may_run_on(state):
                 boots.add(life)
     _store(state, dict(state.fencing.machines), boots)
+
+
+def _may_need_fence(state: State, life: Life) -> bool:
+    """Whether a volume waits for the fence of this boot, or would wait for it after a failure or a first mount."""
+    table = state.table
+    if table is None or life in table.fenced:
+        return False
+    return life in table.unseen or any(life in g.lost or life in g.members for g in table.groups.values())
 
 
 def _peer_may_run_on(state: State) -> bool:

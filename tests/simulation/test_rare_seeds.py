@@ -49,6 +49,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(CopiesRun, 920000026, id="a daemon ignores its expulsion by a restarted one; fencing is manual"),
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
         pytest.param(ReplayRun, 940000086, id="a restarted daemon inherits that a clean shutdown has cost the quorum"),
+        pytest.param(ReconnectRun, 748, id="sbd fails for a lost boot, and then succeeds for the same node as unseen"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

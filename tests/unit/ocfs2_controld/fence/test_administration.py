@@ -209,6 +209,23 @@ def test_sbd_does_not_count_for_a_later_boot_of_a_fenced_node():
     assert "it has not said that it runs sbd" in cluster.waits(1)
 
 
+@pytest.mark.parametrize("outage", range(15, 90, 10))
+@pytest.mark.parametrize("size", [2, 3])
+def test_sbd_still_counts_for_a_lost_boot_after_its_node_was_fenced_as_unseen(size, outage):
+    """The volume waits for the node twice, as a known boot and as unseen. Either fence may be the first to succeed."""
+    cluster = Cluster(size, Method.SBD)
+    cluster.cluster.failure_rate = 1
+    cluster.on_power_loss(size, connecting=False)
+    cluster.on_seconds(5)
+    if size == 3:
+        cluster.replace_daemons(1, 2)
+    cluster.on_seconds(outage)
+    assert {life.unknown for life in cluster.cluster.nodes[1].ocfs2.group(uuid("F")).lost} == {True, False}
+    cluster.cluster.failure_rate = 0
+    cluster.on_seconds(200)
+    assert cluster.runs(1)
+
+
 @pytest.mark.parametrize("returns", [True, False])
 @pytest.mark.parametrize(("hands_over", "join_delay"), [(True, 0.0), (False, 30.0)])
 def test_no_disk_is_reserved_while_the_corosync_of_a_mounted_node_may_be_restarting(returns, hands_over, join_delay):
