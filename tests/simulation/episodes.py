@@ -200,7 +200,14 @@ class EpisodeGenerator(ABC):
         if not found:
             return False
         name, *args = self.random.choice(found)
-        return self.fault(str(name), *args)
+        repaired = self.fault(str(name), *args)
+        if name == "start" and len(found) == 1 and self._is_locked_out(w.nodes[args[0]]):
+            self.pass_time(1.0)
+        return repaired
+
+    def _is_locked_out(self, node: SimNode) -> bool:
+        """Whether only time can let ocfs2_controld start, as while o2cb_controld waits for corosync to stop."""
+        return node.ocfs2 is None and not self.cluster.choices()
 
     def inject_one(self) -> None:
         """Inject one of the faults that this run uses."""

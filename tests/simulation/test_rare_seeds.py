@@ -50,6 +50,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ArrayRun, 736, id="a node whose key has come back unmounts, rejoins, and is the first to mount"),
         pytest.param(ReplayRun, 940000086, id="a restarted daemon inherits that a clean shutdown has cost the quorum"),
         pytest.param(ReconnectRun, 748, id="sbd fails for a lost boot, and then succeeds for the same node as unseen"),
+        pytest.param(CopiesRun, 30, id="a daemon cannot start until its peer gives up waiting for corosync to stop"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):
