@@ -45,6 +45,19 @@ def corosync_left(s: Step, node: int) -> None:
     s.state.comebacks = s.state.comebacks.without(node)
 
 
+def nodes_returned(s: Step, nodes: Iterable[int]) -> None:
+    """Restart the grace time of the nodes that are in the ring again, because this daemon could not see them meanwhile.
+
+    B's daemon is down when A is cut off. It returns, and is being replaced an hour later when the network heals. A must
+    not count that hour.
+    """
+    state = s.state
+    for node in nodes:
+        state.comebacks = state.comebacks.without(node)
+        if node in state.away:
+            state.away = state.away.put(node, s.now)
+
+
 def statement_received(s: Step, node: int) -> None:
     """Note when a restarted daemon has sent its first Statement. STABLE_SECONDS count from then."""
     comeback = s.state.comebacks.get(node)

@@ -51,6 +51,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ReplayRun, 940000086, id="a restarted daemon inherits that a clean shutdown has cost the quorum"),
         pytest.param(ReconnectRun, 748, id="sbd fails for a lost boot, and then succeeds for the same node as unseen"),
         pytest.param(CopiesRun, 30, id="a daemon cannot start until its peer gives up waiting for corosync to stop"),
+        pytest.param(with_one_victim(Gfs2Run), 951000208, id="a daemon dies in its first join after a reboot"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

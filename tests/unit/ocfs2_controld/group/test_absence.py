@@ -38,3 +38,21 @@ def test_the_time_for_which_a_restarted_daemon_has_waited_for_this_one_is_not_it
     cluster = play(f"{dies_in_its_start}; {returns}; {wakes}; wait {seconds}", "set two nodes; running 2 F n1")
     assert cluster.nodes[2].ocfs2 is None
     assert (2 in lost(cluster)) == is_lost
+
+
+@pytest.mark.parametrize(("seconds", "is_lost"), [(29, False), (31, True)])
+def test_a_new_boot_does_not_inherit_the_crash_of_an_earlier_one(seconds, is_lost):
+    """n1's daemon starts while n2's is down, so it cannot compare n2's departure with a state exchange."""
+    reboots = "kill n2 ocfs2; kill n1 ocfs2; start n1 ocfs2; fail n2; fenced n2; wait 100; boot n2"
+    dies_in_its_start = "hold n2 ocfs2.channel; join n2 F; step n2 ocfs2.channel until n1 ocfs2: start F; kill n2 ocfs2"
+    cluster = play(f"{reboots}; {dies_in_its_start}; wait {seconds}")
+    assert (2 in lost(cluster)) == is_lost
+
+
+@pytest.mark.parametrize("meanwhile", ["start n2 ocfs2", "fail n2; fenced n2; boot n2; join n2 F"])
+@pytest.mark.parametrize("exits", ["kill n2 ocfs2; heal", "hold n2 ocfs2.channel; heal; kill n2 ocfs2"])
+@pytest.mark.parametrize(("seconds", "is_lost"), [(29, False), (31, True)])
+def test_the_time_for_which_this_node_was_cut_off_is_no_absence_of_a_daemon(meanwhile, exits, seconds, is_lost):
+    """n1 has no mount. It misses that n2's daemon returns and exits again, and decides on its loss after the heal."""
+    lines = f"kill n2 ocfs2; cut n1; {meanwhile}; wait 100; {exits}; wait {seconds}"
+    assert (2 in lost(play(lines, "running 5 F n2 n3"))) == is_lost
