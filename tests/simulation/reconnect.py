@@ -72,8 +72,12 @@ class ReconnectRun(AdministrationRun):
         self.fault("repair")
 
     def _meanwhile(self, time_left):
-        """The others cannot see that the cut-off node restarts its corosync, so that too has to end in time."""
+        """The others cannot see that the cut-off node restarts its corosync, so that too has to end in time.
+
+        Of two nodes, each is cut off from the other, and a quorum device gives its vote to the one that remains.
+        """
         r, n = self.random, self._some_node()
         replace = ("replace", n, r.choice(((OCFS2,), (O2CB, OCFS2))), self._pause())
-        down = min(self._pause(), time_left) if n == self.target else self._pause()
+        is_unseen = n == self.target or len(self.cluster.configured) == 2
+        down = min(self._pause(), time_left) if is_unseen else self._pause()
         return r.choice((replace, replace, ("power loss", n, False), ("restart corosync", n, down)))

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
+from libo2cb.daemon import replacement
 from libo2cb.events import Event
 from tests.invariants import predicates
 from tests.invariants.history import O2CB, OCFS2, Fact, Kernel, Source
@@ -99,7 +100,9 @@ class NothingForgotten(Rule):
     def on_log_line(self, fact: Fact) -> Iterator[Violation]:
         cause = fact.text("cause").lower()
         busy = fact.number("errno") == _EBUSY or "ebusy" in cause or "resource busy" in cause
-        if busy and (fact.kind != Event.NODE_REFUSED or "internal" in cause):
+        # This exit has another cause, and only lists what the daemon was still waiting for.
+        is_replaced = fact.kind == Event.EXITING and cause.startswith(replacement.cause(""))
+        if busy and not is_replaced and (fact.kind != Event.NODE_REFUSED or "internal" in cause):
             yield self.violation(
                 f"{fact.daemon} on {fact.node} treats EBUSY as a failure: {fact.text('cause')}", fact.order
             )
