@@ -10,6 +10,7 @@ class OneVictim(Alarms):
 
     victim = 0
     _also_lost = frozenset()
+    _newest_at_return = None
 
     def is_survivor(self, node):
         return node.number not in {self.victim, *self._also_lost}
@@ -18,6 +19,13 @@ class OneVictim(Alarms):
         """An expired timer comes before the unread messages, which is the worse order."""
         super().go_on(number, daemon)
         self.tick()
+
+    def _ocfs2_step(self, state, taken):
+        after, actions = super()._ocfs2_step(state, taken)
+        for it in after.channel.statements.values():
+            if it.life.node == self.victim and it.doubt and it.table is not None:
+                self._newest_at_return = it.table.newest
+        return after, actions
 
     def _ocfs2_act(self, node):
         match node.ocfs2_todo[0]:
@@ -30,7 +38,10 @@ class OneVictim(Alarms):
         super()._ocfs2_act(node)
 
     def _check_harm(self, number, actor, harm):
-        """Reason 6 to lose a node applies if the victim returns from a pause while the others' daemons restart."""
+        """Reason 6 to lose a node applies if the victim returns from a pause while the others' daemons restart.
+
+        The last of those daemons may start one state exchange later, when the others have adopted the victim's table.
+        """
         if not self.is_survivor(self.nodes[number]):
             return
         if self.is_stalled(self.nodes[number]):
@@ -38,6 +49,8 @@ class OneVictim(Alarms):
             return
         statements = actor.ocfs2.channel.statements.values()
         victim_is_back = any(it.life.node == self.victim and it.doubt for it in statements)
-        if not (victim_is_back and self._has_met_only_outdated_tables(self.life(number), actor)):
+        newest = {it.table.newest for it in statements if it.table is not None}
+        is_adopted = newest == {self._newest_at_return}
+        if not ((victim_is_back or is_adopted) and self._has_met_only_outdated_tables(self.life(number), actor)):
             raise InvariantViolation(f"invariant 24: n{number} is healthy, and {harm}")
         self._also_lost |= {number}

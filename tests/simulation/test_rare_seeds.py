@@ -52,6 +52,10 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ReconnectRun, 748, id="sbd fails for a lost boot, and then succeeds for the same node as unseen"),
         pytest.param(CopiesRun, 30, id="a daemon cannot start until its peer gives up waiting for corosync to stop"),
         pytest.param(with_one_victim(Gfs2Run), 951000208, id="a daemon dies in its first join after a reboot"),
+        pytest.param(with_one_victim(Gfs2Run), 953000015, id="the last daemon to restart meets an adopted old table"),
+        pytest.param(with_one_victim(Run), 953000003, id="o2cb_controld is replaced while the kernel refuses an rmdir"),
+        pytest.param(CopiesRun, 953000167, id="a daemon decides to exit in the middle of a batch of events"),
+        pytest.param(ReconnectRun, 953000082, id="corosync restarts on the quorate one of two partitioned nodes"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):
