@@ -56,6 +56,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(Run), 953000003, id="o2cb_controld is replaced while the kernel refuses an rmdir"),
         pytest.param(CopiesRun, 953000167, id="a daemon decides to exit in the middle of a batch of events"),
         pytest.param(ReconnectRun, 953000082, id="corosync restarts on the quorate one of two partitioned nodes"),
+        pytest.param(with_one_victim(ReplayRun), 181460035, id="a second MOUNT waits behind one that is logged"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

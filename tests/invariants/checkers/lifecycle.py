@@ -229,7 +229,7 @@ class LongWaitsAreLogged(Rule):
             (_D, Process.ENDED): self.over,
             (Source.ENGINE, Engine.PAUSED): self.paused,
             (Source.ENGINE, Engine.RESUMED): self.paused,
-            (Source.ENGINE, Engine.DIED): self.paused,
+            (Source.ENGINE, Engine.DIED): self.died,
             **{(_D, event): self.begin for event in self._begins},
             **{(_D, event): self.end for event in self._ends},
         }
@@ -305,6 +305,17 @@ class LongWaitsAreLogged(Rule):
         return iter(())
 
     def paused(self, fact: Fact) -> Iterator[Violation]:
+        """Excuse all waits. A MOUNT stays on record, because the daemon logs only the first of those for one volume."""
+        for daemon in (O2CB, OCFS2):
+            waits = self._waits.get((fact.node or "", daemon), {})
+            for key, wait in list(waits.items()):
+                if key[0] == "MOUNT":
+                    wait.named = True
+                else:
+                    del waits[key]
+        return iter(())
+
+    def died(self, fact: Fact) -> Iterator[Violation]:
         for daemon in (O2CB, OCFS2):
             self._waits.pop((fact.node or "", daemon), None)
         return iter(())
