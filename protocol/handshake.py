@@ -84,7 +84,7 @@ STARTED: Final = magic_of(Mode.OPTIONAL, 2)
 MAX_PROGRAM: Final = 32
 _STARTED_BYTES: Final = 8
 PROTOCOL_VERSION: Final = Version(1, 0)
-GROUP_VERSION: Final = Version(1, 5)
+GROUP_VERSION: Final = Version(1, 6)
 _DLM_NEEDS: Final = Version(1, 2)
 """The minimum group protocol with dlm. Older ones do not acknowledge a join, and were never released with dlm."""
 

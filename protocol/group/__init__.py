@@ -54,6 +54,9 @@ to the table, are used only in a change in which all members support it. In 1.5:
 - The groups of an `opaque` member wait for the fence of the absent nodes that nobody vouches for.
 - If all support it, the claim of an unseen node is stale once a member has made a START without it.
 
+Version 1.6 has no new message or field. If all members support it, a node that must reset counts as lost in each group
+in which a member's kernel still links it, even if no table lists it there.
+
 In any version a member's HaveLock may carry `backings`, with which a joiner that knows the field tells a copy of the
 volume from its original (ocfs2_controld/drivers/dlm/copies.py). The table does not depend on it. Nor does it depend on
 a Statement's `equipment`, by which the daemons that know the field choose a fencer that has a fence method, or on

@@ -23,7 +23,7 @@ __all__ = [
     "encode",
 ]
 
-MAJOR, MINOR = 1, 5
+MAJOR, MINOR = 1, 6
 MAX_PIECE = 64 * 1024
 """Maximum size of one piece of an envelope, in bytes."""
 MAX_DOCUMENT = 64 * 1024 * 1024

@@ -43,6 +43,8 @@ class Features:
     """A running node is not taken for an unfenced one: NotFenced, attestations, and `opaque`."""
     starts_exclude_unseen: bool = _since(5)
     """An unseen node's mount is stale if a member has started the volume without it."""
+    linked_nodes_are_lost: bool = _since(6)
+    """A node that must reset is lost in each group in which a member's kernel still links it."""
 
 
 @lru_cache

@@ -532,6 +532,13 @@ OF_DLM = (
         "",
     ),
     Mutation(
+        "a-linked-node-counts-as-recovered",
+        "invariant 19",
+        RECONCILE_GROUP,
+        "    lost |= _still_linked(out, members, fs, known)\n",
+        "",
+    ),
+    Mutation(
         "the-unseen-are-reset",
         "invariant 5, rule unseen",
         RECONCILE_GROUP,

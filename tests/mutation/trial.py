@@ -47,6 +47,7 @@ UNITS = (
     "ocfs2_controld/fence/test_unseen_return",
     "ocfs2_controld/drivers/dlm/test_admission",
     "ocfs2_controld/group/test_backlog",
+    "ocfs2_controld/group/test_reconcile",
     "ocfs2_controld/group/test_eviction",
     "test_ancestor_bugs",
     "ocfs2_controld/plugins/stuck/test_rule",

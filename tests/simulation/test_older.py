@@ -6,6 +6,7 @@ import pytest
 
 from ocfs2_controld.group import delivery, views
 from protocol.handshake import Version
+from tests.cluster.invariants import InvariantViolation
 from tests.releases import RELEASES
 from tests.simulation.dlm import DlmRun
 from tests.simulation.older import BY_MINOR, Compared, NoHistory, load, unpack
@@ -91,3 +92,15 @@ def test_the_last_releases_compute_the_same_table(minor, tmp_path, monkeypatch):
         run.cluster.versions = {1: Version(1, minor)}
         run.go()
     assert both.changes > 20
+
+
+def test_the_rules_of_version_1_5_apply_with_a_daemon_of_that_version(tmp_path, monkeypatch):
+    """Version 1.6 would list n2 as lost. That is the safe result, but all members must compute the same table."""
+    both = beside(5, tmp_path, monkeypatch)
+    with pytest.raises(InvariantViolation, match="a failed node is removed before it is fenced"):
+        Interpreter().play(
+            "set driver dlm; set fencing manual; set version n3 1.5; running 3 F n1;"
+            " engine n3 stop; join n2 F; kill n1 ocfs2; kill n2 ocfs2;"
+            " hold n3 ocfs2.channel; engine n3 start; start n1 ocfs2; start n2 ocfs2; release n3 ocfs2.channel"
+        )
+    assert both.changes

@@ -57,6 +57,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(CopiesRun, 953000167, id="a daemon decides to exit in the middle of a batch of events"),
         pytest.param(ReconnectRun, 953000082, id="corosync restarts on the quorate one of two partitioned nodes"),
         pytest.param(with_one_victim(ReplayRun), 181460035, id="a second MOUNT waits behind one that is logged"),
+        pytest.param(with_one_victim(O2cbRun), 191557875, id="the winning table has missed the join of a linked node"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

@@ -49,7 +49,7 @@ def sentence(refusal: Refusal | None) -> str:
 
 
 def test_encoding_of_the_standard_blocks_is_stable() -> None:
-    assert standard(7777).blocks() == bytes.fromhex("0140 0200 611e  0180 0400 0100 0000  0280 0400 0100 0500")
+    assert standard(7777).blocks() == bytes.fromhex("0140 0200 611e  0180 0400 0100 0000  0280 0400 0100 0600")
 
 
 def test_only_the_dlm_driver_adds_a_lock_manager_block() -> None:
@@ -66,7 +66,7 @@ def test_nodes_with_the_same_lock_manager_are_compatible(one: bytes, other: byte
 EVERYWHERE = "; it must be the same on every node of the cluster"
 ONE_DRIVER = "; write the same kernel.driver into controld.toml on every node: two lock managers corrupt a volume"
 TOO_OLD = (
-    "group protocol version: node A has 1.5, but node B has 1.0; "
+    "group protocol version: node A has 1.6, but node B has 1.0; "
     'with kernel.driver "dlm" every node needs 1.2 and that driver: update node B, or change the driver'
 )
 HAS = "lock manager: node A has dlm tcp 7777, but node B has "
@@ -201,9 +201,9 @@ def test_a_refusal_names_key_values_and_nodes() -> None:
         ({MUST: b"\x01"}, "unknown block 0x4064: node A has none, but node B has 0x01"),
         ({NEGOTIATED: bytes(Version(1, 0))}, "unknown block 0x8064: node A has none"),
         ({O2CB_PORT: None}, "o2cb port: node A has 7777, but node B has none"),
-        ({GROUP: None}, "group protocol version: node A has 1.5, but node B has none"),
+        ({GROUP: None}, "group protocol version: node A has 1.6, but node B has none"),
         ({PROTOCOL: bytes(Version(2, 0))}, "protocol version: node A has 1.0, but node B has 2.0"),
-        ({GROUP: bytes(Version(0, 9))}, "group protocol version: node A has 1.5, but node B has 0.9"),
+        ({GROUP: bytes(Version(0, 9))}, "group protocol version: node A has 1.6, but node B has 0.9"),
         ({PROTOCOL: b"\x01\x00"}, "protocol version: node A has 1.0, but node B has 0x0100"),
         ({O2CB_PORT: b""}, "o2cb port: node A has 7777, but node B has nothing"),
         ({O2CB_PORT: b"\x61\x1e\x00"}, "o2cb port: node A has 7777, but node B has 0x611e00"),
@@ -238,10 +238,10 @@ def test_single_node_is_refused_for_an_unreadable_version() -> None:
 def test_the_group_runs_at_the_lowest_minor() -> None:
     ours = standard(7777)
     raw = ours.blocks()
-    newer = changed(raw, {GROUP: bytes(Version(1, 6))})
-    newest = changed(raw, {GROUP: bytes(Version(1, 6)), PROTOCOL: bytes(Version(1, 2))})
-    assert ours.lowest([newest, newer]) == 6
-    assert ours.lowest([newest, newer, raw]) == 5
+    newer = changed(raw, {GROUP: bytes(Version(1, 7))})
+    newest = changed(raw, {GROUP: bytes(Version(1, 7)), PROTOCOL: bytes(Version(1, 2))})
+    assert ours.lowest([newest, newer]) == 7
+    assert ours.lowest([newest, newer, raw]) == 6
     assert ours.lowest([newest], PROTOCOL) == 2
 
 

@@ -120,3 +120,19 @@ def test_a_first_mount_waits_if_an_earlier_release_states_a_minority_instead_of_
     assert not interpreter.cluster.nodes[1].mounts
     joining = regenerate((HERE / "fencing" / "lowered_votes_and_a_joiner.txt").read_text())
     assert "(unseen) is lost" in joining
+
+
+ONLY_A_TABLE_WITHOUT_N2 = (
+    "running 3 F n1; engine n3 stop; join n2 F; kill n1 ocfs2; kill n2 ocfs2;"
+    " hold n3 ocfs2.channel; engine n3 start; start n1 ocfs2; start n2 ocfs2; release n3 ocfs2.channel"
+)
+
+
+def test_a_member_that_no_table_lists_is_fenced_before_the_volume_starts_without_it():
+    """n2 has to reset, and only the kernel of n1 knows that it has a journal to replay."""
+    interpreter = Interpreter()
+    node = interpreter.play(f"set driver dlm; set fencing manual; {ONLY_A_TABLE_WITHOUT_N2}").cluster.nodes[1]
+    assert [life.node for life in node.ocfs2.group(F).lost] == [2]
+    assert not node.kernel.runs(F)
+    interpreter.play("boot n2")
+    assert node.kernel.runs(F)
