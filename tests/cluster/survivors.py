@@ -8,7 +8,7 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.status.waits import waits
 from tests.cluster.invariants import InvariantViolation
-from tests.cluster.simulated import uuid
+from tests.cluster.simulated import OCFS2, uuid
 
 PATIENCE = (1.0, 40.0, 40.0, 120.0, 400.0, 400.0)
 """The seconds between the looks at the volumes. Their sum covers several slow fences in a row, with failed calls."""
@@ -70,4 +70,11 @@ def _needs_operator(cluster, ring, fs):
     owed = {life for node in members for life in needs_fence(node.ocfs2.table) if cluster.has_failed(life, ring)}
     is_replaced = any(map(cluster.is_displaced, owed))
     is_out_of_reach = any(not any(cluster.can_fence(node, life) for node in members) for life in owed)
-    return has_lost_a_slot or is_replaced or is_out_of_reach
+    return has_lost_a_slot or is_replaced or is_out_of_reach or _needs_a_silent_vote(cluster, ring)
+
+
+def _needs_a_silent_vote(cluster, ring):
+    """Whether one node is gone already, and quorum needs the vote of another whose daemon does not answer."""
+    silent = {node.number for node in ring if node.ocfs2 is None or OCFS2 in node.paused}
+    others = tuple(node.number for node in ring if node.number not in silent)
+    return bool(silent) and len(ring) < len(cluster.nodes) and not cluster.engine._quorate(others)

@@ -10,6 +10,7 @@ from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.one_victim import with_one_victim
 from tests.simulation.reconnect import ReconnectRun
+from tests.simulation.removals import RemovalRun
 from tests.simulation.replays import ReplayRun
 from tests.simulation.scheduler import Run
 from tests.simulation.validation import ValidationRun
@@ -58,6 +59,8 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ReconnectRun, 953000082, id="corosync restarts on the quorate one of two partitioned nodes"),
         pytest.param(with_one_victim(ReplayRun), 181460035, id="a second MOUNT waits behind one that is logged"),
         pytest.param(with_one_victim(O2cbRun), 191557875, id="the winning table has missed the join of a linked node"),
+        pytest.param(with_one_victim(RemovalRun), 954000103, id="MOUNTs for one volume queue up and time out in turn"),
+        pytest.param(with_one_victim(RemovalRun), 954000114, id="a stalled node is lost while the victim is paused"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

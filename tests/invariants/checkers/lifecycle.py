@@ -220,6 +220,7 @@ class LongWaitsAreLogged(Rule):
         self._waits: dict[tuple[str, str], dict[tuple[str, str], _Wait]] = {}
         self._now = 0
         self._logged_leaves: set[At] = set()
+        self._unanswered: dict[At, int] = {}
         return {
             (_D, Event.WAITING): self.waiting,
             (_D, Event.GROUP_HELD): self.held,
@@ -229,7 +230,7 @@ class LongWaitsAreLogged(Rule):
             (_D, Process.ENDED): self.over,
             (Source.ENGINE, Engine.PAUSED): self.paused,
             (Source.ENGINE, Engine.RESUMED): self.paused,
-            (Source.ENGINE, Engine.DIED): self.died,
+            (Source.ENGINE, Engine.DIED): self.paused,
             **{(_D, event): self.begin for event in self._begins},
             **{(_D, event): self.end for event in self._ends},
         }
@@ -241,6 +242,8 @@ class LongWaitsAreLogged(Rule):
     def begin(self, fact: Fact) -> Iterator[Violation]:
         what = self._begins[fact.kind]
         waits, key = self._of(fact), (what, fact.fs or fact.text("number"))
+        if what == "MOUNT" and self._count_mounts(fact, 1) > 1:
+            return iter(())  # the daemon logs only the first of the MOUNTs that wait for one volume
         if fact.mono is not None and key not in waits and not self._is_renewal(fact):
             waits[key] = _Wait(fact.order, fact.mono)
             # A group that stops during its MOUNT is part of that wait, and so is a MOUNT behind a leave.
@@ -248,6 +251,11 @@ class LongWaitsAreLogged(Rule):
             behind_leave = what == "MOUNT" and (fact.node, fact.fs) in self._logged_leaves
             waits[key].named = behind_leave or (mount is not None and mount.named)
         return iter(())
+
+    def _count_mounts(self, fact: Fact, change: int) -> int:
+        at = (fact.node or "", fact.fs)
+        self._unanswered[at] = max(0, self._unanswered.get(at, 0) + change)
+        return self._unanswered[at]
 
     def _is_renewal(self, fact: Fact) -> bool:
         daemon = self.cluster.node(fact.node or "").daemon_up(fact.daemon)
@@ -260,6 +268,8 @@ class LongWaitsAreLogged(Rule):
 
     def end(self, fact: Fact) -> Iterator[Violation]:
         waits, key = self._of(fact), (self._ends[fact.kind], fact.fs or fact.text("number"))
+        if key[0] == "MOUNT":
+            self._count_mounts(fact, -1)
         if fact.kind in (Event.LEFT, Event.JOIN_UNDONE):
             node = self.cluster.node(fact.node or "")
             if node.life is not None and self.cluster.life(fact.text("life")) != node.life:
@@ -302,20 +312,10 @@ class LongWaitsAreLogged(Rule):
         self._of(fact).clear()
         if fact.daemon == OCFS2:
             self._logged_leaves = {at for at in self._logged_leaves if at[0] != fact.node}
+            self._unanswered = {at: count for at, count in self._unanswered.items() if at[0] != fact.node}
         return iter(())
 
     def paused(self, fact: Fact) -> Iterator[Violation]:
-        """Excuse all waits. A MOUNT stays on record, because the daemon logs only the first of those for one volume."""
-        for daemon in (O2CB, OCFS2):
-            waits = self._waits.get((fact.node or "", daemon), {})
-            for key, wait in list(waits.items()):
-                if key[0] == "MOUNT":
-                    wait.named = True
-                else:
-                    del waits[key]
-        return iter(())
-
-    def died(self, fact: Fact) -> Iterator[Violation]:
         for daemon in (O2CB, OCFS2):
             self._waits.pop((fact.node or "", daemon), None)
         return iter(())
