@@ -77,4 +77,4 @@ def _needs_a_silent_vote(cluster, ring):
     """Whether one node is gone already, and quorum needs the vote of another whose daemon does not answer."""
     silent = {node.number for node in ring if node.ocfs2 is None or OCFS2 in node.paused}
     others = tuple(node.number for node in ring if node.number not in silent)
-    return bool(silent) and len(ring) < len(cluster.nodes) and not cluster.engine._quorate(others)
+    return bool(silent and others) and len(ring) < len(cluster.nodes) and not cluster.engine._quorate(others)
