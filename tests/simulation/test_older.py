@@ -11,6 +11,7 @@ from tests.releases import RELEASES
 from tests.simulation.dlm import DlmRun
 from tests.simulation.older import BY_MINOR, Compared, NoHistory, load, unpack
 from tests.simulation.scheduler import Run
+from tests.support.scenarios import ONLY_A_TABLE_WITHOUT_N2
 from tests.transcripts.cluster_commands import Interpreter
 
 
@@ -98,9 +99,5 @@ def test_the_rules_of_version_1_5_apply_with_a_daemon_of_that_version(tmp_path, 
     """Version 1.6 would list n2 as lost. That is the safe result, but all members must compute the same table."""
     both = beside(5, tmp_path, monkeypatch)
     with pytest.raises(InvariantViolation, match="a failed node is removed before it is fenced"):
-        Interpreter().play(
-            "set driver dlm; set fencing manual; set version n3 1.5; running 3 F n1;"
-            " engine n3 stop; join n2 F; kill n1 ocfs2; kill n2 ocfs2;"
-            " hold n3 ocfs2.channel; engine n3 start; start n1 ocfs2; start n2 ocfs2; release n3 ocfs2.channel"
-        )
+        Interpreter().play(f"set driver dlm; set fencing manual; set version n3 1.5; {ONLY_A_TABLE_WITHOUT_N2}")
     assert both.changes

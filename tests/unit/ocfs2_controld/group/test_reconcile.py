@@ -12,6 +12,7 @@ from protocol.frozen import replace
 from protocol.group import Statement, View
 from tests.cluster.checked import CheckedCluster
 from tests.cluster.simulated import uuid
+from tests.support.scenarios import ONLY_A_TABLE_WITHOUT_N2
 from tests.transcripts.cluster_commands import Interpreter
 from tests.transcripts.cluster_transcripts import HERE, regenerate
 
@@ -120,12 +121,6 @@ def test_a_first_mount_waits_if_an_earlier_release_states_a_minority_instead_of_
     assert not interpreter.cluster.nodes[1].mounts
     joining = regenerate((HERE / "fencing" / "lowered_votes_and_a_joiner.txt").read_text())
     assert "(unseen) is lost" in joining
-
-
-ONLY_A_TABLE_WITHOUT_N2 = (
-    "running 3 F n1; engine n3 stop; join n2 F; kill n1 ocfs2; kill n2 ocfs2;"
-    " hold n3 ocfs2.channel; engine n3 start; start n1 ocfs2; start n2 ocfs2; release n3 ocfs2.channel"
-)
 
 
 def test_a_member_that_no_table_lists_is_fenced_before_the_volume_starts_without_it():
