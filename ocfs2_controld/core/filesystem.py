@@ -6,11 +6,15 @@ link per member: a member entry that references the node's entry in configfs.
 
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import Final
 
 from ocfs2_controld.core.events import Peer
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import NO_START, Slow, StartName
 from protocol.identity import Life, NodeIdentity
+
+RESTARTED: Final = "ocfs2_controld has restarted on this node"
+"""The `stop_cause` of a filesystem that the daemon has found in the kernel."""
 
 
 class Usage(Enum):

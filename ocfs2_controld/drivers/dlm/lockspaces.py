@@ -20,7 +20,7 @@ from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTested
-from ocfs2_controld.core.filesystem import Local, RefusedJoin, Usage
+from ocfs2_controld.core.filesystem import RESTARTED, Local, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import local_entry, recovery, rejoin, replay_hold, stagger
@@ -347,6 +347,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str], entries: frozenset
     local.found_running = space.running in (Running.STARTING, Running.RUNNING)
     local.driver_state = SinceStart(inherited=frozenset(space.links), unlinked=entries.difference(space.links))
     local.stopped_at = s.now
+    local.stop_cause = RESTARTED
     local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source
     s.do(log(Event.ADOPTED, fs=fs, links=list(space.links)))
     if space.running is Running.STOPPED:

@@ -21,7 +21,7 @@ from ocfs2_controld.core.events import (
     ServiceAnswer,
     Tick,
 )
-from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, Service, ServiceKind, Usage
+from ocfs2_controld.core.filesystem import NO_DETAILS, RESTARTED, Details, MountEvent, Service, ServiceKind, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links import holders
@@ -141,6 +141,7 @@ def _adopt(s: Step, found: KernelFound) -> None:
         local.path, local.label = found.sources.get(fs, ("", ""))
         update(local, services=holders.adopted(found.tools.get(fs, ()), found.manual_refs.get(fs, 0)))
         local.since = local.stopped_at = s.now
+        local.stop_cause = RESTARTED
         s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
         dispatch(s, MountEvent.ADOPTED, fs)
 

@@ -18,6 +18,7 @@ from protocol.identity import Life
 from tests.cluster.simulated import SimulatedCluster, uuid
 from tests.support.group_events import OLD, feed, started, statement, view
 from tests.support.reports import cluster, report
+from tests.transcripts.cluster_commands import Interpreter
 from tests.unit import samples
 from tests.unit.group_scenarios import mounted
 
@@ -165,3 +166,23 @@ def test_a_leave_that_the_kernel_refuses_names_the_remaining_link() -> None:
     sim.nodes[1].refusals.clear()
     sim.wait(6)
     assert report(sim, 1).groups[0].here is False
+
+
+@pytest.mark.parametrize("setting", ["set driver dlm; ", ""], ids=["dlm", "links"])
+def test_a_volume_that_a_restarted_daemon_has_found_always_says_why_it_waits(setting):
+    """With dlm the kernel has stopped it, while the table of the other nodes still lists it as running."""
+    interpreter, whys = Interpreter(), set()
+    sim = interpreter.play(f"{setting}running 3 F n3; kill n3 o2cb; kill n3 ocfs2").cluster
+    take_step = sim._ocfs2_step
+
+    def watch(state, taken):
+        after, actions = take_step(state, taken)
+        if after.local(uuid("F")).stopped_at is not None:
+            whys.add(reasons.start_wait(after, uuid("F"), sim.now).why)
+        return after, actions
+
+    sim._ocfs2_step = watch
+    interpreter.play("start n3 o2cb; start n3 ocfs2")
+    assert sim.nodes[3].ocfs2.local(uuid("F")).running
+    assert whys
+    assert "" not in whys
