@@ -65,8 +65,6 @@ class Told:
 
 def false_claim(state, told, *, knows_older_release):
     """Return something that the state says without having been told so; None if there is nothing."""
-    if state.shutdown is not None:
-        return None  # it handles no further event, even one that it has already read
     engine, channel = state.engine, state.channel
     if channel.ring != told.ring:
         return f"the ring of its process group is {channel.ring}"

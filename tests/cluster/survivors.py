@@ -74,7 +74,8 @@ def _needs_operator(cluster, ring, fs):
 
 
 def _needs_a_silent_vote(cluster, ring):
-    """Whether one node is gone already, and quorum needs the vote of another whose daemon does not answer."""
-    silent = {node.number for node in ring if node.ocfs2 is None or OCFS2 in node.paused}
+    """Whether one node is gone already, and quorum needs the vote of a failed one whose daemon does not answer."""
+    failed = (node for node in ring if not cluster.is_survivor(node))
+    silent = {node.number for node in failed if node.ocfs2 is None or OCFS2 in node.paused}
     others = tuple(node.number for node in ring if node.number not in silent)
     return bool(silent and others) and len(ring) < len(cluster.nodes) and not cluster.engine._quorate(others)

@@ -316,8 +316,10 @@ class LongWaitsAreLogged(Rule):
         return iter(())
 
     def paused(self, fact: Fact) -> Iterator[Violation]:
+        """A daemon that stands still can log nothing. The simulation can stop one daemon of a node, and names it."""
         for daemon in (O2CB, OCFS2):
-            self._waits.pop((fact.node or "", daemon), None)
+            if fact.text("only") in ("", daemon):
+                self._waits.pop((fact.node or "", daemon), None)
         return iter(())
 
     def at_rest(self) -> Iterator[Violation]:

@@ -1,7 +1,7 @@
 """Scenarios that violate invariants 15 to 18, 21 and 22."""
 
 from libo2cb.events import Event
-from tests.invariants.history import O2CB, OCFS2, Kernel, Process
+from tests.invariants.history import O2CB, OCFS2, Engine, Kernel, Process
 from tests.invariants.scenarios.cluster import SECOND, F, Scenario, ScenarioFactory, mounted_pair
 
 
@@ -120,6 +120,18 @@ def mount_waits_silently() -> Scenario:
     return mount_waits(None)
 
 
+def mount_waits_silently_beside_a_paused_o2cb_controld() -> Scenario:
+    s = Scenario()
+    s.mono = 0
+    s.cluster(1)
+    s.ask(1, Event.MOUNT_ASKED, uid=0)
+    s.engine("n1", Engine.PAUSED, only=O2CB)
+    s.mono = 60 * SECOND
+    s.engine("n1", Engine.RESUMED, only=O2CB)
+    s.ask(1, Event.MOUNT_ANSWERED, code=110)
+    return s
+
+
 def wait_without_reason() -> Scenario:
     return mount_waits(Event.WAITING, what="MOUNT", seconds=5)
 
@@ -222,7 +234,13 @@ BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
         remembers_signal,
     ),
     16: (ready_too_early, ready_without_itself, ready_without_membership, ready_with_wrong_address),
-    17: (mount_waits_silently, change_queued_silently, wait_without_reason, stopped_silently),
+    17: (
+        mount_waits_silently,
+        mount_waits_silently_beside_a_paused_o2cb_controld,
+        change_queued_silently,
+        wait_without_reason,
+        stopped_silently,
+    ),
     18: (unmount_unanswered, never_leaves),
     21: (resets_another, reset_that_does_nothing),
     22: (loop_blocked, blocked_by_a_wait, slow_callback, imports_late),
