@@ -458,8 +458,8 @@ OF_DLM = (
         "the-start-of-an-earlier-try",
         "invariant 19, rule withdrawn",
         LOCKSPACES,
-        " and state.in_flight.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))",
-        "",
+        "return state.me in (g.joiner, *g.members)",
+        "return dlm_state(state).reads_backings and state.me in (g.joiner, *g.members)",
     ),
     Mutation(
         "a-removed-nodes-entry-is-overlooked",

@@ -61,6 +61,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(O2cbRun), 191557875, id="the winning table has missed the join of a linked node"),
         pytest.param(with_one_victim(RemovalRun), 954000103, id="MOUNTs for one volume queue up and time out in turn"),
         pytest.param(with_one_victim(RemovalRun), 954000114, id="a stalled node is lost while the victim is paused"),
+        pytest.param(ReplayRun, 961000050, id="a mount is repeated, and a new ring discards the first one's Withdraw"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

@@ -32,7 +32,7 @@ from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import engine_wait, fence_wait, leave_wait, mount_wait, title, unfenced
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap, replace
-from protocol.group import Group, Leave, Phase, Withdraw
+from protocol.group import Group, Phase
 from protocol.ordering import check_lockspace
 
 MAX_REFUSED: Final = 16
@@ -93,11 +93,12 @@ def settle_join(s: Step) -> None:
 def _inherits_turn(state: State, fs: str) -> bool:
     """Whether a new join has to wait, because the group is still handling an earlier join of this node.
 
-    The new join must not take the place of that one, whose disks were compared with the members' and may be other
-    disks.
+    The new join must not take the place of that one. A's join is refused, so A sends Withdraw, and its program retries
+    at once. If A used the first attempt's START for the second, the Withdraw would arrive afterwards, and B would start
+    again without A. Also, the disks of the first attempt were compared with the members', and may be other disks.
     """
     g = state.group(fs)
-    return dlm_state(state).reads_backings and state.me in (g.joiner, *g.members)
+    return state.me in (g.joiner, *g.members)
 
 
 def _is_cleared(local: Local) -> bool:
@@ -222,16 +223,6 @@ def _engine_advice(state: State) -> str:
     Such a join can be refused during the state exchange, when the usual reason for a waiting mount names no remedy.
     """
     return reason.do if (reason := engine_wait(state)) else ""
-
-
-def takes_part(state: State, fs: str) -> bool:
-    """Whether this node still wants the lockspace, and has sent no message to leave it that is yet to be delivered.
-
-    Only then may it make a START. A's join is refused, so A sends Withdraw, and its program retries at once. If A used
-    the first attempt's START for the second, the Withdraw would arrive afterwards, and B would start again without A.
-    """
-    wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
-    return wanted and state.in_flight.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
 
 
 def needs_no_stop(state: State, fs: str, g: Group) -> bool:
