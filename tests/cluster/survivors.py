@@ -69,7 +69,8 @@ def _needs_operator(cluster, ring, fs):
     has_lost_a_slot = any(cluster.may_have_lost_a_slot(node, uuid(fs)) for node in members)
     owed = {life for node in members for life in needs_fence(node.ocfs2.table) if cluster.has_failed(life, ring)}
     is_replaced = any(map(cluster.is_displaced, owed))
-    is_out_of_reach = any(not any(cluster.can_fence(node, life) for node in members) for life in owed)
+    fencers = [node for node in members if cluster.is_survivor(node) or not cluster.is_stalled(node)]
+    is_out_of_reach = any(not any(cluster.can_fence(node, life) for node in fencers) for life in owed)
     return has_lost_a_slot or is_replaced or is_out_of_reach or _needs_a_silent_vote(cluster, ring)
 
 

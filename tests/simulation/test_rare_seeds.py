@@ -62,6 +62,10 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(RemovalRun), 954000103, id="MOUNTs for one volume queue up and time out in turn"),
         pytest.param(with_one_victim(RemovalRun), 954000114, id="a stalled node is lost while the victim is paused"),
         pytest.param(ReplayRun, 961000050, id="a mount is repeated, and a new ring discards the first one's Withdraw"),
+        pytest.param(with_one_victim(ReplayRun), 137328074, id="a node returns before a successor reads of the quorum"),
+        pytest.param(with_one_victim(O2cbRun), 137327853, id="a lockspace ends without a uevent, and its node fails"),
+        pytest.param(AdministrationRun, 137328109, id="only the machine that has reused a node id reaches the device"),
+        pytest.param(with_one_victim(RemovalRun), 137327940, id="only two expelled, stalled nodes reach the device"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

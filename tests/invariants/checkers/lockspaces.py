@@ -28,6 +28,7 @@ class DeathBeforeLocks(Rule):
         self._inside: set[tuple[Life | None, str]] = set()
         return {
             (_K, Kernel.ASK): self.ask,
+            (_K, Kernel.END): self.end,
             (_K, Kernel.STOP): self.stop,
             (_K, Kernel.CLOSE_MONITOR): self.stop,
             (_K, Kernel.START): self.start,
@@ -39,6 +40,11 @@ class DeathBeforeLocks(Rule):
         self._inside.discard((node.life, fact.fs))
         if fact.text("what") == "join":
             self._barriers[fact.fs] = self._of(fact.fs).start(node.number, ()).stop(node.number)
+        return iter(())
+
+    def end(self, fact: Fact) -> Iterator[Violation]:
+        """The kernel does not ask before it ends a lockspace while no daemon runs."""
+        self._inside.discard((self.cluster.node(fact.node or "").life, fact.fs))
         return iter(())
 
     def stop(self, fact: Fact) -> Iterator[Violation]:
