@@ -320,15 +320,28 @@ def _which_tables_win(exchange: _Exchange, known: Facts) -> dict[str, tuple[Stat
     """Return for each group the Statement with the most recent information about it, and its entry for that group.
 
     The result is empty if no daemon has a table, because all have just started.
+
+    A table that was rebuilt from the kernels can look older than it is. B and C have restarted their daemons, and only
+    C has F mounted. A has been cut off and knows no F. If C falls silent as A returns, B's table vouches that C needs
+    no fence as an unseen node. So A's table must not win, or nothing would record that C has F mounted.
     """
     with_table = {s.life: (s, t) for s, t in exchange.tables}
     names = {*known.claims, *(fs for _, t in exchange.distinct for fs in t.groups)} if with_table else ()
+    sure = [with_table[s.life] for s in known.evidence.newest if known.features.sure_tables_win and not s.doubt]
     winners = {}
     for fs in names:
         asked = [*exchange.distinct, *(with_table[x] for x in known.claims.get(fs, ()) if x in with_table)]
+        if witness := next(((s, t) for s, t in sure if _lists_an_absent_boot(t, fs, known)), None):
+            asked = [witness, *((s, t) for s, t in asked if fs in s.claims or not s.doubt)]
         winner, table = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _involvement(x[0], fs), -x[0].life.node))
         winners[fs] = winner, table.groups.get(fs) or missing_group(table, fs, known)
     return winners
+
+
+def _lists_an_absent_boot(table: GroupTable, fs: str, known: Facts) -> bool:
+    """Whether a group has a member or a lost boot whose node has sent no Statement."""
+    g = table.groups.get(fs)
+    return g is not None and any(not x.unknown and x.node not in known.boots for x in (*g.members, *g.lost))
 
 
 def _rebooted(entries: Iterable[Group], known: Facts) -> set[Life]:

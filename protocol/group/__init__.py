@@ -54,8 +54,12 @@ to the table, are used only in a change in which all members support it. In 1.5:
 - The groups of an `opaque` member wait for the fence of the absent nodes that nobody vouches for.
 - If all support it, the claim of an unseen node is stale once a member has made a START without it.
 
-Version 1.6 has no new message or field. If all members support it, a node that must reset counts as lost in each group
-in which a member's kernel still links it, even if no table lists it there.
+Version 1.6 has no new message or field. If all members support it, two further rules apply to the merge:
+
+- A node that must reset counts as lost in each group in which a member's kernel still links it, even if no table lists
+  it there.
+- If one of the newest tables comes without `doubt`, and lists an absent boot in a group, then only Statements without
+  `doubt` or with a claim of that group can overrule it.
 
 In any version a member's HaveLock may carry `backings`, with which a joiner that knows the field tells a copy of the
 volume from its original (ocfs2_controld/drivers/dlm/copies.py). The table does not depend on it. Nor does it depend on

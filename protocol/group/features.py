@@ -45,6 +45,8 @@ class Features:
     """An unseen node's mount is stale if a member has started the volume without it."""
     linked_nodes_are_lost: bool = _since(6)
     """A node that must reset is lost in each group in which a member's kernel still links it."""
+    sure_tables_win: bool = _since(6)
+    """A bystander that may have missed a quorate partition cannot overrule a table that vouches for absent nodes."""
 
 
 @lru_cache

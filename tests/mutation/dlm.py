@@ -10,6 +10,7 @@ COPIES = "ocfs2_controld/drivers/dlm/copies.py"
 FORGETTING = "ocfs2_controld/drivers/dlm/recovery.py"
 LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
+RECONCILE = "ocfs2_controld/group/reconcile.py"
 RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 STAGGER = "ocfs2_controld/drivers/dlm/stagger.py"
@@ -537,6 +538,13 @@ OF_DLM = (
         RECONCILE_GROUP,
         "    lost |= _still_linked(out, members, fs, known)\n",
         "",
+    ),
+    Mutation(
+        "a-returning-bystander-overrules-a-rebuilt-table",
+        "invariant 11",
+        RECONCILE,
+        "known.features.sure_tables_win and not s.doubt",
+        "False",
     ),
     Mutation(
         "the-unseen-are-reset",

@@ -195,6 +195,7 @@ NOTICED: dict[str, str] = {
     "a-joiner-is-expelled-for-a-missing-echo": "transcript dlm/rule_echo_late",
     "a-node-that-must-reset-counts-as-off": "transcript fencing/stale_mount_of_an_unseen_node",
     "a-linked-node-counts-as-recovered": "unit ocfs2_controld/group/test_reconcile",
+    "a-returning-bystander-overrules-a-rebuilt-table": "unit ocfs2_controld/group/test_reconcile",
     "the-unseen-are-reset": "transcript dlm/rule_unseen",
     "a-delayed-start-has-no-timer": "transcript dlm/13_the_lowest_starts_last",
     "a-start-inherits-the-last-delay": "transcript dlm/13_the_lowest_starts_last",

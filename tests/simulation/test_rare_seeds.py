@@ -66,6 +66,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(with_one_victim(O2cbRun), 137327853, id="a lockspace ends without a uevent, and its node fails"),
         pytest.param(AdministrationRun, 137328109, id="only the machine that has reused a node id reaches the device"),
         pytest.param(with_one_victim(RemovalRun), 137327940, id="only two expelled, stalled nodes reach the device"),
+        pytest.param(with_one_victim(RemovalRun), 209250795, id="an empty table ties with one rebuilt from a kernel"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

@@ -131,3 +131,15 @@ def test_a_member_that_no_table_lists_is_fenced_before_the_volume_starts_without
     assert not node.kernel.runs(F)
     interpreter.play("boot n2")
     assert node.kernel.runs(F)
+
+
+@pytest.mark.parametrize("driver", ["dlm", "links"])
+def test_a_table_rebuilt_from_a_kernel_outranks_that_of_a_returning_bystander(driver):
+    """n3 falls silent as n1 returns. Only the table of n2 knows that n3 has F mounted."""
+    setting = "set driver dlm; " if driver == "dlm" else ""
+    interpreter = Interpreter().play(
+        f"{setting}set no handover; set fencing manual; running 3 F n3; fail n1; kill n2 ocfs2; kill n3 ocfs2",
+        "start n2 ocfs2; start n3 ocfs2; cut n1 | n2 n3; boot n1; hold n3 ocfs2.channel; heal; wait 31",
+    )
+    for n in (1, 2):
+        assert interpreter.cluster.life(3) in interpreter.cluster.nodes[n].ocfs2.group(F).lost
