@@ -70,6 +70,13 @@ def leaver_makes_a_last_start() -> Scenario:
     return s
 
 
+def lockspace_ends_without_a_request() -> Scenario:
+    s = running()
+    call(s, 2, Kernel.END)
+    call(without_n2(s), 1, Kernel.START)
+    return s
+
+
 def a_closed_monitor_is_a_stop() -> Scenario:
     s = running()
     s.kernel("n2", Kernel.CLOSE_MONITOR)
@@ -134,6 +141,7 @@ KEEPS: tuple[ScenarioFactory, ...] = (
     forgotten_and_back,
     leaver_keeps_its_entry,
     leaver_makes_a_last_start,
+    lockspace_ends_without_a_request,
     a_closed_monitor_is_a_stop,
 )
 BREAKS: dict[int, tuple[ScenarioFactory, ...]] = {
