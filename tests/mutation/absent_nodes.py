@@ -184,7 +184,7 @@ OF_ABSENT_NODES: tuple[Mutation, ...] = (
     ),
     Mutation(
         "a-new-lockspace-inherits-a-failed-setup",
-        "invariant 19",
+        "a new join waits until the old lockspace is cleaned up",
         LOCKSPACES,
         " and not local.region and not local.links",
         "",

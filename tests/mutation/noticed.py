@@ -236,7 +236,7 @@ NOTICED: dict[str, str] = {
     "a-resumed-node-keeps-its-old-hold": "transcript fencing/second_restart_during_a_pause",
     "an-outdated-fence-resets-a-new-boot": "transcript fencing/outdated_fence_of_an_unseen_node",
     "an-updated-survivor-loses-its-head-start": "transcript fencing/head_start_after_an_update",
-    "a-new-lockspace-inherits-a-failed-setup": "transcript dlm/join_after_a_failed_start",
+    "a-new-lockspace-inherits-a-failed-setup": "transcript dlm/join_after_a_failed_unlink",
     "a-first-lockspace-uses-old-locks": "transcript dlm/first_join_after_a_failed_start",
     "lowered-votes-replace-a-fence": "unit ocfs2_controld/group/test_reconcile",
     "a-first-joiner-waits-for-nobody": "unit ocfs2_controld/group/test_reconcile",
