@@ -16,6 +16,8 @@ pytestmark = pytest.mark.apart
 WITHOUT_THE_HOLD = "ae4f8b66"
 TREE = "/mnt/0/mail"
 FILES = 20_000
+MANY_FILES = 2 * FILES
+"""The step then takes four times as long, and outlasts a reboot and two replacements of the daemon."""
 FLOOD = """
 echo on >/proc/sys/kernel/printk_devkmsg
 while dmesg | grep -q 'dlm_recover [0-9]*$'; do for _ in {1..100}; do printf '<7>%0900d\\n' 0 >/dev/kmsg; done; done
@@ -48,7 +50,7 @@ def replace_daemon(cluster):
 
 
 def test_no_mount_stops_the_volume_whatever_happens_to_the_masters_daemon(boot):
-    cluster = cluster_with_a_tree(boot, 3, 2 * FILES)
+    cluster = cluster_with_a_tree(boot, 3, MANY_FILES)
     release = cache.entry(f"release-{WITHOUT_THE_HOLD}", lambda new: older.unpack(new, WITHOUT_THE_HOLD))
     cluster.stop(1, OCFS2, "USR1")
     cluster.run(1, f"ours replace {OCFS2} from {release}").check()
@@ -69,7 +71,7 @@ def test_no_mount_stops_the_volume_whatever_happens_to_the_masters_daemon(boot):
 
 
 def test_the_survivor_of_two_is_updated_and_its_peer_mounts_after_the_step(boot):
-    cluster = cluster_with_a_tree(boot, 2, FILES)
+    cluster = cluster_with_a_tree(boot, 2, MANY_FILES)
     fail_after_a_backup(cluster, 2)
     before, writer, began = len(recoveries(cluster, 1)), Writer(cluster, 1, "/mnt/0/log"), time.time()
     stops = len(cluster.lines(1, OCFS2, "group_stopped"))
