@@ -13,6 +13,10 @@ from tests.support.stock_guests import typed
 
 @dataclass(frozen=True)
 class SmallPortOfN3(Network):
+    # The case needs corosync to admit n3. With MTU discovery that depends on the order of the boots: if n1 and n2 have
+    # already agreed on full frames, n3 stays outside the membership and cannot mount at all.
+    totem = ("knet_mtu: 1300",)
+
     @property
     def needs_switch(self):
         return True

@@ -60,6 +60,8 @@ class Network(Part):
     cards = 1
     dlm_protocol = "tcp"
     """What dlm_controld uses on it."""
+    totem = ()
+    """Further lines of that section of corosync.conf."""
 
 
 @dataclass(frozen=True)

@@ -200,7 +200,7 @@ class StockCluster(Cluster):
     def _settings(self) -> Settings:
         # The 50 ms in which a node has to answer a join are too few for a guest that waits for a processor.
         family = "ipv6" if ":" in self.rig.networks[0] else "ipv4"
-        totem = ["join: 300", f"ip_version: {family}"]
+        totem = ["join: 300", f"ip_version: {family}", *self.rig.network.totem]
         if self.rig.kind == "uml":  # an idle token goes round 30 times before it rests, and system calls are slow
             totem.append("seqno_unchanged_const: 2")
         more = {"totem": tuple(totem), "why_no_wait": self.rig.why_no_wait}
