@@ -10,6 +10,7 @@ from libo2cb import systemd
 from libo2cb.choose import choose_setup, in_sandbox
 from libo2cb.client.report import Unanswered, ask, server_uids
 from libo2cb.config import Config
+from libo2cb.ctl import services
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
 from libo2cb.status.facts import NoAnswer
@@ -68,25 +69,32 @@ def _ask_to_exit(config: Config, daemon: str) -> tuple[str, client.Status]:
         Unanswered: it is silent, and systemd is not about to bring it back.
     """
     socket = config.sockets.ordering if daemon == O2CB else config.sockets.clients
+    if in_sandbox(config):
+        return "", ask(daemon, socket, server_uids(config), client.Replace())
     deadline = time.monotonic() + SUCCESSOR_SECONDS
     while True:
-        supervised = _supervised_run(config, daemon)
+        supervised = _supervised_run(daemon, _report_after_restart(config, daemon, deadline))
         try:
             return supervised, ask(daemon, socket, server_uids(config), client.Replace())
         except Unanswered:
-            if time.monotonic() >= deadline or not _is_restarting(config, daemon):
+            if time.monotonic() >= deadline or not services.is_restarting(services.read(), daemon):
                 raise
         time.sleep(POLL_SECONDS)
 
 
-def _is_restarting(config: Config, daemon: str) -> bool:
-    """Whether systemd is stopping or starting the daemon, and not because it has failed."""
-    if in_sandbox(config):
-        return False
-    with suppress(OSError):
-        shown = systemd.show([daemon], "ActiveState", "Result")[daemon]
-        return shown["Result"] == "success" and shown["ActiveState"] in {"activating", "deactivating"}
-    return False
+def _report_after_restart(config: Config, daemon: str, deadline: float) -> O2cbReport | Ocfs2Report | NoAnswer:
+    """A daemon's report. One that systemd is restarting gets time to come back, and then to reach its engine."""
+    wait_until = 0.0
+    while True:
+        report, now = _report(config, daemon), time.monotonic()
+        if isinstance(report, NoAnswer):
+            if services.is_restarting(services.read(), daemon):
+                wait_until = now + READY_SECONDS
+        elif report.engine.up:
+            return report
+        if now >= min(wait_until, deadline):
+            return report
+        time.sleep(POLL_SECONDS)
 
 
 def _report(config: Config, daemon: str) -> O2cbReport | Ocfs2Report | NoAnswer:
@@ -95,12 +103,12 @@ def _report(config: Config, daemon: str) -> O2cbReport | Ocfs2Report | NoAnswer:
     return common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
 
 
-def _supervised_run(config: Config, daemon: str) -> str:
+def _supervised_run(daemon: str, report: O2cbReport | Ocfs2Report | NoAnswer) -> str:
     """The id of a daemon's run, if systemd will start a successor at once; otherwise empty.
 
     Without an engine o2cb_controld does not become ready, and systemd holds the other daemon back for it.
     """
-    if in_sandbox(config) or isinstance(report := _report(config, daemon), NoAnswer) or not report.engine.up:
+    if isinstance(report, NoAnswer) or not report.engine.up:
         return ""
     with suppress(OSError):
         return report.incarnation if systemd.unit_property(daemon, "MainPID") == str(report.pid) else ""

@@ -60,12 +60,14 @@ class Command:
         words: program and arguments.
         seconds: after this time it is killed.
         guard: entered around the run. It may raise Failure to prevent it, and yields descriptors for the command.
+        await_effect: called after the run. It returns once the command has taken effect, or raises TimeoutError.
     """
 
     purpose: str
     words: tuple[str, ...]
     seconds: float = COMMAND_SECONDS
     guard: Callable[[], AbstractContextManager[Sequence[int]]] | None = None
+    await_effect: Callable[[], None] | None = None
 
 
 Change: TypeAlias = FileChange | Command
@@ -233,6 +235,11 @@ def _run(command: Command) -> str:
             _run_guarded(command, descriptors)
     elif not (result := execute(command.words[0], command.words, command.seconds)).ok:
         raise CommandFailed(command, f"{result.text}; correct that, and run this again")
+    if command.await_effect:
+        try:
+            command.await_effect()
+        except TimeoutError as error:
+            raise CommandFailed(command, str(error)) from None
     return f"Ran {shlex.join(command.words)}"
 
 
