@@ -28,5 +28,7 @@ def show(units: Collection[str], *names: str, seconds: float = _SECONDS) -> dict
     """The named properties of each unit, read with one command."""
     command = ("systemctl", "show", "--all", f"--property={','.join(names)}", "--", *units)
     text = run(*command, seconds=seconds) if units else ""
-    shown = (dict(line.split("=", 1) for line in block.splitlines()) for block in text.split("\n\n") if block)
+    shown = [dict(line.split("=", 1) for line in block.splitlines()) for block in text.split("\n\n") if block]
+    if len(shown) != len(units):  # in a chroot, systemctl ignores the command, and succeeds
+        raise OSError("systemctl: it has not shown the units, so systemd does not seem to run here")
     return dict(zip(units, shown, strict=True))

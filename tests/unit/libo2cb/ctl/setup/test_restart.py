@@ -36,6 +36,10 @@ def no_systemd(*_):
     return Finished(1, "", "System has not been booted with systemd as init system (PID 1). Can't operate.")
 
 
+def in_a_chroot(*_):
+    return Finished(0, "", "Running in chroot, ignoring command 'show'")
+
+
 @pytest.mark.parametrize(
     ("change", "case"),
     [
@@ -59,6 +63,7 @@ def test_daemons_that_have_loaded_the_file_go_on(steps):
     "case",
     [
         {"systemctl": no_systemd},
+        {"systemctl": in_a_chroot},
         {"ocfs2_controld": STOPPED},
         {"path": DEFAULT_PATH.parent},
         {"conflict": "a driver"},
