@@ -10,7 +10,7 @@ from libo2cb.ctl import replace
 from libo2cb.status.facts import NoAnswer
 from libo2cb.tools.common import Failure
 from protocol import client
-from tests.support.systemctl_show import QUEUED, showing
+from tests.support.systemctl_show import QUEUED, STOPPED, showing
 
 
 @pytest.fixture
@@ -64,3 +64,16 @@ def test_the_successor_of_a_daemon_that_has_just_come_back_is_awaited(config, mo
     monkeypatch.setattr(replace.systemd, "run_program", showing({"o2cb_controld": QUEUED}))
     monkeypatch.setattr(replace.systemd, "unit_property", lambda *_: "700")
     assert (replace.replace(config, "o2cb_controld"), awaited) == (0, {"o2cb_controld": "3f1c"})
+
+
+def test_a_stopped_daemon_is_not_awaited(config, monkeypatch):
+    reports = [NoAnswer("o2cb_controld", "nobody listens", "start it")]
+
+    def ask(daemon, *_):
+        raise Unanswered(daemon, "nobody listens", "start it")
+
+    monkeypatch.setattr(replace, "ask", ask)
+    monkeypatch.setattr(replace, "_report", lambda *_: reports.pop(0))  # a second poll fails
+    monkeypatch.setattr(replace.systemd, "run_program", showing({"o2cb_controld": STOPPED}))
+    with pytest.raises(Failure, match="o2cb_controld does not answer"):
+        replace.replace(config, "o2cb_controld")
