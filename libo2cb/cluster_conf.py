@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from libo2cb.config.problems import ConfigError, Problem
-from libo2cb.config.reading import read_text, refuse
-from libo2cb.config.text import plain
+from libo2cb.config.reading import refuse
 from libo2cb.engine.corosync.addresses import is_ipv4
 from libo2cb.kernel.limits import MAX_PORT, bad_cluster_name
 from libo2cb.wording import shown
@@ -70,17 +69,12 @@ class _Stanza:
         return int(text)
 
 
-def read_cluster_conf(path: Path) -> list[OldCluster]:
-    """Read the file, and return the clusters that have nodes.
+def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
+    """Return the clusters that have nodes. `path` is used in error messages.
 
     Raises:
         ConfigError: gives the line and key of the first error.
     """
-    return parse_cluster_conf(plain(read_text(path, MAX_BYTES)), path)
-
-
-def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
-    """Like read_cluster_conf, for a string. `path` is used in error messages."""
     stanzas = [*_stanzas(text, path)]
     clusters: dict[str, OldCluster] = {}
     for stanza in (s for s in stanzas if s.kind == "cluster"):

@@ -1,6 +1,6 @@
 """The message by which a daemon says whether its corosync would survive the next change of membership.
 
-It is one JSON object, on a CPG group of its own, which a daemon before release 0.5 does not join.
+It is one JSON object, on a CPG group of its own.
 """
 
 import json

@@ -2,7 +2,7 @@
 
     REFRESH volume size lockspace group               ocfs2_grow to the local daemon, which replies with a STATUS
     1 REFRESH serial volume size lockspace group      that daemon to all
-    MEASURE uuid size lockspace identifiers           the same two for any other device, since release 0.4.0
+    MEASURE uuid size lockspace identifiers           the same two for any other device
     1 MEASURE serial uuid size lockspace identifiers
     1 REFRESHED node pid serial problem               each daemon to all; `problem` is empty on success
 

@@ -1,7 +1,7 @@
 """What a daemon announces about its reservation key, on a CPG group of its own.
 
 One JSON object, sent after each change of its content or of the group's membership. Unknown fields are ignored.
-Daemons before 0.2.0 are not in the group; the others derive their keys from the configuration.
+The key of a node that has announced none is derived from the configuration.
 """
 
 import json
@@ -27,11 +27,11 @@ class Announcement:
         registering: the registration is not complete.
         disks: the world-wide identifiers of its shared disks, as far as it knows them.
         uncovered: a volume that it uses on a disk outside `disks`; empty if there is none.
-        split: the paths of one of its disks disagree. Since release 0.4, like the fields below.
+        split: the paths of one of its disks disagree.
         initiators: the iSCSI initiator names and NVMe host ids with which it reaches its disks.
         devices: its disks as they are configured, even those that are gone.
         in_use: those that hold a volume in use, each by its identifier or else as configured; None if not said.
-        former: other keys that its earlier boots, or a renamed peer's, may have left on the disks. Since release 0.6.
+        former: other keys that its earlier boots, or a renamed peer's, may have left on the disks.
     """
 
     key: int

@@ -4,7 +4,7 @@ A message is a sequence of must-match handshake blocks (handshake.py), each a u3
 kernel. It is sent when a process joins the group, and when a value changes. Unknown blocks are ignored.
 
 A difference is reported and refuses nobody: the kernels already refuse each other's connections, and a daemon that
-exited could not say why. Older releases never join the group, so they are not compared.
+exited could not say why.
 """
 
 import struct

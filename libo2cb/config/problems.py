@@ -51,11 +51,6 @@ class ConfigError(Exception):
             yield f"{where}: {problem.key}: {problem.text}" if problem.key else f"{where}: {problem.text}"
 
 
-def line_of(text: str, key: Key) -> int | None:
-    """Return the 1-based line on which a key's value starts; None if the key is absent or not valid TOML."""
-    return lines_of(text).get(key)
-
-
 def problems_of(text: str, error: ValidationError, root: type[BaseModel]) -> tuple[Problem, ...]:
     """Convert pydantic's validation errors for the whole file into Problems."""
     details = error.errors(include_url=False)

@@ -45,7 +45,7 @@ def _comparison(facts: Facts, differs: dict[str, list[str] | None]) -> Iterator[
         if any(silent.daemon == daemon for silent in facts.silent):
             yield f"{daemon} does not answer"
         elif keys is None:
-            yield f"what {daemon} runs with is not known: it has an older release, or you are not root"
+            yield f"what {daemon} runs with is not known: only root can read its record"
         elif keys:
             yield f"{daemon} runs with other values of {', '.join(keys)}; to apply the file: {COMMAND} replace"
         else:

@@ -71,11 +71,6 @@ class RecordClient:
         self._reason = ""
         self._closed = False
 
-    @property
-    def is_connected(self) -> bool:
-        """Whether there is a connection now."""
-        return self._stream is not None and not self._stream.closed
-
     def start(self) -> None:
         """Start connecting, and retry until it succeeds. The handler is called later, from the loop."""
         self._timer = asyncio.get_running_loop().call_soon(self._connect)

@@ -219,25 +219,3 @@ def _bad_ipv6_address(address: str, found: IPv6Address) -> str:
         return f"{address} is not a unicast IPv6 address"
     # Entries are compared as text, so another spelling would never match what the kernel reports.
     return "" if address == str(found) else f"{address} has to be written as {found}"
-
-
-def check_identities(identities: Iterable[NodeIdentity]) -> None:
-    """Check that the nodes fit in one tree: each passes check_identity, and no two conflict.
-
-    Raises:
-        InvalidNodeNum: a number is unusable.
-        ConfigurationError: another value is unusable, or two nodes share a number, a name, or an address and port.
-    """
-    seen: dict[object, NodeIdentity] = {}
-    for identity in identities:
-        check_identity(identity)
-        endpoint = f"{identity.address}:{identity.port}"
-        for what, value in (("number", identity.number), ("name", identity.name), ("address", endpoint)):
-            other = seen.setdefault((what, value), identity)
-            if other is not identity:
-                raise ConfigurationError(
-                    f'nodes "{shown(other.name)}" and "{shown(identity.name)}"',
-                    says="conflict",
-                    why=f"both have {what} {shown(str(value))}",
-                    do=f"give each its own {what}",
-                )

@@ -49,11 +49,6 @@ def is_incomplete(standing: NodeEntry, *, local: bool = False) -> bool:
     return not standing.complete or (local and not standing.local)
 
 
-def incomplete_nodes(kernel: KernelPort, cluster: str) -> list[NodeEntry]:
-    """Return the node entries without a full identity. They must not be linked; they are removed and recreated."""
-    return [standing for standing in kernel.nodes(cluster) if is_incomplete(standing)]
-
-
 def o2cb_add_node(kernel: KernelPort, cluster: str, identity: NodeIdentity, local: bool = False) -> None:
     """Create a node entry, completely or not at all.
 

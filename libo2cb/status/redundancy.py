@@ -37,13 +37,9 @@ def _engine(facts: Facts) -> EngineState | None:
 
 
 def configured_nodes(facts: Facts) -> tuple[ListedNode, ...]:
-    """The nodelist. Daemons of release 0.1 do not report it, so it is then made of the nodes that they name."""
+    """The nodelist. It is empty while no daemon has heard from corosync."""
     engine = _engine(facts)
-    if engine and engine.nodelist:
-        return engine.nodelist
-    addresses = {node.number: node.address for node in facts.nodes}
-    known = facts.ocfs2.nodes if facts.ocfs2 else [node for node in facts.nodes if node.number]
-    return tuple(ListedNode(name=n.name, number=n.number, address=addresses.get(n.number, "-")) for n in known)
+    return engine.nodelist if engine else ()
 
 
 def node_state(facts: Facts, number: int) -> NodeState:

@@ -26,7 +26,7 @@ def wanted_mode(
     Args:
         content: what it holds; None if that cannot be read.
         entries: those that mount it.
-        recorded: the UUIDs of the volumes that an earlier release had activated on this node.
+        recorded: the UUIDs of the volumes that this node's record lists (lvm_record.py).
     """
     if TAG in volume.tags:
         return Mode.SHARED

@@ -9,8 +9,7 @@ for the outcome of the calls, and the volumes stay stopped meanwhile:
   registering a SCSI key that the call would remove again.
 - A Statement lists only those of its sender's fences that are running or have succeeded. A failed one resets nobody.
 - A node that may be the target of such a call sets `patient` in its Statement. It promises not to expel its peer for
-  the delay. Older releases make no such promise, so beside them only a SCSI fence delays the Statement, and only for
-  half of the grace time.
+  the delay. Without that promise only a SCSI fence delays the Statement, and only for half of the grace time.
 """
 
 from ocfs2_controld.core.answers import FENCE_CALL_SECONDS
@@ -28,7 +27,7 @@ def is_patient(state: State) -> bool:
 
     The other node sends its Statement only when its fence call has ended, and must not be expelled for that.
     """
-    if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
+    if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.AUTOMATIC:
         return False
     if len(state.present) == 1 and state.fencing.effect.askable and state.fencing.keyless is None:
         return True  # a peer behind closed ports keeps trying, since only its own call tells it that they are closed

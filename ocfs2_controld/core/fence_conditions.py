@@ -39,7 +39,7 @@ def fence_obstacles(state: State, life: Life, now: float) -> Iterator[FenceObsta
         yield FenceObstacle.NO_QUORUM  # the target may be with the majority
     if not _is_own_turn(state, life):
         yield FenceObstacle.OTHER_FENCER  # one node acts, so that no device is called twice
-    if state.settings.fencing is FencingKind.COMMAND and is_displaced(state, life):
+    if state.settings.fencing is FencingKind.AUTOMATIC and is_displaced(state, life):
         yield FenceObstacle.NAME_TAKEN  # the device would hit the machine that has taken the target's name
     if life.unknown and state.join_block is not None:
         yield FenceObstacle.JOINS_BLOCKED  # the target may run dlm_controld, and this node may join nothing anyway

@@ -1,8 +1,8 @@
 """Decides when a fence that keeps failing passes from one member to the next. Pure.
 
 The fault may be the caller's own, such as a dead management port or an old password. So after two failures a node tells
-the others that it cannot fence, which makes the next one the fencer, also if that runs an earlier release. It takes
-the fence back when the higher nodes have had two attempts each. The highest never passes, so some node always tries.
+the others that it cannot fence, which makes the next one the fencer. It takes the fence back when the higher nodes have
+had two attempts each. The highest never passes, so some node always tries.
 
 Each node doubles its pause with each of its failures, so that a short fault of the device is soon over. It counts that
 pause from the last failure of any node, because a BMC locks its account after too many failed logins.
@@ -51,7 +51,7 @@ class Turn:
     def postponed(self, failures: int, due: float, now: float, settings: Settings) -> float:
         """Return when this node's next attempt is due, now that one of another node has failed.
 
-        Release 0.7.0 begins each of its turns with short pauses. After the first round, this node makes up for those.
+        A restarted daemon begins with short pauses again. After the first round, this node makes up for those.
         """
         makes_up = self.awaited > 0 and failures > ATTEMPTS
         if makes_up:

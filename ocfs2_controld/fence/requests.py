@@ -49,7 +49,7 @@ def _nodeid(state: State, name: str) -> int | None:
 def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | None:
     if state.settings.diskless:
         return EOPNOTSUPP, "This node has no shared disk, and fences nobody; run the command on another node"
-    if state.settings.fencing is not FencingKind.COMMAND:
+    if state.settings.fencing is not FencingKind.AUTOMATIC:
         return EOPNOTSUPP, f"No fence method is configured. Power {name} off, then run ocfs2_ctl fence ack"
     if not state.complete:
         return EBUSY, "The cluster membership is changing or unavailable; try again in a moment"

@@ -28,7 +28,7 @@ def unrest(state: State, now: float) -> str:
 
 def can_fence(state: State) -> bool:
     """Whether this node may fence without an operator: it has a working fence method, and quorum was not forced."""
-    automatic = state.settings.fencing is FencingKind.COMMAND
+    automatic = state.settings.fencing is FencingKind.AUTOMATIC
     return automatic and state.fencing.fence_obstacle is None and not votes.votes_lowered(state)
 
 

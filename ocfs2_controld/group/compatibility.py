@@ -2,14 +2,13 @@
 
 Each Statement has *handshake blocks*: tagged values, such as versions and the driver, that the daemons compare. Most
 are fixed. Two depend on the nodelist, and concern *extended* nodes, which only the dlm driver has: those with a nodeid
-above 254, an IPv6 address, or a separate address for the DLM (dlm_addr). An older daemon cannot add such a node to its
-kernel, and does not count a nodeid above 254 among the nodes that it has to fence.
+above 254, an IPv6 address, or a separate address for the DLM (dlm_addr). A node whose nodelist is outdated does
+not know such a node, and would not fence it.
 
-    IS_EXTENDED      sent by an extended node. Older daemons refuse it, so they complete no state exchange with it.
-    KNOWS_EXTENDED   sent by the other nodes whose nodelist has an extended node. Older daemons ignore it.
+    IS_EXTENDED      sent by an extended node
+    KNOWS_EXTENDED   sent by the other nodes whose nodelist has an extended node
 
-So a cluster without extended nodes sends neither, and one whose extended node runs no daemon, such as a node that only
-votes, can be updated node by node.
+A daemon that sends neither beside an extended node has an outdated nodelist.
 """
 
 from collections.abc import Iterable
@@ -31,12 +30,11 @@ class Incompatible:
 
     Attributes:
         refused: the nodes whose daemons come to the same conclusion, and exit. The state exchange waits for that.
-        older: the nodes whose daemons are too old for an extended node. They might never exit, so the others continue
-            without them.
+        outdated: the nodes whose nodelist lacks an extended node. The others continue without them.
     """
 
     refused: FrozenMap[int, str] = EMPTY
-    older: FrozenMap[int, str] = EMPTY
+    outdated: FrozenMap[int, str] = EMPTY
 
 
 def own_blocks(state: State, identity: NodeIdentity) -> bytes:
@@ -52,7 +50,7 @@ def own_blocks(state: State, identity: NodeIdentity) -> bytes:
 
 
 def _is_extended(node: ConfiguredNode, address: str) -> bool:
-    """Whether older daemons cannot work with this node: its id is above 254, or it uses IPv6 or a separate DLM address.
+    """Whether a node's id is above 254, or it uses IPv6 or a separate DLM address.
 
     `address` is the one in its kernel. While it has mounts, that may differ from a dlm_addr that was configured later.
     """
@@ -63,8 +61,8 @@ def find_incompatible(statements: Iterable[Statement], port: int) -> Incompatibl
     """Return the daemons that cannot stay in this view.
 
     Each member's handshake blocks are compared with those of the lowest node that already has a table, so that it is
-    the newcomer that has to go. If all match, what remains is a conflict between an extended node and daemons too old
-    for it.
+    the newcomer that has to go. If all match, what remains is a conflict between an extended node and an outdated
+    nodelist.
     """
     order = sorted(statements, key=lambda x: (x.table is None, x.life.node))
     reference, judge = order[0], standard(port)
@@ -76,12 +74,12 @@ def find_incompatible(statements: Iterable[Statement], port: int) -> Incompatibl
     if refused := {node: str(refusal) for node, refusal in refusals.items() if refusal is not None}:
         return Incompatible(refused=FrozenMap(refused))
     extended = [x for x in order if IS_EXTENDED in _blocks(x)]
-    older = [x for x in order if _blocks(x).keys().isdisjoint({IS_EXTENDED, KNOWS_EXTENDED})] if extended else []
-    # A newcomer must not cost a running cluster its mounts. Otherwise the older daemon gives way, even if it was there
-    # first: B has volumes mounted, and the older A starts while its corosync is still alone, so it has a table too.
-    if busy := next((x for x in older if x.claims), None):
+    outdated = [x for x in order if _blocks(x).keys().isdisjoint({IS_EXTENDED, KNOWS_EXTENDED})] if extended else []
+    # A newcomer must not cost a running cluster its mounts. Otherwise the outdated node gives way, even if it was there
+    # first: B has volumes mounted, and the outdated A starts while its corosync is still alone, so it has a table too.
+    if busy := next((x for x in outdated if x.claims), None):
         return Incompatible(refused=FrozenMap({x.life.node: _reason(busy, x) for x in extended}))
-    return Incompatible(older=FrozenMap({x.life.node: _reason(x, extended[0]) for x in older}))
+    return Incompatible(outdated=FrozenMap({x.life.node: _reason(x, extended[0]) for x in outdated}))
 
 
 def _blocks(statement: Statement) -> dict[int, bytes]:
@@ -96,13 +94,10 @@ def _fixed_blocks(statement: Statement) -> bytes:
     return statement.blocks if blocks.pop(IS_EXTENDED, None) is None else encode(blocks)
 
 
-def _reason(older: Statement, extended: Statement) -> str:
-    name, node = older.identity.name, extended.identity
+def _reason(outdated: Statement, extended: Statement) -> str:
+    name, node = outdated.identity.name, extended.identity
     if node.number > MAX_NODE:
         feature = f"nodeid {node.number}"
     else:
         feature = f"{'the IPv6 address' if ':' in node.address else 'dlm_addr'} {node.address}"
-    return (
-        f"node {name} cannot work with node {node.name}, which has {feature}; update ocfs2-controld on {name}, and"
-        " give it the same corosync.conf"
-    )
+    return f"node {name} cannot work with node {node.name}, which has {feature}; give {name} the same corosync.conf"

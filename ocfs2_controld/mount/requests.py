@@ -51,5 +51,5 @@ def answer_unmount(s: Step, fs: str, d: Details, code: int, text: str) -> None:
 
 def with_warning(s: Step, text: str) -> str:
     """Append the fencing warning, if any, that every mounter should see."""
-    warning = fencing_warnings(s.state.settings.fencing.name.lower())
+    warning = fencing_warnings(s.state.settings.fencing.value)
     return f"{text}; {warning}" if warning else text

@@ -53,7 +53,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         driver=driver,
         port=config.cluster.port,
         blocks=standard(config.cluster.port, VERSION, lock_protocol(config), round(time.time())).blocks(),
-        fencing=FencingKind[config.fencing.mode.upper()],
+        fencing=FencingKind(config.fencing.mode),
         mount_seconds=config.timeouts.mount,
         grace_seconds=config.timeouts.grace,
         cluster=config.cluster.name or "",

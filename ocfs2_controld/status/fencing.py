@@ -59,7 +59,7 @@ def fence_delay(state: State, life: Life, now: float) -> Reason | None:
         return _unready(state, obstacle, obstacle.why)
     if FenceObstacle.NO_QUORUM in unmet or _under_way(state, life):
         return None
-    if state.settings.fencing is not FencingKind.COMMAND and is_displaced(state, life):
+    if state.settings.fencing is not FencingKind.AUTOMATIC and is_displaced(state, life):
         return _name_taken(state, life)  # an operator would switch the wrong machine off, as a device would
     reasons = (_worded(state, life, each, now) for each in dict.fromkeys((*_SHOWN_FIRST, *unmet)) if each in unmet)
     return next(filter(None, reasons), None)
@@ -77,7 +77,7 @@ def _worded(state: State, life: Life, obstacle: FenceObstacle, now: float) -> Re
         case FenceObstacle.VOTES_LOWERED:
             why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
             do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
-            if state.settings.fencing is FencingKind.COMMAND and state.fencing.fence_obstacle is None:
+            if state.settings.fencing is FencingKind.AUTOMATIC and state.fencing.fence_obstacle is None:
                 do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
             return action("votes_lowered", why, do)
         case FenceObstacle.UNABLE:

@@ -84,7 +84,7 @@ class GroupTable:
         groups: by UUID. Idle groups are omitted.
         fenced: boots known to have ended, kept while a group or `unseen` still refers to them.
         unseen: unknown boots of configured nodes that may have been members of a group that we do not know about.
-            Since 1.4 also lost boots whose groups were forgotten when all daemons restarted.
+            Also lost boots whose groups were forgotten when all daemons restarted.
         newest: the newest START performed in any group, including groups that have since been removed.
         named: the newest name assigned to a START. Names are never reused.
         begun: boots whose fence is in progress, each with the daemon that began it, or NOBODY. Such a boot must not

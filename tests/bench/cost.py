@@ -58,7 +58,9 @@ def table(ours, theirs, commit):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("commit", nargs="?", default="", help="to compare with: release 35223fe, or a later one")
+    parser.add_argument(
+        "commit", nargs="?", default="", help="to compare with: the previous release, or a later commit"
+    )
     parser.add_argument("--only", choices=SCENARIOS, help="run one scenario")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="cost") as other:

@@ -1,6 +1,6 @@
 """The scenarios of cost.py: `cost_scenarios.py SCENARIO COUNTS` prints the rows of one as JSON.
 
-This file is run on the code of other commits too, so it keeps to names that releases since 35223fe have.
+This file is run on the code of other commits too, so it keeps to names that the previous release has.
 """
 
 import asyncio

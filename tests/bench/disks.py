@@ -1,4 +1,4 @@
-"""What many fence disks cost: this checkout beside release 0.4.0 and Debian's fence_mpath. Prints JSON lines.
+"""What many fence disks cost: this checkout beside Debian's fence_mpath. Prints JSON lines.
 
 Real daemons run on a sandbox of two nodes. The array and its tools are a stand-in (real/fence/slow_array.c), and /dev
 and sysfs are made up, in a mount namespace of their own, which needs root. A whole run takes about half an hour.
@@ -26,10 +26,8 @@ from unittest.mock import patch
 from tests.process.lab import O2CB, OCFS2, Lab, NodeSettings, until
 from tests.real.fence.agents import script
 from tests.real.fence.slow_array import SlowArray
-from tests.simulation.older import unpack
 from tests.support.fence_agents import configure
 
-SERIAL_RELEASE = "67c5485e"
 PATHS = 8
 PATIENCE = 900.0
 _CLONE_NEWNS = 0x20000
@@ -95,7 +93,7 @@ def _fence(lab: Lab, array: SlowArray, silent: range) -> float:
     return answer["seconds"]
 
 
-def daemons(array: SlowArray, delay: float, source: Path | None, figures: set[str], *, sg_io: bool) -> dict[str, float]:
+def daemons(array: SlowArray, delay: float, figures: set[str], *, sg_io: bool) -> dict[str, float]:
     """Measure the daemon of n1. n2 has one path to each disk, so that it takes little from the processors."""
     found = {}
     with Lab.up(2, NodeSettings(driver="dlm", join=280.0), daemons=False) as lab:
@@ -106,7 +104,7 @@ def daemons(array: SlowArray, delay: float, source: Path | None, figures: set[st
             configure(node, array.fencing(node.name, devices=devices, **default_program))
             with patch.dict(os.environ, array.sg_io if direct else {}):
                 for daemon in (O2CB, OCFS2):
-                    node.start(daemon, source=source if node is n1 else None)
+                    node.start(daemon)
         n1.ready(), n2.ready()
         n2.mount(volume, "/vm")
         until("n1 has registered", lambda: len(n1.lines(OCFS2, "reservation")) == len(array.files), PATIENCE, 0.5)
@@ -143,7 +141,7 @@ def agent(array: SlowArray, delay: float) -> dict[str, float]:
 
 
 def main() -> None:
-    everybody = ["checkout", "programs", "0.4.0", "fence_mpath"]
+    everybody = ["checkout", "programs", "fence_mpath"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--disks", type=int, nargs="+", default=[3, 30])
     parser.add_argument("--milliseconds", type=int, nargs="+", default=[10, 100], help="for each command")
@@ -152,7 +150,6 @@ def main() -> None:
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
-        unpack(root / "old", SERIAL_RELEASE)
         runs = [
             (
                 who,
@@ -166,13 +163,12 @@ def main() -> None:
         for who, milliseconds, array in runs:
             for program in ("dd", "sg_persist"):
                 script(root / program, f'exec {array.tool("n1")} "$@"')
-            disks, delay, source = len(array.files), milliseconds / 1000, root / "old" if who == "0.4.0" else None
-            # With many disks, silent paths would hold the old release up for many minutes.
-            figures = {"rest", *(["silent"] if source is None or disks <= 3 else [])}.difference(options.without)
+            disks, delay = len(array.files), milliseconds / 1000
+            figures = {"rest", "silent"}.difference(options.without)
             if who == "fence_mpath":
                 found = agent(array, delay)
             else:
-                found = daemons(array, delay, source, figures, sg_io=who == "checkout")
+                found = daemons(array, delay, figures, sg_io=who == "checkout")
             rounded = {figure: round(value, 2) for figure, value in found.items()}
             print(json.dumps({"of": who, "disks": disks, "milliseconds": milliseconds, **rounded}), flush=True)
 

@@ -71,7 +71,7 @@ def statements(groups: int, nodes: int, members: int) -> tuple[View, list[Statem
 def _through_the_channel(statement: Statement) -> Statement:
     assembler = Assembler()
     envelopes = [e for piece in encode(Envelope(None, (statement,)), 1) if (e := assembler.feed(piece)) is not None]
-    (word,) = envelopes[0].words
+    (word,) = envelopes[0].messages
     assert isinstance(word, Statement)
     return word
 

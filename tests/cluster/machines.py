@@ -160,7 +160,7 @@ class Machines:
         self,
         size: int,
         *,
-        fencing: FencingKind = FencingKind.COMMAND,
+        fencing: FencingKind = FencingKind.AUTOMATIC,
         narrate: Callable[[str], None] = lambda _: None,
         careful: bool = False,
         two_node: bool = False,
@@ -190,7 +190,7 @@ class Machines:
         self.mount_seconds = 300.0
         self.join_seconds = 10.0
         self.report_after = 5.0
-        self.stagger = 0.0  # as in earlier releases; most scenarios let no time pass
+        self.stagger = 0.0  # most scenarios let no time pass
         self.ports: dict[int, int] = {}
         self.versions: dict[int, Version] = {}
         self.lock_protocols: dict[int, str] = {}

@@ -91,7 +91,7 @@ class ManualCluster(SimulatedCluster):
     """
 
     def __init__(
-        self, size: int = 1, *, up: tuple[int, ...] | None = None, fencing: FencingKind = FencingKind.COMMAND
+        self, size: int = 1, *, up: tuple[int, ...] | None = None, fencing: FencingKind = FencingKind.AUTOMATIC
     ) -> None:
         super().__init__(size, fencing=fencing)
         self.done: list[do.Action] = []

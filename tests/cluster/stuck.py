@@ -59,7 +59,7 @@ class StuckNodes(MixedReleases):
     """The cluster.
 
     Attributes:
-        limits: timeouts.stuck by node, where it is not LIMIT; None as on an older release.
+        limits: timeouts.stuck by node, where it is not LIMIT; None where it is off.
         disk_faults: the condition of a disk, by node and filesystem.
         aborted: the journals that are aborted, by boot and filesystem; True if the kernel has blamed a lack of space.
         array_refuses: the array refuses all writes, so no journal can be replayed.

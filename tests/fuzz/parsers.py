@@ -22,7 +22,7 @@ from hypothesis import HealthCheck, given, settings
 from libo2cb import config
 from libo2cb.bug_report.secrets import Censor
 from libo2cb.client.messages import CheckMessage
-from libo2cb.cluster_conf import read_cluster_conf
+from libo2cb.cluster_conf import MAX_BYTES, parse_cluster_conf
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
 from libo2cb.ctl.convert_dlm import translate
@@ -187,7 +187,9 @@ def parsers() -> dict[str, Parser]:
         "controld.toml": Parser(in_file(_configuration), toml, bad_file),
         "controld.toml, edited": Parser(in_file(_edited), toml, (config.ConfigError, Failure)),
         "controld.toml, censored": Parser(in_file(lambda path: Censor(path).apply("password=a b")), toml),
-        "cluster.conf": Parser(in_file(read_cluster_conf), [CONF.encode()], bad_file),
+        "cluster.conf": Parser(
+            in_file(lambda path: parse_cluster_conf(plain(read_text(path, MAX_BYTES)), path)), [CONF.encode()], bad_file
+        ),
         "dlm.conf": Parser(as_text(_dlm_conf), [DLM_CONF.encode(), b"fence_all fence_x a=1\n"], bad_file),
         "secrets": Parser(
             in_file(lambda path: (secret_file.lines_with_comment(path), secret_file.read_secrets(path))),

@@ -8,14 +8,13 @@ import pytest
 from tests.package import chroot
 from tests.real.vm.lab import cache, pair
 from tests.real.vm.lab.machine import SOURCE
+from tests.releases import PREVIOUS
 
 pytestmark = [pytest.mark.apart, pytest.mark.skipif(os.geteuid() != 0, reason="a chroot needs root")]
-BEFORE_THE_WRAPPER = "1b34cb61"
 DPKG = "dpkg --force-unsafe-io"
 VARIANTS = """
     variant() { rm -rf tree; dpkg-deb -R ours.deb tree; (cd tree; eval "$2"); dpkg-deb -Znone -b tree $1.deb; }
-    variant old 'cp ../debian/* DEBIAN; rm usr/lib/ocfs2-controld/mount-wrapper
-        sed -i "s/^Version: .*/Version: 0.5.0/" DEBIAN/control'
+    variant old 'rm DEBIAN/preinst; cp ../debian/* DEBIAN; sed -i "s/^Version: .*/Version: 0.9.0/" DEBIAN/control'
     variant clashing 'touch usr/bin/dpkg'
     variant killed 'sed -i "s|^  divert /usr/sbin|exit 1; &|" DEBIAN/postinst'
     ln -sf /bin/true /usr/bin/py3compile  # it would take most of the time
@@ -24,12 +23,12 @@ VARIANTS = """
 
 @pytest.fixture
 def debian():
-    """Debian 12, with the packages as files. old.deb has the version and the scripts of release 0.5.0."""
+    """Debian 12, with the packages as files. old.deb has the version and the scripts of release 0.9.0."""
     with chroot.fresh("bookworm", pair.PACKAGES["bookworm"]) as made:
         shutil.copy(chroot.built("bookworm"), made.files / "ours.deb")
         (made.files / "debian").mkdir()
         for name in ("postinst", "prerm", "postrm"):
-            text = cache.run("git", "show", f"{BEFORE_THE_WRAPPER}:debian/ocfs2-controld.{name}", cwd=SOURCE)
+            text = cache.run("git", "show", f"{PREVIOUS.commit}:debian/ocfs2-controld.{name}", cwd=SOURCE)
             (made.files / "debian" / name).write_text(text)
         (made.files / "tools.deb").write_bytes(*pair.debians("bookworm", "ocfs2-tools").values())
         made.run(VARIANTS).check()
@@ -57,8 +56,8 @@ def test_updates_a_downgrade_aborted_installations_and_removals(debian):
         (f"{DPKG} -i ours.deb", True),
         (f"{DPKG} -i tools.deb", True),
         (f"! {DPKG} -i clashing.deb", True),
-        (f"{DPKG} -i old.deb", False),
-        (f"! {DPKG} -i clashing.deb", False),
+        (f"{DPKG} -i old.deb", True),
+        (f"! {DPKG} -i clashing.deb", True),
         (f"{DPKG} -i ours.deb", True),
         (f"{DPKG} --unpack ours.deb", True),
         (f"{DPKG} -P ocfs2-controld", False),

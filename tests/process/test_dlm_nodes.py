@@ -14,7 +14,7 @@ from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.dlm.port import Running, Waits
-from libo2cb.kernel.locks import LockDirectory, Received, RecordReceiver
+from libo2cb.kernel.locks import LockDirectory
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
@@ -23,6 +23,7 @@ from protocol import framing, ordering
 from protocol.identity import Life, NodeIdentity, Ring
 from protocol.ordering import Forget, Forgotten, Locked, LockIn, Queued, Unlocked
 from tests.process.lab import O2CB, Lab, Node, until
+from tests.support.records import Received, RecordReceiver
 
 pytestmark = pytest.mark.process
 F = "F" * 32

@@ -35,7 +35,7 @@ def test_another_driver_is_refused_under_a_mount_and_the_way_back_works():
             assert (result, way_back in output) == (code, True), output
         for daemon in DAEMONS:
             n1.kill(daemon)
-        (n1.home.run / RECORD).unlink()  # an older release leaves none
+        (n1.home.run / RECORD).unlink()  # as if it could not be written
         for refused in [n1.start_again(daemon) for daemon in DAEMONS]:
             assert (refused.wait(), way_back in refused.printed()) == (1, True), refused.printed()
 
@@ -57,7 +57,7 @@ def test_another_driver_is_refused_under_a_mount_and_the_way_back_works():
 @pytest.mark.long
 def test_timeouts_are_written_first_and_compared_with_the_nodes_that_have_them():
     with Lab.up(3, daemons=False) as lab:
-        for name, threshold in (("n1", 31), ("n2", 61)):  # n3, like an older release, takes no part
+        for name, threshold in (("n1", 31), ("n2", 61)):  # n3 takes no part
             edit(lab[name], "[log]", f"[o2cb]\ndead_threshold = {threshold}\nidle_timeout_ms = 9000\n[log]")
         for node in lab.nodes.values():
             node.start(O2CB)

@@ -237,7 +237,7 @@ def _name(model: SearchModel, choice: Choice) -> str:
             event = model.engine.ports[Key(int(n), listener, Stream(stream))].queue[0].event
             payload: object = event.payload if isinstance(event, Delivered) else None
             if isinstance(event, Delivered) and isinstance(payload, SentMessage):
-                words = ", ".join(type(w).__name__ for w in payload.envelope.words)
+                words = ", ".join(type(w).__name__ for w in payload.envelope.messages)
                 return f"n{n} {listener} reads n{event.sender.node}'s {words}"
             return f"n{n} {listener} receives {event}"
         case (what, n, *rest):

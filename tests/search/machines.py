@@ -189,7 +189,7 @@ class Machines(CheckedModel):
                 super()._ocfs2_act(node)
 
     def _sent_message(self, node: SimNode, envelope: Envelope) -> SentMessage:
-        first = envelope.words[0] if envelope.words else None
+        first = envelope.messages[0] if envelope.messages else None
         if isinstance(first, Statement | Expel):
             view: View | None = first.view
         elif first is None or isinstance(first, Goodbye):
@@ -239,7 +239,7 @@ class Machines(CheckedModel):
         # A state stands for all with its key, so any step may bring a field up to date that the key leaves out.
         changed = after != state and after != self._ocfs2_step(state, [])[0]
         if changed or any(not isinstance(x, Log) for x in todo):
-            words = ", ".join(type(w).__name__ for w in message.envelope.words)
+            words = ", ".join(type(w).__name__ for w in message.envelope.messages)
             raise InvariantViolation(
                 f"invariant 7: n{number} acts on a message of n{sender.node} from another view: {words}"
             )

@@ -214,7 +214,7 @@ class Reduction:
                     return False
                 stopped = {(fs, False, started) for fs, _, started in before}
                 only_stops = stopped.union(before).issuperset(model.shown(number))
-                words = [word for output in model.last_sent for word in output.envelope.words]
+                words = [word for output in model.last_sent for word in output.envelope.messages]
                 speaks = words if not was_behind else [x for x in words if not isinstance(x, Statement)]
                 if model.externally_visible or not only_stops or (model.affects_nodes and speaks):
                     return False

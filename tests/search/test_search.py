@@ -91,7 +91,7 @@ def test_every_fencing_scenario_is_searched_completely(name: str) -> None:
     ("name", "edit", "violation"),
     [
         ("fencing-together", "all-disks-go-together", "no node has its key on all disks"),
-        ("fencing-together-older", "all-disks-go-together", "no node has its key on all disks"),
+        ("fencing-together-serial", "all-disks-go-together", "no node has its key on all disks"),
         ("fencing-together-quorum", "a-scsi-fence-goes-on-without-quorum", "without quorum"),
     ],
 )

@@ -21,17 +21,17 @@ class CopiesCluster(DlmCheckedCluster):
 
     Attributes:
         next_disks: by node, the disks that its next mounts use in turn; the last one is used from then on.
-        older: nodes whose daemon has no such plugin.
+        without_plugin: nodes whose daemon has no such plugin.
         copies_refused: how many mounts have failed for their disk.
     """
 
     def __init__(self, size, **options):
         super().__init__(size, **options)
-        self.next_disks, self.older, self.copies_refused = {}, frozenset(), 0
+        self.next_disks, self.without_plugin, self.copies_refused = {}, frozenset(), 0
         self._disks = {}
 
     def _found(self, node):
-        return [BackingsOffered(offered=node.number not in self.older), *super()._found(node)]
+        return [BackingsOffered(offered=node.number not in self.without_plugin), *super()._found(node)]
 
     def _unread(self, node):
         return sorted(DLM.unread_backings(node.ocfs2)) if node.ocfs2 is not None else []
@@ -59,7 +59,7 @@ class CopiesCluster(DlmCheckedCluster):
         super()._return(node, program, errno)
 
     def _recovered(self, fs, members):
-        if len({self._disks[n, fs] for n in members - self.older}) > 1:
+        if len({self._disks[n, fs] for n in members - self.without_plugin}) > 1:
             raise InvariantViolation(f"a copy shares a lockspace with its original on the nodes {sorted(members)}")
         super()._recovered(fs, members)
 

@@ -24,7 +24,7 @@ class ReservationsCheckedCluster(Reservations, DlmCheckedCluster):
     """The checked cluster. Two nodes always have two_node, so that both fence."""
 
     def __init__(self, size, **options):
-        super().__init__(size, **options | {"fencing": FencingKind.COMMAND, "two_node": size == 2})
+        super().__init__(size, **options | {"fencing": FencingKind.AUTOMATIC, "two_node": size == 2})
 
 
 class StorageFaults(DlmFaults):

@@ -30,7 +30,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ReservationsRun, 820000059, id="the array loses its keys just before a partition that heals"),
         pytest.param(ReconnectRun, 820000047, id="the array loses its keys while corosync restarts"),
         pytest.param(AdministrationRun, 900001, id="the daemon of a returning node exits before its Statement"),
-        pytest.param(AdministrationRun, 910172, id="a node of 0.3.0 reboots and forgets a fenced one"),
+        pytest.param(AdministrationRun, 910172, id="a node of the previous release reboots and forgets a fenced one"),
         pytest.param(CopiesRun, 820000044, id="a daemon stands still between the actions that end a leave"),
         pytest.param(ValidationRun, 139944239, id="a node withdraws, asks to join again, and cancels that"),
         pytest.param(O2cbRun, 139944224, id="a paused daemon reads at once that its peer's has come and gone"),

@@ -9,7 +9,7 @@ from pathlib import Path
 from libo2cb.config import parse
 from libo2cb.daemon.logs import Logger, Origin
 from libo2cb.engine.port import ConfiguredNode, EngineUp, Members, MembershipEvent
-from libo2cb.kernel.locks import LockDirectory, Received, RecordReceiver
+from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.node_tree import O2cbTree
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
@@ -20,6 +20,7 @@ from o2cb_controld.runtime.daemon import Daemon, Ports
 from o2cb_controld.runtime.kernel import KernelExecutor
 from protocol import client, ordering
 from protocol.identity import NodeIdentity, Ring
+from tests.support.records import Received, RecordReceiver
 from tests.support.waiting import eventually
 
 PATIENCE = 20.0

@@ -73,7 +73,7 @@ class Interpreter:
     def _do_set(self, words: list[str]) -> None:
         match words:
             case ["fencing", kind]:
-                self.options["fencing"] = FencingKind[kind.upper()]
+                self.options["fencing"] = FencingKind(kind)
             case ["two", "nodes"]:
                 self.options["two_node"] = True
             case ["careful" | "hasty"]:

@@ -28,7 +28,7 @@ def recording_cluster(driver: str) -> type[RecordingCluster]:
     return DlmRecordingCluster if driver == "dlm" else RecordingCluster
 
 
-def mounted(setup: Setup = DEFAULT_SETUP, fencing: FencingKind = FencingKind.COMMAND) -> SimulatedCluster:
+def mounted(setup: Setup = DEFAULT_SETUP, fencing: FencingKind = FencingKind.AUTOMATIC) -> SimulatedCluster:
     """Three nodes; n1 and n2 have F mounted. Fences are answered only when the scenario says so."""
     sim = cluster(3, recording_cluster(setup.driver), fencing=fencing, setup=setup)
     sim.manual_fences = True

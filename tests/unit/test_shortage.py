@@ -44,7 +44,7 @@ def test_the_daemons_find_each_other_when_there_are_descriptors_again(tmp_path: 
             await eventually(lambda: asking.events)
             await asyncio.sleep(0.05)  # it keeps retrying, and reports each reason once
         assert asking.events[0] == f"{server.name}: {WHY}; {DO} in its unit, ulimit -n in a shell"
-        await eventually(lambda: client.is_connected)
+        await eventually(lambda: asking.events[1:])
         assert asking.events[1:] == ["connected"]
         client.close()
         server.close()

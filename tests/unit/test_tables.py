@@ -428,7 +428,7 @@ def test_every_input_moves_a_fence_as_the_table_says(spies: dict[str, Spy]) -> N
         for prod in coordinator.Input:
             for kind in FencingKind:
                 commands = (FencePhase.ANNOUNCED, FencePhase.RUNNING, FencePhase.FAILED)
-                if phase in commands and kind is not FencingKind.COMMAND:
+                if phase in commands and kind is not FencingKind.AUTOMATIC:
                     continue  # only a command runs, and the kind never changes
                 state = replace(
                     a_state(r, Local(), kind),

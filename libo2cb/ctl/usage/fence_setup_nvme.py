@@ -1,10 +1,10 @@
 """Set up fencing by NVMe reservations on the shared namespaces.
 
-Checks that the disks support reservations and that no node runs a release
-before 0.4, and adds one device table for all nodes to controld.toml. Disks that
-are configured already, or that hold a shared volume known to this node, are
-included. SCSI disks keep their own table. It then restarts the daemons. It shows
-its changes and asks first, and writes no data to the disks. It needs nvme-cli.
+Checks that the disks support reservations, and adds one device table for all
+nodes to controld.toml. Disks that are configured already, or that hold a shared
+volume known to this node, are included. SCSI disks keep their own table. It then
+restarts the daemons. It shows its changes and asks first, and writes no data to
+the disks. It needs nvme-cli.
 Run it on every node.
 
 If kernel.panic is 0 it is set, so that a fenced node that panics reboots. A udev

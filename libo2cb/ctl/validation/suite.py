@@ -26,8 +26,8 @@ def run(daemons: Daemons, output: Output) -> Iterator[CheckLine]:
         if node not in daemons.members.members:
             yield skipped("nodes", f"{name} is not tested, because it is not a member", BRING_UP)
         elif node not in nodes:
-            what = f"{name} is not tested: its ocfs2_controld does not run, or is older than release 0.4"
-            yield skipped("nodes", what, f"start or update it on {name}")
+            what = f"{name} is not tested: its ocfs2_controld does not run"
+            yield skipped("nodes", what, f"start it on {name}")
     output.progress("comparing the clocks")
     yield clocks.judge(_offsets(daemons, nodes))
     for node in nodes:

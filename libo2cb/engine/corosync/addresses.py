@@ -12,7 +12,7 @@ Loopback addresses are skipped, unless all nodes are on one machine:
     IPv6. If A's own node entry had 127.0.1.1, its kernel would listen there, and B's mount would wait in vain.
 
 The DLM has two more choices: a node's dlm_addr overrides all this, and a node without an IPv4 address is reached over
-IPv6. IPv4 comes first so that a node with both has the address that older releases give it.
+IPv6. A node with both is reached over IPv4.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -14,7 +14,7 @@ from libo2cb.fence.scsi.tools import MPATHPERSIST, NVME_CLI, SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError
 
 AGENT_KEY_FILE: Final = Path("/var/run/cluster.key")
-"""The file in which fence_scsi, which releases before 0.4 ran, has noted the key that it has registered."""
+"""The file in which Debian's fence_scsi notes the key that it has registered."""
 NOBODYS_KEY: Final = 0x6F63_6673_3274_6573
 """A key that no node has, for the test of PREEMPT AND ABORT.
 

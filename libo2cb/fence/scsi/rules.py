@@ -276,7 +276,7 @@ def registered(own: Registration, readings: Sequence[Reading]) -> Registration:
 def adoptable(own: Registration, readings: Sequence[Reading], cluster: Cluster) -> tuple[Reading, ...]:
     """The disks on which our key counts as registered in this boot, although we have no record of that.
 
-    An earlier release keeps no record, and is updated under live mounts. Without a mount the key may be that of the
+    The record can be lost under live mounts, as on a full filesystem. Without a mount the key may be that of the
     previous boot, which the disk has tied to another connection, so it is registered anew.
     """
     unknown = (each for each in readings if not each.error and each.disk not in own.disks)

@@ -11,7 +11,7 @@ from protocol.frozen import FrozenMap
 SCSI: Final = "fence_scsi"
 MULTIPATH: Final = "fence_mpath"
 NVME: Final = "nvme_reservations"
-"""The name for NVMe, which no program has. Releases before 0.4 would run one, and take its exit code for a fence."""
+"""The name for NVMe, which no program has."""
 
 PLAIN_PREEMPT: Final = "plain_preempt"
 """The option with which a table's disks are treated like those of LIO; see lio.py."""

@@ -9,7 +9,6 @@ then consents last or gives up. Nothing has been stopped for it until then. That
 
 - Joins take turns. Of two nodes that mount at the same moment, the second finds the first among the members.
 - The phase does not begin while a member's daemon is down, and begins anew when one is restarted.
-- An older daemon ignores the disks, and sends none.
 
 A plugin does the reading (plugins/backing), and always answers within a few seconds. Without it nothing is compared.
 """

@@ -5,7 +5,7 @@ to B's files. B still finds its journal dirty, and replays it over what A has wr
 
 So A holds back its consent to the join (HaveLock) while its GFS2 may be replaying, and for HOLD_SECONDS afterwards.
 Nothing is stopped in that phase, and nobody is expelled for being slow in it. But a waiting join blocks other
-mounts, so A refuses it as soon as the hold is known to outlast it. Older daemons pass the reason on too.
+mounts, so A refuses it as soon as the hold is known to outlast it.
 """
 
 import math

@@ -47,11 +47,7 @@ def use_of(volume: Place, cluster: str, same_disks: SameDisks) -> tuple[bool, bo
     devices = {*devices, block.in_sysfs(fstab.udev_link("LABEL", lock_table))} - {None}
     sources = {mount.source: table.device_of(mount.source) for mount in pending.load()}
     by_uuid = replace(volume, lockspace="")
-    directories = [it.directory for it in gfs2_sysfs.filesystems()]
-    if volume.uuid:
-        renamed = any(by_uuid.may_be(gfs2_place(it, uuids), same_disks) for it in directories)
-    else:  # the command of release 0.5 sends only the name
-        renamed = not devices.isdisjoint(map(_gfs2_device, directories))
+    renamed = any(by_uuid.may_be(gfs2_place(it.directory, uuids), same_disks) for it in gfs2_sysfs.filesystems())
     return (
         gfs2_sysfs.directory_of(lock_table).exists() or renamed or not devices.isdisjoint(_ocfs2_devices()),
         not devices.isdisjoint(sources.values()),

@@ -114,7 +114,7 @@ def expects_fence(state: State, fs: str) -> bool:
 
 
 def encode(notes: Collection[Note]) -> str:
-    """The content of their file. The timed ones have a list of their own, or release 0.6 would hold them for good."""
+    """The content of their file. The timed ones have a list of their own."""
     plain, timed = ([asdict(it) for it in notes if it.timed == kind] for kind in (False, True))
     return json.dumps({"version": VERSION, "notes": plain, "timed": timed})
 

@@ -54,7 +54,7 @@ class ReplayPort(ModelPort):
         change(self._node, watched=FrozenMap(watch.known))
 
     def _is_watched(self, lockspace: str) -> bool:
-        return lockspace == GFS2 and self._node.kernel.gfs2 is not None and self._node.number not in self._cluster.older
+        return lockspace == GFS2 and self._node.kernel.gfs2 is not None
 
     def log(self, line: str) -> None:
         if self._cluster.overflows:
@@ -116,12 +116,10 @@ class ReplayCluster(DlmInvariantCluster):
         keeps_log: whether a daemon that starts finds earlier lines in the kernel's log.
         overflows: whether each line is overwritten before the daemon has read it.
         crashed: whether a first mounter finds dirty journals.
-        older: the nodes whose daemons hold no join back.
     """
 
     keeps_log = crashed = True
     overflows = False
-    older: frozenset[int] = frozenset()
 
     def _executor(self, node: SimNode) -> LockspaceCalls:
         port = ReplayPort(node, self)
@@ -141,7 +139,7 @@ class ReplayCluster(DlmInvariantCluster):
         if fs == GFS2:
             mount, members = node.kernel.gfs2, node.kernel.members(fs)
             unfinished = mount.replay or self.now < mount.writes_until
-            if unfinished and (new := members - mount.members) and node.number not in self.older:
+            if unfinished and (new := members - mount.members):
                 raise InvariantViolation(f"invariant 19: n{min(new)} may repeat the replay of n{node.number}")
             first = not mount.members and len(members) == 1
             replays = self.crashed if first else mount.lost and node.number == min(mount.members, default=0)

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from libo2cb.config import ConfigError, find_config, load, parse
-from libo2cb.config.problems import line_of
+from libo2cb.config.text import lines_of
 
 REAL = """\
 [engine]
@@ -198,10 +198,12 @@ def test_configuration_is_immutable() -> None:
 
 def test_line_of_a_key_is_found_in_any_toml_spelling() -> None:
     text = 'a.b = 1\n"a".c = """\nx = 1\n"""\nx = {y = 1}\n# z = 1\n[t]\n\nz = [\n 1,\n 2 ]\nq = 1\n'
-    found = {key: line_of(text, key) for key in [("a", "b"), ("a", "c"), ("x",), ("x", "y"), ("t",), ("t", "z", 1)]}
+    found = {
+        key: lines_of(text).get(key) for key in [("a", "b"), ("a", "c"), ("x",), ("x", "y"), ("t",), ("t", "z", 1)]
+    }
     assert found == {("a", "b"): 1, ("a", "c"): 2, ("x",): 5, ("x", "y"): 5, ("t",): 7, ("t", "z", 1): 9}
-    assert line_of(text, ("t", "q")) == 12
-    assert line_of(text, ("z",)) is None
+    assert lines_of(text).get(("t", "q")) == 12
+    assert lines_of(text).get(("z",)) is None
 
 
 @given(st.text(max_size=200))

@@ -58,9 +58,7 @@ def test_check_explains_the_value_and_misses_it_on_proxmox(text, two_node, on_pr
     assert re.fullmatch(f"{expected}.*" if expected else "", "".join(f"{it.grade} : {it.what}" for it in lines))
 
 
-@pytest.mark.parametrize(
-    ("theirs", "ours", "notes"), [("45", "45", 0), ("0", "45", 1), (None, "45", 1), (None, "0", 0)]
-)
+@pytest.mark.parametrize(("theirs", "ours", "notes"), [("45", "45", 0), ("0", "45", 1)])
 def test_a_difference_between_nodes_is_a_note(theirs, ours, notes):
     assert [line.grade for line in other_reconnect("n2", theirs, ours)] == ["note"] * notes
 

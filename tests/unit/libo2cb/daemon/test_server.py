@@ -458,7 +458,7 @@ def test_queued_descriptors_each_arrive_with_their_own_record(tmp_path: Path) ->
         asking = Asking()
         ordering = RecordClient(asking, name)
         ordering.start()
-        await eventually(lambda: ordering.is_connected)
+        await eventually(lambda: asking.events[-1:] == ["connected"])
         assert ordering.server_pid == os.getpid()
         assert ordering.send(encode(b"LOCK"))
         await eventually(lambda: len(asking.records) == count)
@@ -518,7 +518,7 @@ def test_client_reconnects_when_the_server_returns(tmp_path: Path) -> None:
         for _ in range(2):
             server = RecordServer(Echo(), name)
             server.listen()
-            await eventually(lambda: ordering.is_connected)
+            await eventually(lambda: asking.events[-1:] == ["connected"])
             assert ordering.send(encode(b"x"))
             await eventually(lambda: asking.records)
             assert asking.records.pop() == (b"x", None)
@@ -543,7 +543,7 @@ def test_client_refuses_an_untrusted_server(tmp_path: Path) -> None:
         assert f"(pid {os.getpid()}) of uid {os.geteuid()}, which is not trusted" in asking.events[0]
         await eventually(lambda: ordering.violations[Violation.UNTRUSTED_SERVER] > 1)
         assert len(asking.events) == 1
-        assert not ordering.is_connected
+        assert not ordering.send(encode(b"x"))
         assert handler.records == []
         ordering.close()
 
@@ -555,7 +555,7 @@ def test_heavy_traffic_in_both_directions_does_not_deadlock(tmp_path: Path) -> N
         asking = Asking()
         ordering = RecordClient(asking, name)
         ordering.start()
-        await eventually(lambda: ordering.is_connected)
+        await eventually(lambda: asking.events[-1:] == ["connected"])
         for i in range(4000):
             assert ordering.send(encode(b"%d" % i))
         await eventually(lambda: len(asking.records) == 4000)

@@ -73,7 +73,7 @@ def test_status_shows_notes_and_the_classic_driver() -> None:
 
 @pytest.mark.parametrize(
     ("kind", "warning"),
-    [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, ""), (FencingKind.NONE, f"; {UNSAFE}")],
+    [(FencingKind.AUTOMATIC, ""), (FencingKind.MANUAL, ""), (FencingKind.NONE, f"; {UNSAFE}")],
 )
 def test_every_mount_is_warned_that_recovery_is_not_automatic(kind: FencingKind, warning: str) -> None:
     cluster = ManualCluster(fencing=kind)

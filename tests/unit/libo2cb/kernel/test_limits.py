@@ -20,7 +20,6 @@ from libo2cb.kernel.limits import (
     O2CB_LIMITS,
     REMEDIES,
     check_cluster_name,
-    check_identities,
     check_identity,
     name_warnings,
     node_limits,
@@ -96,27 +95,6 @@ def test_invalid_identity_is_refused_by_name(identity: NodeIdentity, kind: type[
     assert words in str(raised.value)
     assert f"(number {identity.number})" in str(raised.value)
     assert raised.value.do
-
-
-@pytest.mark.parametrize(
-    ("other", "words"),
-    [
-        (NodeIdentity(3, "10.0.0.4", 7777, "n4"), "both have number 3"),
-        (NodeIdentity(4, "10.0.0.4", 7777, "n3"), "both have name n3"),
-        (NodeIdentity(4, "10.0.0.3", 7777, "n4"), "both have address 10.0.0.3:7777"),
-    ],
-)
-def test_conflicting_identities_are_refused(other: NodeIdentity, words: str) -> None:
-    with pytest.raises(ConfigurationError) as raised:
-        check_identities([GOOD, other])
-    assert words in str(raised.value)
-    assert '"n3"' in str(raised.value)
-
-
-def test_one_address_with_two_ports_is_two_nodes() -> None:
-    check_identities([GOOD, NodeIdentity(4, "10.0.0.3", 7778, "n4")])
-    with pytest.raises(ConfigurationError, match="address"):
-        check_identities([GOOD, NodeIdentity(4, "10.0.0.3", GOOD.port, "n4")])
 
 
 @given(st.integers(-1, 300), st.from_regex(r"\A[0-9.]{0,12}\Z"), st.integers(-1, 66000), st.text())

@@ -19,12 +19,10 @@ from libo2cb.kernel.locks import (
     RECORD,
     Descriptor,
     LockDirectory,
-    Received,
-    RecordReceiver,
-    StrayDescriptorError,
     receive,
     send_with_descriptor,
 )
+from tests.support.records import Received, RecordReceiver, StrayDescriptorError
 
 Pair = tuple[socket.socket, socket.socket]
 

@@ -18,7 +18,6 @@ from libo2cb.errors import (
     Pinned,
 )
 from libo2cb.kernel.nodes import (
-    incomplete_nodes,
     is_incomplete,
     o2cb_add_node,
     o2cb_create_cluster,
@@ -101,13 +100,13 @@ def test_failed_rollback_is_reported_and_the_node_recreated_later(kernel: TreeKe
         o2cb_add_node(kernel, "c", N1)
     assert refusal.value.errno == errno.EIO
     assert "it remains incomplete" in refusal.value.__notes__[0]
-    assert [s.name for s in incomplete_nodes(kernel, "c")] == ["n1"]
+    assert [s.name for s in kernel.nodes("c") if is_incomplete(s)] == ["n1"]
     with pytest.raises(Pinned):
         o2cb_add_node(kernel, "c", N1)
     clear_fault(tmp_path, "write", "c/node/n1/num")
     clear_fault(tmp_path, "rmdir", "c/node/n1")
     o2cb_add_node(kernel, "c", N1)
-    assert incomplete_nodes(kernel, "c") == []
+    assert not any(map(is_incomplete, kernel.nodes("c")))
     assert [s.identity for s in kernel.nodes("c")] == [N1]
 
 

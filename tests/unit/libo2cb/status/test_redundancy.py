@@ -14,10 +14,10 @@ from libo2cb.status.verdict import exit_code, findings
 from tests.unit import samples
 
 
-def after_recovery(*, nodelist=True):
+def after_recovery():
     """n3 has failed, and is fenced and removed from the kernel."""
     listed = tuple(ListedNode(name=f"n{n}", number=n, address=f"10.0.0.1{n}", critical=n < 3) for n in (1, 2, 3))
-    engine = samples.engine(2, 3).model_copy(update={"nodelist": listed if nodelist else ()})
+    engine = samples.engine(2, 3).model_copy(update={"nodelist": listed})
     peers = (samples.peer(1), samples.peer(2), samples.peer(3, up=None, away=70))
     return Facts(
         samples.o2cb(engine=engine, nodes=(samples.node(1), samples.node(2))),
@@ -41,10 +41,9 @@ def test_a_dead_node_stays_in_the_table_and_only_the_strict_exit_code_changes():
     [
         (samples.healthy(), "online"),
         (samples.dead(), "unclean"),
-        (after_recovery(nodelist=False), "offline"),
         (replace(after_recovery(), ocfs2=None), "offline"),
         (Facts(None, samples.ocfs2(nodes=(samples.peer(3, up=None),))), "no daemon"),
-        (Facts(samples.o2cb(engine={"up": False})), "unknown"),
+        (Facts(samples.o2cb(engine=samples.engine(3, 3).model_copy(update={"up": False}))), "unknown"),
     ],
 )
 def test_each_node_state_is_derived_from_the_facts(facts, state):

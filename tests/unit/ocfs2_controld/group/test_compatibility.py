@@ -1,4 +1,4 @@
-"""Extended nodes beside older daemons. tests/real/corosync/test_extended_nodes.py runs the older releases."""
+"""Extended nodes beside outdated daemons. tests/real/corosync/test_extended_nodes.py runs the outdated releases."""
 
 from dataclasses import replace
 
@@ -39,9 +39,9 @@ def view_of(*nodes):
     return View(Ring(8, 1), tuple(ViewMember(node.number, 100) for node in nodes))
 
 
-def statement(node, nodes, *, older=False, **fields):
+def statement(node, nodes, *, outdated=False, **fields):
     state = state_of(node, *nodes)
-    blocks = FIXED if older else own_blocks(state, state.identity)
+    blocks = FIXED if outdated else own_blocks(state, state.identity)
     life = Life(node.number, f"boot{node.number}")
     return replace(
         Statement(view_of(*nodes), life, "run", "1", state.identity, blocks, (), None, EMPTY, (), doubt=False), **fields
@@ -61,21 +61,21 @@ def test_a_node_is_not_extended_while_its_mounts_keep_it_at_its_ring_address():
 
 @pytest.mark.parametrize("feature", EXTENDED)
 @pytest.mark.parametrize("table", [None, GroupTable()])
-def test_an_older_daemon_without_mounts_gives_way_whoever_came_first(feature, table):
+def test_an_outdated_node_without_mounts_gives_way_whoever_came_first(feature, table):
     nodes = (N1, N2, EXTENDED[feature])
     statements = [statement(node, nodes) for node in nodes]
     assert find_incompatible(statements, PORT) == Incompatible()
-    found = find_incompatible([statement(N1, nodes, older=True, table=table), *statements[1:]], PORT)
-    assert (list(found.refused), list(found.older)) == ([], [1])
-    assert f"which has {feature}; update ocfs2-controld on n1" in found.older[1]
+    found = find_incompatible([statement(N1, nodes, outdated=True, table=table), *statements[1:]], PORT)
+    assert (list(found.refused), list(found.outdated)) == ([], [1])
+    assert f"which has {feature}; give n1 the same corosync.conf" in found.outdated[1]
     assert standard(PORT).compare_nodes(FIXED, statements[2].blocks, "n1", "n3"), "and it completes no change itself"
 
 
-def test_an_older_daemon_with_mounts_stays_and_can_be_updated_while_the_extended_node_has_no_daemon():
+def test_an_outdated_node_with_mounts_stays_and_can_be_updated_while_the_extended_node_has_no_daemon():
     nodes = (N1, N2, LARGE)
-    statements = [statement(N1, nodes), statement(N2, nodes, older=True, claims=MOUNTED), statement(LARGE, nodes)]
+    statements = [statement(N1, nodes), statement(N2, nodes, outdated=True, claims=MOUNTED), statement(LARGE, nodes)]
     found = find_incompatible(statements, PORT)
-    assert (list(found.refused), list(found.older)) == ([255], [])
+    assert (list(found.refused), list(found.outdated)) == ([255], [])
     assert find_incompatible(statements[:2], PORT) == Incompatible()
 
 
@@ -92,7 +92,7 @@ def test_the_others_complete_a_change_without_the_older_daemon_and_evict_its_nod
     state.channel = replace(state.channel, ring=both.ring, members=both.members)
     state.engine = replace(state.engine, detection=22.0)
     step = Step(state, 0.0)
-    views.handle_statement(step, both.members[0], statement(N1, nodes, older=True, table=GroupTable()))
+    views.handle_statement(step, both.members[0], statement(N1, nodes, outdated=True, table=GroupTable()))
     views.handle_statement(step, both.members[1], statement(LARGE, nodes))
     views.send_statement(step)
     (second,) = step.messages

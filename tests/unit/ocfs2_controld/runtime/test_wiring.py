@@ -88,7 +88,7 @@ def test_each_setting_comes_from_the_configuration(monkeypatch, tmp_path):
         "pid": os.getpid(),
         "driver": DLM,
         "port": 7790,
-        "fencing": FencingKind.COMMAND,
+        "fencing": FencingKind.AUTOMATIC,
         "mount_seconds": 301,
         "grace_seconds": 32,
         "cluster": "shop",

@@ -33,7 +33,7 @@ def screen(cluster, number=1):
     return " ".join(" ".join(status(Facts(ocfs2=report(cluster, number)))).split())
 
 
-@pytest.mark.parametrize("fencing", [FencingKind.COMMAND, FencingKind.MANUAL])
+@pytest.mark.parametrize("fencing", [FencingKind.AUTOMATIC, FencingKind.MANUAL])
 @pytest.mark.parametrize("number", [1, 3])
 def test_a_stopped_corosync_is_waited_for(fencing, number):
     cluster = running(fencing=fencing)
@@ -47,7 +47,7 @@ def test_a_stopped_corosync_is_waited_for(fencing, number):
 
 @pytest.mark.parametrize(
     ("fencing", "failure"),
-    [(FencingKind.COMMAND, "restart"), (FencingKind.MANUAL, "restart"), (FencingKind.MANUAL, "partition")],
+    [(FencingKind.AUTOMATIC, "restart"), (FencingKind.MANUAL, "restart"), (FencingKind.MANUAL, "partition")],
 )
 def test_a_node_that_is_back_in_corosync_has_the_grace_time_to_answer(fencing, failure):
     cluster = running(fencing=fencing)
@@ -82,7 +82,7 @@ def test_lowered_expected_votes_show_both_ways_to_continue(mounted, verdict):
     assert "fence now" not in screen(cluster), "it would be refused"
 
 
-@pytest.mark.parametrize("fencing", [FencingKind.COMMAND, FencingKind.MANUAL])
+@pytest.mark.parametrize("fencing", [FencingKind.AUTOMATIC, FencingKind.MANUAL])
 def test_a_fenced_node_reports_it_and_does_not_fence_the_survivor(fencing):
     cluster = running(2, (1,), two_node=True, fencing=fencing)
     cluster.ocfs2(2, SelfFenced("its key is gone"))

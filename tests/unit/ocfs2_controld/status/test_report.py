@@ -292,7 +292,7 @@ def test_unseen_nodes_block_the_first_mount_and_are_listed() -> None:
 
 @pytest.mark.parametrize(
     ("kind", "word", "alone"),
-    [(FencingKind.NONE, "none", True), (FencingKind.MANUAL, "manual", False), (FencingKind.COMMAND, "command", True)],
+    [(FencingKind.NONE, "none", True), (FencingKind.MANUAL, "manual", False), (FencingKind.AUTOMATIC, "command", True)],
 )
 def test_the_fencing_method_is_described(kind: FencingKind, word: str, alone: bool) -> None:
     fencing = report(cluster(1, fencing=kind), 1).fencing

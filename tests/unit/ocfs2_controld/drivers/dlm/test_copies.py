@@ -11,9 +11,9 @@ from tests.cluster.simulated import uuid
 from tests.simulation.copies import CopiesCluster
 
 
-def cluster(disks, *mounted, older=()):
+def cluster(disks, *mounted, without_plugin=()):
     sim = CopiesCluster(3)
-    sim.next_disks, sim.older = disks, frozenset(older)
+    sim.next_disks, sim.without_plugin = disks, frozenset(without_plugin)
     for number in sim.nodes:
         sim.power_on(number)
     sim.settle()
@@ -66,13 +66,13 @@ def test_a_member_whose_daemon_restarts_is_waited_for():
     assert (mounted(sim), sim.copies_refused) == ([1], 1)
 
 
-@pytest.mark.parametrize("older", [1, 2])
-def test_nothing_is_proved_beside_an_older_daemon(older):
-    assert mounted(cluster({2: [1]}, 1, 2, older=[older])) == [1, 2]
+@pytest.mark.parametrize("without_plugin", [1, 2])
+def test_nothing_is_proved_beside_a_daemon_without_the_plugin(without_plugin):
+    assert mounted(cluster({2: [1]}, 1, 2, without_plugin=[without_plugin])) == [1, 2]
 
 
-def test_an_older_member_does_not_hide_a_newer_one():
-    assert mounted(cluster({3: [1]}, 1, 2, 3, older=[1])) == [1, 2]
+def test_a_member_without_the_plugin_hides_no_other():
+    assert mounted(cluster({3: [1]}, 1, 2, 3, without_plugin=[1])) == [1, 2]
 
 
 def test_a_member_that_cannot_read_lets_the_join_time_out_until_its_plugin_has_failed():

@@ -53,9 +53,8 @@ def test_other_lockspaces_and_a_volume_without_a_replay_are_not_delayed():
     assert all(mount(sim, number, 0.02, "G") for number in sim.nodes)
 
 
-@pytest.mark.parametrize("older", [(), (2, 3)])
-def test_a_first_mount_that_outlasts_the_grace_time_admits_nobody_and_costs_no_node(older):
-    sim = cluster(crashed=True, older=frozenset(older))
+def test_a_first_mount_that_outlasts_the_grace_time_admits_nobody_and_costs_no_node():
+    sim = cluster(crashed=True)
     sim.held |= {"n1 gfs2"}
     mount(sim, 1)
     for _ in range(5):
