@@ -142,6 +142,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _run(options: argparse.Namespace, signals: Signals) -> int:
     how = mount_options.parse(options.options, read_only=options.read_only, read_write=options.read_write)
+    how = with_barriers(how)
     common.own_namespace(options.namespace)
     _refuse_nocluster(how, options.device)
     config = common.configuration(options.config)
@@ -180,6 +181,12 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
     if options.verbose:
         common.print_stderr(COMMAND, f"{device} ({volume.label or volume.uuid}) is mounted on {directory}")
     return 0
+
+
+def with_barriers(how: MountOptions) -> MountOptions:
+    """Turn barriers on, unless the options choose a value. A remount needs that too, or it would turn them off."""
+    is_chosen = any(option.startswith("barrier=") for option in how.data)
+    return how if is_chosen else MountOptions(how.flags, (*how.data, mount_options.BARRIER))
 
 
 def with_stack(how: MountOptions, volume: Superblock) -> MountOptions:

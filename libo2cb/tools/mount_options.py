@@ -7,6 +7,8 @@ from protocol.frozen import frozen
 
 MS_RDONLY: Final = 1
 MS_REMOUNT: Final = 32
+BARRIER: Final = "barrier=1"
+"""Without it OCFS2 never flushes the disk's cache, not even for fsync."""
 
 _SET: Final = {
     "ro": MS_RDONLY,

@@ -1,4 +1,4 @@
-"""Whether mount(8) works on a line with nofail. Only the Debian package installs the wrapper that removes it."""
+"""Whether mount(8) goes through our wrapper, which removes nofail and adds barrier=1. Only the package installs it."""
 
 from pathlib import Path
 from typing import Final

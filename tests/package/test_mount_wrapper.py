@@ -18,12 +18,17 @@ WRAPPER = SOURCE / "debian/mount-wrapper"
     ("given", "passed"),
     [
         ("/dev/a /b -o rw,_netdev,nofail,barrier=1", "/dev/a /b -o rw,_netdev,barrier=1"),
-        ("-o nofail,nofail,ro,nofail -n -onofail,rw", "-o ro -n -orw"),
-        ("-o nofail", "-o defaults"),
-        ("nofail '/a b,nofail,*' '' '$(x)\n' -o 'nofailx,x=nofail,,*' -o '' -o", None),
+        ("-o nofail,nofail,ro,nofail -n -onofail,rw", "-o ro,barrier=1 -n -orw,barrier=1"),
+        ("-o nofail", "-o defaults,barrier=1"),
+        ("/dev/a /b", "-o barrier=1 /dev/a /b"),
+        ("/dev/a /b -o ''", "/dev/a /b -o barrier=1"),
+        ("/dev/a /b -o ro,remount", "/dev/a /b -o ro,remount,barrier=1"),
+        ("/dev/a /barrier=0 -o x-barrier=0", "/dev/a /barrier=0 -o x-barrier=0,barrier=1"),
+        ("/dev/a /b -o barrier=0,nofail", "/dev/a /b -o barrier=0"),
+        ("nofail '/a b,nofail,*' '' '$(x)\n' -o 'nofailx,x=nofail,,*,barrier=0' -o", None),
     ],
 )
-def test_only_nofail_is_removed_and_the_real_program_takes_over_the_process(tmp_path, given, passed):
+def test_nofail_is_removed_barriers_are_the_default_and_the_real_program_takes_over(tmp_path, given, passed):
     (tmp_path / "sbin").mkdir()
     script(tmp_path / "sbin/mount.ocfs2", r"""printf '%s\0' $$ "$@"; exit 7""")
     text = WRAPPER.read_text().replace("/usr/lib/ocfs2-tools.distrib", str(tmp_path))
