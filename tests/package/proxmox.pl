@@ -76,6 +76,11 @@ sub PVE::Storage::DirPlugin::start_guest {
     return our @WARNINGS;
 }
 
+sub PVE::Storage::DirPlugin::alloc_image { @_[1, 3 .. 6] }
+sub PVE::Storage::DirPlugin::clone_image { @_[2 .. 4] }
+sub PVE::Storage::DirPlugin::allocate { $_[0]->alloc_image($_[1], $_[2], 100, decode_json($ENV{SETTINGS})->@{qw(format name)}, 8) }
+sub PVE::Storage::DirPlugin::link_clone { $_[0]->clone_image($_[2], $_[1], '100/base-100-disk-0.qcow2', 101) }
+
 sub PVE::Storage::DirPlugin::on_add_hook { }
 sub PVE::Storage::DirPlugin::add { $_[0]->on_add_hook($_[1], $_[2]); $_[2]{format} }
 

@@ -221,6 +221,31 @@ def test_a_writable_image_on_gfs2_gets_a_warning_and_keeps_its_cache_mode(host):
     assert host.call("cache_mode", qemu_server="9", disk={"file": f"vm:{IMAGE}"})[0] == "cache=none"
 
 
+@pytest.mark.parametrize(
+    ("kind", "name", "is_disk"),
+    [
+        ("qcow2", None, True),
+        ("raw", "vm-100-disk-0.raw", True),
+        ("qcow2", "vm-100-cloudinit.qcow2", False),
+        ("raw", "vm-100-state-monday.raw", False),
+        ("qcow2", "vm-100-fleece-0.qcow2", False),
+        ("subvol", None, False),
+    ],
+)
+def test_gfs2_gets_no_new_guest_disk_but_what_an_existing_guest_needs(host, kind, name, is_disk):
+    made = ["vm", 100, kind, name, 8]
+    assert host.call("allocate", "task", format=kind, name=name) == made
+    (host.home / "mounts").write_text("/dev/sdb /srv/vm gfs2\n")
+    answer = host.call("allocate", "task", format=kind, name=name)
+    assert "takes no new guest disk: it is on GFS2" in answer if is_disk else answer == made
+
+
+def test_gfs2_gets_no_linked_clone(host):
+    assert host.call("link_clone", "task") == ["vm", "100/base-100-disk-0.qcow2", 101]
+    (host.home / "mounts").write_text("/dev/sdb /srv/vm gfs2\n")
+    assert "Choose a storage on OCFS2" in host.call("link_clone", "task")
+
+
 @pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
 @pytest.mark.parametrize("name", ["vm-100-disk-0.qcow2", "base-100-disk-0.qcow2"])
 def test_a_task_flushes_the_image_and_a_move_ends_if_that_fails(host, name):

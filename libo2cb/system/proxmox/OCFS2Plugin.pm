@@ -6,7 +6,8 @@ package PVE::Storage::Custom::OCFS2Plugin;
 #
 # It is the type "dir", except while the volume is frozen for a recovery. Any access to the volume then waits for a
 # cluster lock, and cannot be killed. So the status does not touch the volume itself, and a task waits for the recovery.
-# It also makes qcow2 with cache=writeback the default, and warns of the disks that can still lose writes.
+# It also makes qcow2 with cache=writeback the default, and warns of the disks that can still lose writes. On GFS2 it
+# creates no guest disk.
 
 use strict;
 use warnings;
@@ -411,6 +412,29 @@ sub activate_storage {
     my $seconds = PVE::RESTEnvironment->is_worker() ? $TASK_SECONDS : 0;
     on_volume($storeid, $scfg, $seconds, sub { $class->SUPER::activate_storage($storeid, $scfg, {}); return });
     return;
+}
+
+sub refuse_new_disk_on_gfs2 {
+    my ($storeid, $scfg) = @_;
+    return if filesystem_of($scfg) ne 'gfs2';
+    die "storage '$storeid' takes no new guest disk: it is on GFS2, where a node's failure can give an image's blocks to"
+        . " another file, whatever the settings. Choose a storage on OCFS2\n";
+}
+
+# Clones, moves, restores and imports allocate their images here too.
+sub alloc_image {
+    my ($class, $storeid, $scfg, $vmid, $format, $name, @rest) = @_;
+    # An existing guest needs these for its start, its snapshots and its backups. A subvolume is a tree of plain files.
+    my $is_auxiliary = ($name // '') =~ /^vm-\d+-(?:cloudinit\b|state-|fleece-)/;
+    refuse_new_disk_on_gfs2($storeid, $scfg) if !$is_auxiliary && ($format // '') ne 'subvol';
+    return $class->SUPER::alloc_image($storeid, $scfg, $vmid, $format, $name, @rest);
+}
+
+# A linked clone of a template.
+sub clone_image {
+    my ($class, $scfg, $storeid, @rest) = @_;
+    refuse_new_disk_on_gfs2($storeid, $scfg);
+    return $class->SUPER::clone_image($scfg, $storeid, @rest);
 }
 
 sub activate_volume {
