@@ -8,15 +8,22 @@ of its result, its unmount request and its exit do not affect the mount group.
 """
 
 from errno import EBUSY, EINVAL, EPERM, ETIMEDOUT
+from typing import Final
 
 from libo2cb.engine.advice import IS_DISKLESS, UNDECLARE_DISKLESS
 from libo2cb.events import Event, log
-from ocfs2_controld.core.filesystem import Details, MountEvent, Role, Usage
+from ocfs2_controld.core.filesystem import Details, MountEvent, RefusedJoin, Role, Usage
+from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.drivers.dlm.lockspaces import MAX_REFUSED
 from ocfs2_controld.drivers.dlm.state import Mounter, dlm_state, update
 from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, with_warning
 from ocfs2_controld.status.reasons import admission_wait, wrong_cluster
 from protocol.group import Join, Withdraw
+
+_TUNEFS: Final = "tunefs.ocfs2"
+_TOOLS: Final = frozenset({_TUNEFS, "fsck.ocfs2", "mkfs.ocfs2"})
+"""They take locks with value blocks of 32 bytes. In the lockspace of a mount, fs/dlm copies 64 bytes into those."""
 
 
 def handle_request(s: Step, event: MountEvent, fs: str, d: Details) -> None:
@@ -37,12 +44,37 @@ def settle(s: Step) -> None:
     """Answer each waiting mount request that may now go ahead, has to be refused, or has timed out."""
     state = s.state
     for connection, mounter in dlm_state(state).mounters.items():
-        fs = state.sessions[connection].fs
-        if (answer := _decide(s, fs, mounter)) is None:
+        fs, service = state.sessions[connection].fs, state.sessions[connection].service
+        if (answer := _refuse_tool(s, fs, service) or _decide(s, fs, mounter)) is None:
             _have_unseen_fenced(s, fs)
         else:
+            if answer[0] == 0 and (service in _TOOLS or fs == dlm_state(state).tool_lockspace):
+                update(state, tool_lockspace=fs if service in _TOOLS else "")
             update(state, mounters=dlm_state(state).mounters.without(connection))
             answer_mount(s, fs, connection, *answer, role=Role.MOUNTING if answer[0] in (0, ALREADY) else Role.FREE)
+
+
+def _refuse_tool(s: Step, fs: str, service: str) -> tuple[int, str] | None:
+    """Keep a tool out of the lockspace of a mount. The tool does not print the reason, so status gets it."""
+    if service not in _TOOLS or not (obstacle := _obstacle(s.state, fs, service)):
+        return None
+    why = f"{service} could corrupt the kernel's memory, because {obstacle}"
+    others = (it for it in dlm_state(s.state).refused_joins if it.fs != fs)
+    update(s.state, refused_joins=(*others, RefusedJoin(fs, EBUSY, why, "", s.now))[-MAX_REFUSED:])
+    return EBUSY, why
+
+
+def _obstacle(state: State, fs: str, service: str) -> str:
+    local = state.local(fs)
+    clients = (it for it in state.sessions.values() if it.fs == fs and it.role is not Role.FREE)
+    if local.mount_points or any(it.service not in _TOOLS for it in clients):
+        return "this node has the volume mounted; unmount it on all nodes, or use ocfs2_ctl grow"
+    # The mount table lacks a container's mount, and one that was unmounted lazily. The other tools notice those
+    # themselves. The lockspace of a tool that was killed is no obstacle: the next run removes it.
+    is_of_tool = fs == dlm_state(state).tool_lockspace and not local.path
+    if service == _TUNEFS and local.usage in {Usage.JOINING, Usage.USED} and not is_of_tool:
+        return "this node still uses the volume; end the container or program that keeps it"
+    return ""
 
 
 def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:

@@ -131,6 +131,7 @@ class DlmState:
         join: the join for which the kernel waits.
         refused_joins: the latest ones, oldest first; one for each lockspace, until it joins.
         mounters: clients whose MOUNT waits for admission, by connection.
+        tool_lockspace: the last lockspace that a tool of ocfs2-tools was allowed to create, until a mount is admitted.
         forgetting: the requests to remove a failed boot's node entry that o2cb_controld has not answered, each with its
             lockspace.
         tests_port: a join waits until the DLM's port has been tested.
@@ -148,6 +149,7 @@ class DlmState:
     join: WaitingJoin | None = None
     refused_joins: tuple[RefusedJoin, ...] = ()
     mounters: FrozenMap[int, Mounter] = EMPTY
+    tool_lockspace: str = ""
     forgetting: frozenset[tuple[Life, str]] = frozenset()
     tests_port: bool = False
     removing: frozenset[tuple[str, int]] = frozenset()

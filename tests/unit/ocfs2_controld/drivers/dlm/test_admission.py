@@ -7,8 +7,10 @@ import pytest
 from ocfs2_controld.core.events import Acknowledged, JoinBlock, PortTested, PortTestsOffered
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.drivers.dlm.driver import DLM
+from ocfs2_controld.mount.requests import ALREADY
 from ocfs2_controld.status.waits import waits
 from tests.cluster.dlm.checked import DlmCheckedCluster
+from tests.cluster.machines import uuid
 from tests.transcripts.cluster_commands import Interpreter
 
 
@@ -145,3 +147,44 @@ def test_the_locks_of_the_last_lockspace_do_not_pass_to_the_next():
     )
     scene.play(story)
     assert scene.cluster.nodes[2].mounts["G"]
+
+
+def tool(sim, number, service="tunefs.ocfs2"):
+    """The daemon's answers to a tool, which then ends."""
+    connection = sim.client(number, "F", service=service, hold=True)
+    found = sim.nodes[number].clients[connection]
+    sim.settle()
+    sim.client_dies(number, connection)
+    sim.settle()
+    return found.answered
+
+
+@pytest.mark.parametrize("service", ["tunefs.ocfs2", "fsck.ocfs2", "mkfs.ocfs2"])
+def test_a_tool_is_refused_only_on_a_node_that_has_the_volume_mounted(service):
+    sim = cluster(1, 2, 3)
+    client(sim, 1)
+    assert [tool(sim, 1, service), tool(sim, 1, service), tool(sim, 2, service)] == [[EBUSY], [EBUSY], [0]]
+    [refusal] = DLM.refused_joins(sim.nodes[1].ocfs2)
+    assert refusal.why.startswith(f"{service} could corrupt the kernel's memory")
+    sim.umount(1, "F")
+    sim.settle()
+    assert (tool(sim, 1, service), DLM.refused_joins(sim.nodes[1].ocfs2)) == ([0], ())
+
+
+def test_tunefs_is_refused_beside_a_mount_that_has_not_reached_the_kernel():
+    sim = cluster(1)
+    client(sim, 1)
+    assert tool(sim, 1) == [EBUSY]
+
+
+@pytest.mark.parametrize(("made_by_a_tool", "answer"), [(False, EBUSY), (True, ALREADY)])
+def test_a_lockspace_without_a_mount_point_keeps_tunefs_out_unless_a_tool_has_left_it(made_by_a_tool, answer):
+    sim = cluster(1, 2, 3)
+    if made_by_a_tool:
+        assert tool(sim, 1) == [0]
+    sim.join(1, "F")
+    sim.settle()
+    del sim.nodes[1].mounts["F"]  # the simulation mounts whatever joins
+    local = sim.nodes[1].ocfs2.locals[uuid("F")]
+    local.mount_points, local.path = (), ""
+    assert tool(sim, 1) == [answer]
