@@ -1,5 +1,6 @@
 """Checks the control volume and the fencing of the o2cb engine. The engine itself reports what it needs of O2CB."""
 
+import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
@@ -13,6 +14,7 @@ from libo2cb.volumes.profile import advised_options
 
 CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.before=o2cb_controld.service")
 """The daemons keep the volume busy, so a shutdown has to stop them before it unmounts it."""
+_OUR_UNITS: Final = re.compile(r"(?:ocfs2[-_]|o2cb_).*")
 TESTED: Final = note(
     "engine",
     "the engine o2cb has been tested in virtual machines with Linux 6.1, and not on real hardware",
@@ -37,15 +39,19 @@ def control_line(fstab: Sequence[FstabLine], volume: Path) -> FstabLine | None:
 
 def check_control_volume(fstab: Sequence[FstabLine], volume: Path) -> Iterator[CheckLine]:
     """Whether a boot mounts it before the daemons start. Pure."""
-    line, options = control_line(fstab, volume), ",".join(CONTROL_OPTIONS)
+    line = control_line(fstab, volume)
     if line is None:
         what = f"/etc/fstab does not mount the control volume {volume}, so the daemons would wait for it after a boot"
         yield failed("fstab", what, "ocfs2_ctl setup o2cb DEVICE")
-    elif any(unit.startswith(("ocfs2-", "ocfs2_", "o2cb_")) for unit in line.named_units):
+    elif any(map(_OUR_UNITS.fullmatch, line.named_units)):
         what = f"{line.origin}: the control volume waits for the daemons, which wait for it"
-        yield failed("fstab", what, f"use the options {advised_options(options, line)}")
+        yield failed("fstab", what, _advice(line))
     elif "noauto" in line.options or not set(CONTROL_OPTIONS) <= set(line.options):
         what = f"{line.origin}: the control volume would not be mounted for as long as the daemons run"
-        yield failed("fstab", what, f"use the options {advised_options(options, line)}")
+        yield failed("fstab", what, _advice(line))
     else:
         yield passed("fstab", f"the control volume {volume} is mounted after O2CB, and before the daemons")
+
+
+def _advice(line: FstabLine) -> str:
+    return f"use the options {advised_options(','.join(CONTROL_OPTIONS), line, ('noauto', *line.naming(_OUR_UNITS)))}"

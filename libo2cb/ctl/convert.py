@@ -11,7 +11,6 @@ from typing import Final
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.stacks import o2cb_defaults
 from libo2cb.check.stuck import advised_here
-from libo2cb.check.volumes import FSTAB_OPTIONS
 from libo2cb.cluster_conf import MAX_BYTES, OldCluster, parse_cluster_conf
 from libo2cb.config import Config, Engine, Kernel, system_files
 from libo2cb.config.reading import read_text
@@ -25,7 +24,6 @@ from libo2cb.fence.stuck import MAX_SECONDS
 from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
-from libo2cb.volumes import profile
 
 DLM_DEFAULTS: Final = Path("/etc/default/dlm")
 
@@ -129,15 +127,13 @@ systemctl disable --now ocfs2 o2cb
 {relabel_offline_command("DEVICE", common.STACK, cluster.name)}
 # 3. On one node; then copy /etc/corosync/authkey to the others:
 corosync-keygen
-# 4. On all nodes: write the two files above, and give the volumes in /etc/fstab the options
-#    {FSTAB_OPTIONS},{profile.BARRIER}
+# 4. On all nodes: write the two files above. Then:
 modprobe -a dlm ocfs2 ocfs2_stack_user
 systemctl daemon-reload
 systemctl restart corosync
 systemctl enable --now o2cb_controld ocfs2_controld
-# 5. On all nodes, for each volume:
-systemctl start MOUNTPOINT
-ocfs2_ctl check"""
+# 5. On all nodes, for each volume. This makes its line in /etc/fstab wait for the cluster, mounts it, and checks:
+ocfs2_ctl setup volume DEVICE MOUNTPOINT"""
 
 
 def _heartbeat_seconds() -> int:

@@ -134,7 +134,8 @@ def _request(options: argparse.Namespace, config: Config, engine: EngineUp, stor
         raise Failure(f"{disk.path} cannot be shared: {why}. Use {shared_disk.SHAREABLE}")
     shared = logical is not None and lvm.lock_modes().get(logical.uuid) == "sh"
     new_type = (options.type or "ocfs2") if options.format else ""
-    return volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic)
+    outlives_fence = errors_panic.refuses_writes(config.fencing)
+    return volume.Request(disk, point, new_type, options.small_files, shared, options.errors_panic, outlives_fence)
 
 
 def _set_up(
@@ -154,10 +155,9 @@ def _set_up(
         raise _Overtaken
     with _unless_overtaken(config, disk, found):
         plan, wanted, entry, adopts = volume.plan(request, node, found)
+    of_options = []
     if type_of(wanted.volume) == "gfs2":
         of_options = [*errors_panic.remarks(config.fencing, entry), *([barriers.WHY] if wanted.drops_barriers else [])]
-    else:
-        of_options = barriers.ocfs2_remarks(entry, table.mounted().get(str(point)))
     for remark in (*_remarks(config, report, engine, disk), *of_options):
         common.print_result(f"{clean(remark)}\n")
     if adopts and isinstance(wanted.volume, Superblock):

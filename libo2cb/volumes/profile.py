@@ -4,8 +4,10 @@ Whatever creates a volume, writes its line in fstab, or advises either, takes th
 """
 
 import shlex
+from collections.abc import Collection
 from typing import Final
 
+from libo2cb.tools import mount_options
 from libo2cb.volumes.fstab import FstabLine
 
 FEATURES: Final = "--fs-features=noappend-dio,norefcount"
@@ -13,8 +15,7 @@ FEATURES: Final = "--fs-features=noappend-dio,norefcount"
 misses a direct overwrite, and fsck.ocfs2 aborts on a file that has one extent twice."""
 BLOCK_BYTES: Final = 4096
 """Left to itself, mkfs.ocfs2 gives a small disk blocks that are smaller than the sectors of some arrays."""
-BARRIER: Final = "barrier=1"
-"""Without it OCFS2 never flushes the disk's cache, not even for fsync."""
+BARRIER: Final = mount_options.BARRIER
 
 _VMSTORE_BYTES_PER_SLOT: Final = 512 << 20
 """Four times a journal of `-T vmstore`. mkfs.ocfs2 refuses that type below 2 GiB."""
@@ -48,12 +49,15 @@ def mkfs_advice(stack: str, cluster: str, device: str, *options: str) -> str:
 
 
 def missing_options(*entries: FstabLine) -> list[str]:
-    """The mount options that a setup adds for an OCFS2 volume; none if its entries already set `barrier`."""
+    """The mount options that a setup adds for an OCFS2 volume; none if its entries already set `barrier`.
+
+    The package's wrapper of mount.ocfs2 would add them too, but the line also has to be safe without that.
+    """
     return [] if any(entry.values("barrier") for entry in entries) else [BARRIER]
 
 
-def advised_options(ordering: str, entry: FstabLine) -> str:
-    """The options to advise for an entry. Typed in place of its present ones, they must not lose its barriers."""
-    if entry.fstype != "ocfs2":
-        return ordering
-    return ",".join((ordering, *missing_options(entry), *(f"barrier={it}" for it in entry.values("barrier")[-1:])))
+def advised_options(ordering: str, entry: FstabLine, replaced: Collection[str] = ()) -> str:
+    """The options to advise for an entry, in place of its present ones. It keeps all of those but `replaced`."""
+    own = (option for option in entry.options if option not in {"", "defaults", *replaced})
+    barrier = missing_options(entry) if entry.fstype == "ocfs2" else []
+    return ",".join(dict.fromkeys((*ordering.split(","), *own, *barrier)))

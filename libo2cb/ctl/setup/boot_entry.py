@@ -1,6 +1,5 @@
 """Plans what mounts a volume at boot: its line in fstab, or the mount unit that it already has."""
 
-import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -15,11 +14,10 @@ from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab, profile, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import Volume, VolumeIndex, type_of
-from libo2cb.volumes.mistakes import ordering_mistakes
+from libo2cb.volumes.mistakes import ordering_mistakes, outdated_dependencies, stack_dependencies
 from protocol.frozen import frozen, replace
 
 _WAIT_FOR_DEVICE: Final = "x-systemd.device-timeout=0"
-_CLUSTER_DEPENDENCY: Final = re.compile(r"x-systemd\.(requires|after|wants)=(ocfs2|o2cb|dlm\b).*")
 
 
 @frozen
@@ -34,6 +32,7 @@ class Wanted:
         late: it may appear long after the boot has begun.
         panics: it is to have errors=panic.
         drops_barriers: it gets the option that turns GFS2's barriers off.
+        on_o2cb: the daemons run on O2CB's membership.
     """
 
     device: str
@@ -44,6 +43,7 @@ class Wanted:
     late: bool = False
     panics: bool = False
     drops_barriers: bool = False
+    on_o2cb: bool = False
 
 
 def own_entry(entries: Sequence[FstabLine], device: str, point: Path, volume: Volume | None) -> FstabLine | None:
@@ -87,8 +87,9 @@ def require_working(entries: Sequence[FstabLine], wanted: Wanted) -> FstabLine:
         raise Failure(f"{entry.origin} sets the options: add {errors_panic.OPTION} there, and run this again")
     enabled = replace(entry, options=(*entry.options, "auto"), group=wanted.group)
     index, groups = VolumeIndex({entry.source: wanted.volume}), [wanted.group] if wanted.group else []
+    ocfs2_driver = "classic" if wanted.on_o2cb else "dlm"
     lines = [
-        *check_entries([enabled], index, wanted.volume.cluster, groups, driver="dlm", ocfs2_driver="dlm"),
+        *check_entries([enabled], index, wanted.volume.cluster, groups, driver="dlm", ocfs2_driver=ocfs2_driver),
         *check_overlaps(entries, {entry.mount_point: entry}),
     ]
     if wrong := [f"{line.what}: {line.do}" for line in lines if line.grade is Grade.WRONG]:
@@ -113,8 +114,12 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
     line = next(each for each in fstab.parse(text) if each.number == own.number)  # without what drop-ins add
     options = [option for option in line.options if option != "noauto" or not own.noauto]
     automatic = replace(own, options=(*own.options, "auto"))
-    if unit not in own.required_units or any(ordering_mistakes(automatic, driver="dlm")):
-        options = [*(option for option in options if not _CLUSTER_DEPENDENCY.fullmatch(option)), *ours]
+    if unit not in own.required_units or any(ordering_mistakes(automatic, driver="dlm", on_o2cb=wanted.on_o2cb)):
+        replaced = stack_dependencies(line)
+        options = [*(option for option in options if option not in replaced), *ours]
+    elif not wanted.on_o2cb:
+        outdated = outdated_dependencies(line)
+        options = [option for option in options if option not in outdated]
     if wanted.panics and not errors_panic.is_set(line):
         options = errors_panic.with_option(options)
     text = fstab_edit.with_options(text, line, [*options, *_barrier_options(wanted, own, line)] or ["defaults"])

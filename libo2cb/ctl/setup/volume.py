@@ -40,6 +40,7 @@ class Request:
         small_files: see NewVolume.
         shared: the disk is a logical volume that is active in shared mode already.
         panics: mount GFS2 with errors=panic.
+        outlives_fence: a fence leaves this node running, so a new line for GFS2 gets that option in any case.
     """
 
     disk: Disk
@@ -48,6 +49,7 @@ class Request:
     small_files: bool = False
     shared: bool = False
     panics: bool = False
+    outlives_fence: bool = False
 
 
 @frozen
@@ -179,8 +181,17 @@ def _wanted(request: Request, node: Node, volume: Volume, own: FstabLine | None)
         source = f"UUID={uuid.UUID(volume.uuid)}"
     shared = group if group in node.shared_groups else ""
     drops_barriers = type_of(volume) == "gfs2" and barriers.should_turn_off(request.disk.sysfs, own)
+    panics = request.panics or (type_of(volume) == "gfs2" and request.outlives_fence and own is None)
     return boot_entry.Wanted(
-        request.disk.path, source, request.mount_point, volume, shared, node.late_disks, request.panics, drops_barriers
+        request.disk.path,
+        source,
+        request.mount_point,
+        volume,
+        group=shared,
+        late=node.late_disks,
+        panics=panics,
+        drops_barriers=drops_barriers,
+        on_o2cb=node.classic_volumes,
     )
 
 

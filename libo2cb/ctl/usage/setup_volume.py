@@ -10,13 +10,14 @@ With more than one node, it refuses a device that each node manages by itself,
 or that lies on one: a thin pool, a cache, a snapshot, or RAID on the nodes.
 DRBD, md-cluster, LUKS, and linear or striped logical volumes are allowed.
 
-An existing line in fstab is made to wait for the cluster, and loses noauto. An
-existing mount unit is enabled, but never rewritten. One that would not work, or
-would break another mount, is refused before the format.
+An existing line in fstab is made to wait for the cluster. It loses noauto, and
+its dependencies on another cluster stack, on corosync and on the daemons. Its
+other options stay. An existing mount unit is enabled, but never rewritten. One
+that would not work, or would break another mount, is refused before the format.
 
-OCFS2 gets barrier=1, unless its line has barrier=0. A mounted volume has it
-from its next mount. GFS2 gets an option that turns barriers off, if the disk
-has no volatile write cache.
+OCFS2 gets barrier=1, unless its line has barrier=0. GFS2 gets an option that
+turns barriers off, if the disk has no volatile write cache. A new line for GFS2
+also gets errors=panic, if reservations or switch ports fence this cluster.
 
 --format takes only a blank disk: one that is not in use, has no signature, and
 has zeros in its first and last 16 MiB. There is no option to overwrite one. The
@@ -61,7 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--errors-panic",
         action="store_true",
-        help="GFS2: panic after an I/O error, so that fsync acknowledges no write that a fence has refused",
+        help="GFS2: add errors=panic to an existing line too, and with any kind of fence",
     )
     add_confirmation(parser)
     add_json(parser)

@@ -92,6 +92,10 @@ def test_valid_fstab_lines_of_any_type_pass(text):
     [
         ("/dev/g /w gfs2 _netdev,x-systemd.requires=dlm.service", "would not wait for the cluster"),
         ("/dev/g /w gfs2 _netdev,x-systemd.requires=ocfs2_controld.service", "whenever the daemon is restarted"),
+        (f"/dev/g /w gfs2 {GOOD},x-systemd.requires=dlm.service", "requires dlm.service of another cluster stack"),
+        (f"/dev/g /w gfs2 {GOOD},x-systemd.requires=corosync.service", "whenever corosync is restarted"),
+        ("/dev/a /m ocfs2 noauto,acl,x-systemd.requires=o2cb.service", "cluster.service,noauto,acl,barrier=1"),
+        ("/dev/my-vg/lv /l xfs ro,x-systemd.requires=dlm.service", "@my-vg.service,ro, on this node only"),
         ("/dev/a /m auto defaults", "would not wait"),
         ("/dev/a /m ocfs2 _netdev,x-systemd.after=ocfs2-cluster.service", "would not wait"),
         ("/dev/a /m ocfs2 _netdev,x-systemd.after=ocfs2_controld.service", "would not wait"),
@@ -125,6 +129,17 @@ def test_a_line_that_cannot_mount_or_does_not_wait_for_the_cluster_is_reported(t
     [complaint] = complaints(text, shared_groups=["my-vg"])
     assert complaint.startswith("wrong /etc/fstab line")
     assert expected in complaint
+
+
+def test_on_o2cb_its_units_are_no_mistake_and_the_advice_names_options():
+    assert (
+        complaints(
+            f"/dev/g /w gfs2 {GOOD},x-systemd.requires=o2cb.service", {"/dev/a": NotOcfs2("a")}, classic_volumes=True
+        )
+        == []
+    )
+    [complaint] = complaints("/dev/g /w gfs2 _netdev,acl", {"/dev/a": NotOcfs2("a")}, classic_volumes=True)
+    assert complaint.endswith(f"use the options {fstab.FSTAB_OPTIONS},acl")
 
 
 def test_the_classic_driver_keeps_its_heartbeat_option():
@@ -182,7 +197,7 @@ def test_advice_to_shorten_the_cluster_name_covers_gfs2_and_lvm_only_where_they_
 
 def verdict(text, seen):
     lines = check_volumes(seen, fstab.parse(text), (), driver="dlm", cluster="prod", nodes=3, shared_groups=["my-vg"])
-    return [(line.grade, line.what, line.do) for line in lines if line.topic == "fstab"]
+    return [(line.grade, line.what, line.do.partition(" volume ")[0]) for line in lines if line.topic == "fstab"]
 
 
 @pytest.mark.parametrize("options", [GOOD, ON_LVM, ON_LVM.replace("my-vg", "other")])

@@ -247,33 +247,22 @@ def test_a_new_ocfs2_volume_has_barriers_and_no_append_dio(machine, flags):
     code, output = machine.run("--yes", "--format", *flags)
     assert (code, machine.line().values("barrier"), read_superblock(machine.image).append_dio) == (0, ["1"], False)
     assert "images.md" in output
-    assert "next mount" not in output
 
 
-@pytest.mark.parametrize(
-    ("in_fstab", "mounted", "values", "deferred"),
-    [
-        ("noatime", "rw", ["1"], True),
-        ("barrier=1", "rw", ["1"], True),
-        ("noatime", "rw,barrier=1", ["1"], False),
-        ("barrier=0", "rw", ["0"], False),
-    ],
-)
-def test_a_mounted_ocfs2_volume_gets_barriers_only_in_fstab(
-    machine, monkeypatch, *, in_fstab, mounted, values, deferred
-):
+@pytest.mark.parametrize(("in_fstab", "values"), [("noatime", ["1"]), ("barrier=1", ["1"]), ("barrier=0", ["0"])])
+def test_a_mounted_ocfs2_volume_gets_barriers_only_in_fstab(machine, monkeypatch, in_fstab, values):
     machine.make(*ocfs2())
     machine.fstab.write_text(f"{machine.device} {machine.point} ocfs2 {in_fstab} 0 0\n")
     machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
     monkeypatch.setattr(table, "MOUNTS", machine.home / "mounts")
-    table.MOUNTS.write_text(f"{machine.device} {machine.point} ocfs2 {mounted} 0 0\n")
+    table.MOUNTS.write_text(f"{machine.device} {machine.point} ocfs2 rw 0 0\n")
     code, output = machine.run("--yes")
-    assert (code, machine.line().values("barrier"), "the next mount" in output) == (0, values, deferred), output
+    assert (code, machine.line().values("barrier")) == (0, values), output
     assert machine.calls() == ["systemctl daemon-reload"]
     assert "Nothing needs to change" in machine.run("--yes")[1]
 
 
-def test_a_mount_unit_without_barriers_is_named_and_left_alone(machine):
+def test_a_mount_unit_without_barriers_is_left_alone(machine):
     machine.make(*ocfs2())
     unit = machine.home / "etc/systemd/system" / unit_name(str(machine.point))
     unit.parent.mkdir(parents=True)
@@ -281,7 +270,6 @@ def test_a_mount_unit_without_barriers_is_named_and_left_alone(machine):
     unit.write_text(f"[Unit]\n{order}\n[Mount]\nWhat={machine.device}\nType=ocfs2\nOptions=_netdev\n")
     code, output = machine.run("--yes")
     assert (code, machine.fstab.read_text()) == (0, ROOT_LINE), output
-    assert ".mount sets the options, so add barrier=1 there" in output
 
 
 @pytest.mark.parametrize(
@@ -294,10 +282,25 @@ def test_check_names_ocfs2_without_barriers_on_a_volatile_cache(machine, cache, 
     assert [(line.grade, "barrier=1" in line.do) for line in lines] == ([(Grade.NOTE, True)] if noted else [])
 
 
-def test_errors_panic_is_offered_with_its_price_and_applied_only_on_request(machine, monkeypatch):
+@pytest.mark.parametrize(
+    ("fstype", "reserves", "errors"), [("gfs2", True, ["panic"]), ("gfs2", False, []), ("ocfs2", True, [])]
+)
+def test_a_new_gfs2_line_has_errors_panic_if_a_fence_leaves_the_node_running(machine, fstype, reserves, errors):
+    if fstype == "gfs2":
+        machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
+    else:
+        machine.make(*ocfs2())
+    config = machine.home / "reservations.toml"
+    config.write_text(RESERVATIONS.replace("/dev/another", machine.device))
+    flags = ("--config", config) if reserves else ()
+    code, output = machine.run(*flags, "--yes")
+    assert (code, machine.line().values("errors"), "if the whole array fails" in output) == (0, errors, bool(errors))
+
+
+def test_an_existing_line_is_offered_errors_panic_with_its_price_and_gets_it_only_on_request(machine, monkeypatch):
     assert "only for GFS2" in machine.refuses("--format", "--errors-panic")
     machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
-    assert "--errors-panic" not in machine.run("--dry-run")[1], "this fence refuses no writes"
+    assert "--errors-panic" not in machine.run("--yes")[1], "this fence refuses no writes"
     config = machine.home / "reservations.toml"
     config.write_text(RESERVATIONS.replace("/dev/another", machine.device))
     fencing = load(config).fencing
@@ -643,6 +646,35 @@ def test_an_existing_line_keeps_its_options_and_is_made_to_wait_for_the_cluster(
     assert machine.run("--yes")[0] == 0
     options = f"noatime,{fstab.FSTAB_OPTIONS},{fstab.OUTLAST_GUESTS},barrier=1"
     assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 {options} 0 0\n"
+
+
+@pytest.mark.parametrize("has_ours", [False, True])
+@pytest.mark.parametrize(
+    "old",
+    [
+        "requires=dlm.service",
+        "requires=corosync.service",
+        "requires=ocfs2_controld.service",
+        "after=o2cb.service",
+        "wants=ocfs2.service",
+        "after=o2cb_controld.service",
+    ],
+)
+def test_check_advises_the_setup_for_an_old_dependency_and_the_setup_removes_only_that(machine, old, has_ours):
+    def advice():
+        seen = {machine.device: read_superblock(machine.image)}
+        lines = check_volumes(seen, [machine.line()], [], driver="dlm", cluster="prod", nodes=2)
+        return [line.do for line in lines if "line 1" in line.what]
+
+    machine.make(*ocfs2())
+    units = ("open-iscsi.service", "ocfs2-keys.service", "dlm-monitor.service", "corosync-qdevice.service")
+    own = ["ro", "noatime", "usrquota", *(f"x-systemd.requires={unit}" for unit in units)]
+    options = [*own, f"x-systemd.{old}", fstab.FSTAB_OPTIONS if has_ours else "_netdev"]
+    machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 {','.join(options)} 0 0\n")
+    assert advice() == [f"ocfs2_ctl setup volume LABEL=old {machine.point}"]
+    assert machine.run("--yes")[0] == 0
+    assert (f"x-systemd.{old}" in machine.line().options, advice()) == (False, [])
+    assert {*own} < {*machine.line().options}
 
 
 def test_the_line_names_the_disk_by_its_identifier_and_escapes_the_mount_point(machine, monkeypatch):

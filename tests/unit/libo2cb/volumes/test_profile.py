@@ -17,7 +17,7 @@ PAGES = [page for page in (DOCS.parent / "README.md", *sorted(DOCS.rglob("*.md")
     ("step", "needs"),
     [
         (r"mkfs\.ocfs2 (?:-|DEVICE|/dev).*", profile.FEATURES),
-        (r"\S+ +/\S+ +ocfs2 +\S+ +0 +0", profile.BARRIER),
+        (r"ocfs2 +\S+requires=(?:dlm|o2cb)\S+ +0 +0", profile.BARRIER),  # those lines outlast our package
         (r"(?m)^.*tunefs\.ocfs2 -N.*", "nmount"),
     ],
 )
@@ -38,8 +38,13 @@ def test_check_advises_a_safe_first_volume(driver, classic, advice):
 
 @pytest.mark.parametrize(
     ("entry", "last"),
-    [("ocfs2 rw", ",barrier=1"), ("ocfs2 barrier=1", ",barrier=1"), ("ocfs2 barrier=0", ",barrier=0"), ("gfs2 rw", "")],
+    [
+        ("ocfs2 ro", ",ro,barrier=1"),
+        ("ocfs2 barrier=1", ",barrier=1"),
+        ("ocfs2 barrier=0", ",barrier=0"),
+        ("gfs2 defaults", ""),
+    ],
 )
 def test_advised_options_have_barriers_unless_the_operator_has_chosen(entry, last):
-    [(_, do)] = ordering_mistakes(fstab.parse(f"/dev/a /srv/vm {entry}")[0], driver="dlm")
+    [(_, do)] = ordering_mistakes(fstab.parse(f"/dev/a /srv/vm {entry}")[0], driver="dlm", on_o2cb=True)
     assert do == f"use the options {fstab.FSTAB_OPTIONS}{last}"
