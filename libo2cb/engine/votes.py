@@ -33,6 +33,10 @@ class Votes:
         uneven = dict(self.uneven)
         return sum(uneven.get(number, 1) for number in nodes)
 
+    def expects_too_few(self, configured: Iterable[int]) -> bool:
+        """Whether expected_votes is set below the nodes' votes. wait_for_all then waits only for that many."""
+        return 0 < self.expected < self.of(configured)
+
     def has_quorum(self, here: Iterable[int], configured: Iterable[int], *, with_device: bool = False) -> bool:
         """Return whether the nodes in `here` have quorum, counting the quorum device's votes if `with_device`."""
         side = set(here)
