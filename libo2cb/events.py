@@ -107,6 +107,7 @@ class Event(StrEnum):
     LOCKSPACE_ANSWERED = "lockspace_answered"  # fs, what, errno, cause
     FORGET_ASKED = "forget_asked"  # fs, life, cause
     FORGOTTEN = "forgotten"  # fs, life
+    INTERLOCK_REFUSED = "interlock_refused"  # fs, call (unlink, link, start), peer, cause
     REFRESHED = "refreshed"  # volume, peer, size, cause: a logical volume was refreshed for ocfs2_grow
     RIVAL = "rival"  # peer, cause: dlm_controld runs in this cluster
     DAMAGE_FOUND = "damage_found"  # fs, peer, cause

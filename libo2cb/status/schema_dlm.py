@@ -23,6 +23,26 @@ class RefusedJoin(Part):
     at: Text
 
 
+class RefusedCall(Part):
+    """A call to the kernel that the interlock has refused, because it could have endangered data.
+
+    Attributes:
+        lockspace: its name; for an OCFS2 volume, the UUID.
+        call: "unlink", "link" or "start".
+        node: the name of the node that had to be fenced or reset first.
+        why: the reason.
+        ago: seconds since then.
+        at: UTC timestamp.
+    """
+
+    lockspace: Text
+    call: Text
+    node: Text
+    why: Text
+    ago: Seconds
+    at: Text
+
+
 class PosixLocks(Part):
     """The POSIX locks of one lockspace, as far as this node knows them.
 

@@ -5,7 +5,7 @@ from errno import ENOTUNIQ
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.human import clean, since, some
-from libo2cb.status.schema import Group, RefusedJoin
+from libo2cb.status.schema import Group, RefusedCall, RefusedJoin
 from libo2cb.wording import errno_name
 
 
@@ -40,3 +40,17 @@ def refused_joins(facts: Facts, only: str | None = None) -> list[str]:
         )
         for (errno, why), joins in by_cause.items()
     ]
+
+
+def refused_calls(facts: Facts, only: str | None = None) -> list[str]:
+    """What the interlock has refused, and why. The fence or the reset that follows has a finding of its own."""
+    by_cause: defaultdict[tuple[str, str, str], list[RefusedCall]] = defaultdict(list)
+    for refused in facts.ocfs2.refused_calls if facts.ocfs2 else ():
+        if only in {None, refused.lockspace}:
+            by_cause[refused.call, refused.node, refused.why].append(refused)
+    lines = []
+    for (call, node, why), found in by_cause.items():
+        volumes = some([*dict.fromkeys(facts.fs_name(refused.lockspace) for refused in found)])
+        what = f"start {volumes} without {node}" if call == "start" else f"{call} {node} in {volumes}"
+        lines.append(clean(f"the interlock refused to {what} {since(found[0].ago)} ago: {why}"))
+    return lines

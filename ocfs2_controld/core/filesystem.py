@@ -220,3 +220,21 @@ class RefusedJoin:
     why: str
     do: str
     at: float
+
+
+@frozen
+class RefusedCall:
+    """A kernel call that the interlock has refused.
+
+    Attributes:
+        fs: the lockspace.
+        call: "unlink", "link" or "start".
+        peer: the name of the node because of which it was refused.
+        why: the reason, for display.
+    """
+
+    fs: str
+    call: str
+    peer: str
+    why: str
+    at: float

@@ -93,6 +93,7 @@ class SimNode:
     ocfs2_pid: int = 0
     handover: Handover = NO_HANDOVER
     restarted: bool = False
+    has_lost_handover: bool = False
     paused: set[str] = field(default_factory=set)
     o2cb_inbox: list[o2ev.ControllerEvent] = field(default_factory=list)
     connection: int = 0
@@ -352,6 +353,7 @@ class Machines:
         node = self.nodes[number]
         if node.ocfs2 is not None:
             node.restarted = True
+            node.has_lost_handover |= not self.hands_over
             node.handover = self._handover_of(node) if self.hands_over else self._record_of(node)
         node.ocfs2 = None
         self.fact(number, Process.KILLED, daemon=OCFS2)

@@ -77,6 +77,9 @@ class SwitchPorts(OwnDevices):
         agents = ("port",) if self.effect.askable else ()
         return super()._begin(node, replace(settings, fence_agents=agents, fence_effect=self.effect))
 
+    def has_fence_script(self, _number):
+        return self.effect.opaque
+
     def set_ports(self, number, **fabrics):
         """Set the fabrics in which a node's port is `closed` or `silent`."""
         for kind, names in fabrics.items():

@@ -54,6 +54,15 @@ class TwoNodesWithoutWaiting(Cluster):
         return True
 
 
+class TwoNodesExpectingOne(_WithVotes):
+    """two_node with `expected_votes: 1`, which leaves wait_for_all nobody to wait for."""
+
+    votes = Votes(expected=1, together=True)
+
+    def _quorate(self, _here):
+        return True
+
+
 class LastManStanding(_WithVotes):
     """The expected votes drop to those of a ring that has had quorum for WINDOW. It is used with wait_for_all."""
 

@@ -35,6 +35,8 @@ UNITS = (
     "ocfs2_controld/mount/test_requests",
     "ocfs2_controld/test_controller",
     "ocfs2_controld/group/test_channel",
+    "ocfs2_controld/drivers/dlm/test_interlock",
+    "ocfs2_controld/fence/test_expected_votes",
     "ocfs2_controld/drivers/dlm/test_withdraw",
     "ocfs2_controld/drivers/dlm/test_copies",
     "ocfs2_controld/drivers/dlm/test_rejoin",

@@ -56,7 +56,7 @@ _SKIPPED = {
     "Locks": {"why", "queued"},
     "Fence": {"since", "text"},
     "Eviction": {"why"},
-    "DlmState": {"refused_joins"},
+    "DlmState": {"refused_joins", "refused_calls"},
     "WaitingJoin": {"ahead"},  # it only moves the deadline
     "State": {"logged_waits", "counts", "last_death", "service_at", "comebacks"},
     "Slot": {"last_reason", "backoff", "retry_at"},
@@ -228,7 +228,7 @@ class Canon:
         ]
 
         def record(value: Any, names: Names) -> Any:
-            found: list[Any] = [name]
+            found: list[Any] = [kind]  # not its name, which a class of the previous release has too
             for attribute, hole, keyed in table:
                 x = getattr(value, attribute)
                 if keyed is not None:

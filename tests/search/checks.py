@@ -33,7 +33,8 @@ class CheckedModel(InvariantCluster):
         self.falsely_fenced &= living
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
-        if entry.event is Event.VIOLATION:
+        is_needless = entry.event is Event.INTERLOCK_REFUSED and not self.scenario.interlock_acts
+        if entry.event is Event.VIOLATION or is_needless:
             raise InvariantViolation(f"{daemon} of n{node.number}: {entry.event}: {dict(entry.fields)}")
         super()._note(node, daemon, entry)
 

@@ -79,6 +79,7 @@ class Machines(CheckedModel):
         self.reconnect = dict.fromkeys(self.nodes, 45.0) if scenario.reconnect else {}
         self.scenario = scenario
         self.manual_fences = True
+        self.hands_over = self.keeps_record = scenario.hands_over
         self.restart = self.grace if scenario.budget.stop else 0.0
         self.stagger = 0.01  # time stands still, so a delay ends only by a choice (dlm.py)
         self.runs: dict[int, int] = {}

@@ -11,6 +11,7 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.group import phases
 from protocol.group import Group, Phase
 from protocol.identity import Ring
+from tests.cluster import sabotage
 from tests.search.__main__ import main
 from tests.search.canon import Canon
 from tests.search.explore import Finding, search, trace_of
@@ -102,6 +103,21 @@ def test_disks_that_go_together_are_safe_only_with_their_rules(
     assert (result.findings, result.closed) == ([], True)
     apply_mutations(monkeypatch, [edit])
     assert violation in _first(name)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("name", "rule"),
+    [("fencing-interlock-cut", "any-node-is-unlinked"), ("fencing-interlock-cut-first", "any-start-is-made")],
+)
+def test_a_forgetful_merge_is_safe_only_behind_the_interlock(monkeypatch, name, rule):
+    sabotage.forget_failed_nodes(monkeypatch)
+    scenario = replace(SCENARIOS[name], interlock_acts=True)
+    result = search(scenario)
+    assert not result.findings, describe(scenario, result.findings)
+    assert result.closed
+    apply_mutations(monkeypatch, [rule])
+    assert "invariant 1" in _first(name, interlock_acts=True)
 
 
 @pytest.mark.apart

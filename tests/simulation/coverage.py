@@ -1,5 +1,6 @@
 """The coverage of runs: the entries of each transition table, and which fault hit a group in which phase."""
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -27,6 +28,7 @@ class Coverage:
 
     Attributes:
         recovered: the runs in which the check of progress has seen a recovery from a failed node.
+        refusals: by kernel call, the runs in which an interlock has refused one.
         pairs: the (table, state, event) entries that some run has looked up.
         met: (fault, the phase of a group in some node's table when the fault occurred).
     """
@@ -39,6 +41,7 @@ class Coverage:
     fenced: int = 0
     facts: int = 0
     seconds: float = 0.0
+    refusals: Counter[str] = field(default_factory=Counter)
     faults: dict[str, int] = field(default_factory=dict)
     met: set[tuple[str, str]] = field(default_factory=set)
     pairs: set[tuple[str, str, str]] = field(default_factory=set)
@@ -56,6 +59,7 @@ class Coverage:
         for name, count in tally.faults.items():
             self.faults[name] = self.faults.get(name, 0) + count
         self.met |= tally.met
+        self.refusals.update(tally.refusals)
 
     def of(self, table: Table[Any, Any, Any]) -> int:
         """How many entries of this table were looked up."""
@@ -72,6 +76,7 @@ class Coverage:
             f"{sum(self.faults.values())} faults of {len(self.faults)} kinds",
             f"{self.mounts} mounts answered 0, {self.starts} STARTs, {self.fenced} fences, {self.facts} facts checked",
             f"{self.recovered / max(self.runs, 1):.0%} of the runs recovered a failed node in the check of progress",
+            f"runs in which the interlock refused a call: {dict(self.refusals) or 0}",
             f"faults x phases: {len(self.met)} of {len(self.faults) * len(Phase)}",
         ]
         lines += [f"pairs of '{t.name}': {self.of(t)} of {sum(1 for _ in t)}" for t in TABLES]

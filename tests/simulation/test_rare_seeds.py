@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.administration import AdministrationRun
+from tests.simulation.amnesia import AmnesiaRun
 from tests.simulation.copies import CopiesRun
 from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import ArrayRun, OperatorRun, ReservationsRun
@@ -71,6 +72,18 @@ from tests.simulation.validation import ValidationRun
 )
 def test_no_invariant_is_violated(kind, seed):
     kind(seed).go()
+
+
+@pytest.mark.parametrize(
+    ("kind", "seed"),
+    [
+        pytest.param(DlmRun, 5052, id="only a bystander has seen the reboot of a linked node"),
+        pytest.param(Gfs2Run, 1240011, id="the only member unmounts and mounts again after a partition"),
+        pytest.param(AmnesiaRun, 213, id="a node that was fenced unseen returns, and resets"),
+    ],
+)
+def test_the_interlock_asks_for_no_needless_fence(kind, seed):
+    assert not kind(seed).go().refusals
 
 
 def test_a_node_is_exempt_from_the_invariants_only_while_it_has_no_key():

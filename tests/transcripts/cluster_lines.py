@@ -36,6 +36,7 @@ _OWN = {
     Event.FORGOTTEN: "reads FORGOTTEN {life} for {fs}",
     Event.GROUP_RAN_ON: "goes on with {fs} as it runs, {start} with {members}",
     Event.GROUP_STOPPED: "stop {fs} ({cause})",
+    Event.INTERLOCK_REFUSED: "the interlock refuses: {call} {fs} because of {peer}",
     Event.JOIN_ASKED: "asks to join {fs}",
     Event.JOIN_UNDONE: "join of {fs} undone: {cause}",
     Event.LEFT: "left {fs}",

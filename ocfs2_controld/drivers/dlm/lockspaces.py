@@ -23,7 +23,7 @@ from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTeste
 from ocfs2_controld.core.filesystem import RESTARTED, Local, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import local_entry, recovery, rejoin, replay_hold, stagger
+from ocfs2_controld.drivers.dlm import ledger, local_entry, recovery, rejoin, replay_hold, stagger
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
@@ -272,6 +272,8 @@ def kernel_done(s: Step, event: KernelDone) -> None:
         s.local(fs).held = event.errno == EUCLEAN
         event = replace(event, errno=0)
     kernel_calls.kernel_done(s, event)
+    if event.call is Call.UNLINK and not event.errno:
+        ledger.unlinked(s, fs, event.number)
     if event.call is Call.START and event.errno in (0, EBUSY, EIO):
         _started(s, fs)
         if event.errno:  # it is unknown whether the lockspace runs

@@ -3,7 +3,7 @@
 from typing import Final
 
 from libo2cb.kernel.dlm.port import Journals
-from ocfs2_controld.core.filesystem import Local, RefusedJoin
+from ocfs2_controld.core.filesystem import Local, RefusedCall, RefusedJoin
 from ocfs2_controld.core.state import State
 from protocol.backing import Backing
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
@@ -43,7 +43,8 @@ class SinceStart:
             them has failed.
         unlinked: the other nodes that had a node entry then. One may be a former member that has been removed from the
             nodelist.
-        dropped: its failed members that a merged table no longer lists.
+        dropped: its failed members, by this node's own knowledge. A merged table may no longer list them.
+        released: the linked nodes that are known not to have it any more (ledger.py).
         forgotten: the failed boots whose node entry o2cb_controld has removed for this lockspace's recovery.
         left_cleanly: the nodes, possibly including this one, that are known to have left with a clean journal
             (withdraw.py).
@@ -53,6 +54,7 @@ class SinceStart:
     inherited: frozenset[int] = frozenset()
     unlinked: frozenset[int] = frozenset()
     dropped: frozenset[Life] = frozenset()
+    released: frozenset[int] = frozenset()
     forgotten: frozenset[Life] = frozenset()
     left_cleanly: frozenset[int] = frozenset()
     delayed: DelayedStart | None = None
@@ -124,6 +126,24 @@ class Mounter:
 
 
 @frozen
+class Ledger:
+    """Which nodes may have which lockspaces, by this node's own record (ledger.py).
+
+    Attributes:
+        mounts: by nodeid, the lockspaces that a node may have.
+        unseen: the configured nodes that may have any, because nobody could speak for them.
+        is_enforced: all members of the current change have an interlock.
+    """
+
+    mounts: FrozenMap[int, frozenset[str]] = EMPTY
+    unseen: frozenset[int] = frozenset()
+    is_enforced: bool = False
+
+
+_NO_LEDGER: Final = Ledger()
+
+
+@frozen
 class DlmState:
     """The driver's node-wide state.
 
@@ -144,6 +164,8 @@ class DlmState:
         screens_joins: the plugin that refuses harmful mounts is running.
         local_entry: this node as the kernel had it when the daemon started; None if it had no entry.
         moves: corosync has restarted with another id or address for this node (local_entry.py).
+        contested: the lockspaces of which the interlock is expelling a member.
+        refused_calls: the kernel calls that it has refused last, oldest first.
     """
 
     join: WaitingJoin | None = None
@@ -160,6 +182,9 @@ class DlmState:
     screens_joins: bool = False
     local_entry: NodeIdentity | None = None
     moves: bool = False
+    ledger: Ledger = _NO_LEDGER
+    contested: frozenset[str] = frozenset()
+    refused_calls: tuple[RefusedCall, ...] = ()
 
 
 _INITIAL: Final = DlmState()

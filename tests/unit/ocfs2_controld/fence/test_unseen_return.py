@@ -87,10 +87,20 @@ def n2_has_fenced_n1_unseen(method):
 
 
 @pytest.mark.parametrize("events", [(MEET, RESTART), (RESTART, MEET)], ids=["before the exit", "after the exit"])
-@pytest.mark.parametrize(("method", "resets"), [(Method.PORT, 1), (Method.SCSI, 1), (Method.SCRIPT, 2)])
-def test_a_new_daemon_loses_to_the_fenced_node_only_if_that_has_no_device_to_ask(method, resets, events):
+@pytest.mark.parametrize(
+    ("method", "hands_over", "resets"),
+    [
+        (Method.PORT, True, 1),
+        (Method.SCSI, True, 1),
+        (Method.SCRIPT, True, 1),
+        (Method.PORT, False, 1),
+        (Method.SCRIPT, False, 2),
+    ],
+)
+def test_a_new_daemon_loses_to_the_fenced_node_only_with_a_script_and_no_handover(method, hands_over, resets, events):
     """The script leaves its target running. That n2 then resets is reason 6 in docs/internals/invariants.md."""
     it = n2_has_fenced_n1_unseen(method)
+    it.cluster.hands_over = hands_over
     for event in events:
         it.apply(*event)
     it.on_seconds(100)

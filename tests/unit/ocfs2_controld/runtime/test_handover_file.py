@@ -31,12 +31,19 @@ NOTES = Handover(
     without_quorum_since=-10.0,
     clean=frozenset({5}),
     fenced_boots=frozenset({Life(4, "d")}),
+    witnessed=FrozenMap({5: frozenset()}),
 )
 
 
-def test_version_1_round_trips_unchanged():
+def test_the_file_of_the_previous_release_is_read_whole():
     assert decode(VERSION_1, "b", 100.0) == NOTES
-    assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1)
+    assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1) | {"witnessed": [[5, []]]}
+
+
+@pytest.mark.parametrize("witnessed", [{}, {3: frozenset({"F", "G"})}])
+def test_the_ledger_is_handed_over_whatever_the_table_has_settled(witnessed):
+    notes = replace(NOTES, witnessed=FrozenMap(witnessed))
+    assert decode(encode(notes, "b", 100.0).encode(), "b", 100.0) == notes
 
 
 def test_the_times_to_reconnect_are_handed_over_on_the_successor_s_clock():

@@ -1,0 +1,190 @@
+"""This node's own record of which nodes may have which lockspaces. Pure. interlock.py checks kernel calls against it.
+
+A node is known not to have a lockspace only on this evidence:
+
+- Its own word: its Statement, or its Leave or Withdraw.
+- Its fence, or its next boot, also if another member reports that.
+- A witness: a daemon that has missed no quorum (core/vouching.py), and whose ledger says so.
+- For a link, another member that has removed its own link to that node.
+
+The merged table only ever adds to what a node may have.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.machines import returned_after_fence
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.table import TaggedMessage
+from ocfs2_controld.drivers.dlm.state import Ledger, dlm_state, since_start, update
+from ocfs2_controld.group.kernel_links import all_have_interlock
+from protocol.frozen import FrozenMap, replace
+from protocol.group import Fenced, GroupTable, Inside, Leave, Statement, Withdraw
+from protocol.identity import UNKNOWN_BOOT, Life
+
+_NONE: frozenset[str] = frozenset()
+
+
+# What the ledger says.
+
+
+def may_have(state: State, node: int, fs: str) -> bool:
+    """Whether a node may have this lockspace."""
+    ledger = dlm_state(state).ledger
+    return node in ledger.unseen or fs in ledger.mounts.get(node, _NONE)
+
+
+def live_links(state: State, fs: str) -> set[int]:
+    """Return the nodes that this kernel links, and that may still have the lockspace."""
+    local = state.local(fs)
+    return local.links.keys() - since_start(local).released
+
+
+def linked(state: State) -> FrozenMap[str, frozenset[int]]:
+    """Return those links for each lockspace that this node has started, for its Statement."""
+    used = (fs for fs, local in state.locals.items() if local.usage is Usage.USED)
+    return FrozenMap({fs: frozenset(live_links(state, fs)) for fs in used})
+
+
+def known_mounts(state: State) -> FrozenMap[int, frozenset[str]]:
+    """Return the lockspaces that each node may have. A node that may have any is left out.
+
+    A node that was added to the nodelist after the last state exchange has none.
+    """
+    ledger = dlm_state(state).ledger
+    configured = {node.number for node in state.engine.nodes} - ledger.unseen
+    return FrozenMap({node: ledger.mounts.get(node, _NONE) for node in sorted(configured.union(ledger.mounts))})
+
+
+# A state exchange.
+
+
+def change_completed(s: Step, statements: Sequence[Statement]) -> None:
+    """Begin the ledger anew. Each member speaks for itself, and the witnesses speak for the absent nodes."""
+    state = s.state
+    assert state.table is not None  # noqa: S101 (a change has been completed)
+    is_enforced = all_have_interlock(statements)
+    mounts = _witnessed(statements) if is_enforced else _according_to(state.table, state)
+    fenced = returned_after_fence(statements)
+    for statement in statements:
+        node = statement.life.node
+        names = _NONE if statement.life in fenced else _own_word(statement, state.table)
+        # A node that has to reset reports its stale mounts. They count unless a witness knows of its fence as well.
+        mounts[node] = names & mounts.get(node, names) if node in state.evictions else names
+    unseen = frozenset(node for statement in statements for node in statement.configured).difference(mounts)
+    update(state, ledger=Ledger(FrozenMap(mounts), unseen, is_enforced))
+    _release_links(s, statements, fenced)
+
+
+def _witnessed(statements: Sequence[Statement]) -> dict[int, frozenset[str]]:
+    mounts: dict[int, frozenset[str]] = {}
+    for statement in statements:
+        for node, names in statement.witnessed.items():
+            mounts[node] = mounts.get(node, names) & names
+    return mounts
+
+
+def _according_to(table: GroupTable, state: State) -> dict[int, frozenset[str]]:
+    """Release 0.9.0 keeps no ledger. Beside it, the table has to speak for the absent nodes."""
+    users = {fs: {x.node for x in (*g.members, *g.lost) if x not in table.fenced} for fs, g in table.groups.items()}
+    nodes = {node.number for node in state.engine.nodes} - {x.node for x in table.unseen}
+    return {node: frozenset(fs for fs in users if node in users[fs]) for node in nodes}
+
+
+def _own_word(statement: Statement, table: GroupTable) -> frozenset[str]:
+    """Return the lockspaces that a node has started, and those that the table lets it start."""
+    started = (fs for fs, claim in statement.claims.items() if claim.inside is Inside.MEMBER)
+    joining = (fs for fs, g in table.groups.items() if g.joiner == statement.life and g.joiner in g.members)
+    return frozenset((*started, *joining))
+
+
+def _release_links(s: Step, statements: Sequence[Statement], fenced: set[Life]) -> None:
+    """Release each link whose node the Statements show to be without that lockspace."""
+    state, mounts = s.state, dlm_state(s.state).ledger.mounts
+    present = {statement.life for statement in statements}
+    ended = {life for statement in statements for life in _ended_boots(statement)}.difference(present) | fenced
+    for fs, local in state.locals.items():
+        for node in sorted(live_links(state, fs) - {state.engine.local}):
+            life = local.links[node] or _last_known_boot(state, node)
+            has_rebooted = node in state.present and not life.unknown and life not in present
+            has_none = node in mounts and fs not in mounts[node]
+            if life in ended or has_rebooted:
+                _release(s, fs, node, failed=life)
+            elif has_none or (node not in state.present and _is_unlinked_by_peer(state, statements, fs, node)):
+                _release(s, fs, node, failed=None if life in present else life)
+
+
+def _ended_boots(statement: Statement) -> Iterator[Life]:
+    """Yield the boots that the sender knows to have ended. Of a named boot that stays true, however old the news is."""
+    recorded = statement.inheritance.fenced if statement.table is None else statement.table.fenced
+    return (life for life in (*statement.fenced, *recorded) if not life.unknown)
+
+
+def _last_known_boot(state: State, node: int) -> Life:
+    """Return the boot that a link from before this daemon's start was made for, if its predecessor has told."""
+    known = [life for life in state.channel.statements[state.member].machines if life.node == node]
+    return known[0] if len(known) == 1 else Life(node, UNKNOWN_BOOT)
+
+
+def _is_unlinked_by_peer(state: State, statements: Sequence[Statement], fs: str, node: int) -> bool:
+    """Whether a fellow member has had the evidence for an absent node, and has released its link.
+
+    A member that has stopped for a join may lack the joiner too, but then the joiner has written nothing.
+    """
+    peers = (x.linked[fs] for x in statements if fs in x.linked and x.life.node in live_links(state, fs))
+    return any(state.engine.local in theirs and node not in theirs for theirs in peers)
+
+
+# Messages and kernel calls.
+
+
+def message_delivered(s: Step, sender: Life, message: TaggedMessage) -> None:
+    """Enter a fence, a node's leave, or the beginning of a joiner's START. The table has the message already."""
+    state = s.state
+    if isinstance(message, Fenced):
+        _fence_delivered(s, message)
+        return
+    if (fs := getattr(message, "fs", None)) is None:
+        return
+    g, mounts = state.group(fs), dlm_state(state).ledger.mounts
+    if isinstance(message, Leave | Withdraw) and sender not in g.members:
+        _store(state, sender.node, mounts[sender.node] - {fs})
+        _release(s, fs, sender.node, failed=None)
+    if g.joiner is not None and g.joiner in g.members and not may_have(state, g.joiner.node, fs):
+        _store(state, g.joiner.node, mounts.get(g.joiner.node, _NONE) | {fs})
+
+
+def _fence_delivered(s: Step, message: Fenced) -> None:
+    """A fence ends every boot of its machine, unless that machine is here with a later one."""
+    state, node = s.state, message.life.node
+    if node in state.present and state.present[node].life != message.life:
+        return
+    if not message.replaced:
+        _store(state, node, _NONE)
+    for fs, local in state.locals.items():
+        _release(s, fs, node, failed=local.links.get(node) or message.life)
+
+
+def _store(state: State, node: int, names: frozenset[str]) -> None:
+    ledger = dlm_state(state).ledger
+    update(state, ledger=replace(ledger, mounts=ledger.mounts.put(node, names), unseen=ledger.unseen - {node}))
+
+
+def _release(s: Step, fs: str, node: int, *, failed: Life | None) -> None:
+    """Note that a linked node no longer has the lockspace.
+
+    `failed` is its boot, unless it has left. Its node entry then has to go before the START, whatever the table says.
+    """
+    local = s.state.local(fs)
+    known = since_start(local)
+    if local.usage is Usage.USED and node in local.links and node not in (*known.released, s.state.engine.local):
+        dropped = known.dropped if failed is None else known.dropped | {failed}
+        s.local(fs).driver_state = replace(known, released=known.released | {node}, dropped=dropped)
+
+
+def unlinked(s: Step, fs: str, node: int) -> None:
+    """Forget that a link was released once it is gone, because that says nothing about the node's next link."""
+    known = since_start(s.state.local(fs))
+    if node in known.released:
+        s.local(fs).driver_state = replace(known, released=known.released - {node})

@@ -1,0 +1,68 @@
+"""What the Statements show of the members' kernels: which node links which in a lockspace. Pure.
+
+A member links another before it starts with it, and unlinks it only once that node has left or is fenced. So a node
+that has a lockspace, and that another member does not link, has been recovered. The one exception is a joiner that
+still waits for its link.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from protocol.group import NO_START, Statement
+from protocol.handshake import minor_of
+
+INTERLOCK_MINOR: Final = 7
+"""The minor version of the group protocol that has Unproven, and `linked` and `witnessed` in a Statement."""
+
+
+def all_have_interlock(statements: Iterable[Statement]) -> bool:
+    """Whether all these daemons report their links, and understand Unproven. Those of release 0.9.0 do not."""
+    return all(minor_of(statement.blocks) >= INTERLOCK_MINOR for statement in statements)
+
+
+def leaves_out(member: Statement, other: Statement, fs: str) -> bool:
+    """Whether a member's kernel goes on without the other node. Both have reported that they have the lockspace."""
+    if fs in member.linked:
+        return other.life.node not in member.linked[fs] and not _waits_for_link(other, member, fs)
+    # Release 0.9.0 reports no links. It lacks a node that lacks it, if it has made a later START.
+    return fs in other.linked and has_started_later(member, other, fs) and leaves_out(other, member, fs)
+
+
+def has_started_later(one: Statement, other: Statement, fs: str) -> bool:
+    """Whether this node's last START is known to be the later one. A lost handover hides it."""
+    return NO_START != other.claims[fs].started < one.claims[fs].started
+
+
+def has_recovered(member: Statement, other: Statement, fs: str) -> bool:
+    """Whether a member's kernel shows that the other node has been recovered.
+
+    If each goes on without the other, the one with the later START is right. If that is not known, both count as
+    recovered.
+    """
+    is_overruled = has_started_later(other, member, fs) and leaves_out(other, member, fs)
+    return leaves_out(member, other, fs) and not is_overruled
+
+
+def _waits_for_link(joiner: Statement, member: Statement, fs: str) -> bool:
+    """Whether a node has made the START of its join, and this member has stopped for it but has not linked it yet.
+
+    A stops for C's join, and its daemon is replaced before it links C. C has started meanwhile. Its kernel grants no
+    lock before A's has started too, so C has written nothing, and may stay.
+
+    A member that has recovered the node has made a later START. If a lost handover hides that, the node stays only if
+    it would know of its own fence.
+    """
+    if member.claims[fs].running or not _may_be_joining(joiner, member, fs):
+        return False
+    ours, theirs = member.claims[fs].started, joiner.claims[fs].started
+    if NO_START in (ours, theirs):
+        return not joiner.opaque
+    return ours.ring <= theirs.ring  # a restarted daemon reports only the ring of its last START
+
+
+def _may_be_joining(joiner: Statement, member: Statement, fs: str) -> bool:
+    """Whether a node has started with this member, and does not know that its join has finished."""
+    if found_at_startup := joiner.claims[fs].links:
+        return member.life.node in found_at_startup
+    g = None if joiner.table is None else joiner.table.groups.get(fs)
+    return g is not None and g.joiner == joiner.life and member.life in (*g.members, *g.lost)
