@@ -8,6 +8,7 @@ within a C function, and that of the kernel, corosync and other programs. Run it
     local lock          the lock service of one node, for a lock and an unlock
     hand-over           the same in ping_pong on two nodes with real corosync, so the lock comes and goes
     idle minute         the health monitor with 20 volumes; and the processes that it starts
+    lockspaces          the controller of one of two simulated nodes, which both have 20 or 1,000 of them
     commands            each from its start to its end, on a sandbox node
 """
 
@@ -22,7 +23,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-SCENARIOS = ("idle", "locks", "sandbox")
+SCENARIOS = ("idle", "locks", "lockspaces", "sandbox")
 
 
 def run_scenario(tree, scenario):

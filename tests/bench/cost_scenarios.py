@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from importlib import import_module
 from io import FileIO
-from itertools import pairwise
+from itertools import chain, pairwise, product
 from pathlib import Path
 from statistics import median
 from types import SimpleNamespace
@@ -29,11 +29,17 @@ from libo2cb.engine.port import ChannelMember
 from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.sandbox.kernel.dlm import programs
+from ocfs2_controld import controller
+from ocfs2_controld.core.actions import Multicast
+from ocfs2_controld.core.events import MessageDelivered
 from ocfs2_controld.plugins.health import monitor
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.records import RESULT
 from ocfs2_controld.plugins.plocks.service import LockService
+from protocol.group import Assembler, encode
+from tests.cluster.dlm.simulated import DlmSimulatedCluster
+from tests.cluster.simulated import OCFS2
 from tests.plocks.kernel import FSID, record
 from tests.process.lab import DAEMONS, Lab
 from tests.real.corosync.cluster import Cluster, Settings
@@ -229,5 +235,69 @@ async def idle():
     return {"idle minute": samples[last] - samples[0], "idle minute: processes": sum(at <= last for at in started)}
 
 
-rows = {"idle": idle, "locks": locks, "sandbox": sandbox, "service": service}[scenario](*map(int, arguments))
+class CountedCluster(DlmSimulatedCluster):
+    """Counts the calls of n1's controller, with the decoding of what it receives and the encoding of what it sends."""
+
+    total = 0
+    counts = False
+
+    def _count(self, _frame, event, _argument):
+        self.total += event in ("call", "c_call")
+
+    def _ocfs2_step(self, state, taken):
+        if not self.counts or state.settings.pid != self.nodes[1].ocfs2_pid:
+            return super()._ocfs2_step(state, taken)
+        received = [encode(event.envelope, 1) for event in taken if isinstance(event, MessageDelivered)]
+        assembler = Assembler()
+        sys.setprofile(self._count)
+        for piece in chain.from_iterable(received):
+            assembler.feed(piece)
+        after, actions = controller.step(state, self.now, taken)
+        for action in actions:
+            if isinstance(action, Multicast):
+                encode(action.envelope, 1)
+        sys.setprofile(None)
+        return after, actions
+
+    def settle_in_batches(self):
+        """A daemon takes all its pending events in one step, as a busy one does."""
+        while choices := self.choices():
+            others = [choice for choice in choices if choice[0] != "ocfs2 reads" and OCFS2 not in choice]
+            if others or not self.read_all(int(choices[0][1])):
+                self.do((others or choices)[0])
+
+    def cost_of(self, *steps):
+        self.total, self.counts = 0, True
+        for step in steps:
+            step()
+            self.settle_in_batches()
+        self.counts = False
+        return self.total
+
+
+def _rows_with(count):
+    it = CountedCluster(2, two_node=True)
+    for number in it.nodes:
+        it.power_on(number)
+    it.settle()
+    for name, number in product(range(count), it.nodes):
+        it.join(number, f"F{name:04}")
+        it.settle()
+    rows = {
+        "mount and unmount": it.cost_of(lambda: it.join(1, "G"), lambda: it.umount(1, "G", silent=True)),
+        "a peer's update": it.cost_of(lambda: it.kill_ocfs2(2), lambda: it.start_ocfs2(2)),
+        "its own update": it.cost_of(lambda: it.kill_ocfs2(1), lambda: it.start_ocfs2(1)),
+        "a recovery": it.cost_of(lambda: it.power_off(2), lambda: it.wait(1)),
+    }
+    assert all(map(it.nodes[1].kernel.runs, it.nodes[1].ocfs2.locals))
+    return {f"{count:,} lockspaces: {row}": calls for row, calls in rows.items()}
+
+
+def lockspaces(*counts):
+    return {row: calls for count in counts or (VOLUMES, 1000) for row, calls in _rows_with(count).items()}
+
+
+rows = {"idle": idle, "lockspaces": lockspaces, "locks": locks, "sandbox": sandbox, "service": service}[scenario](
+    *map(int, arguments)
+)
 print(json.dumps(asyncio.run(rows) if asyncio.iscoroutine(rows) else rows))
