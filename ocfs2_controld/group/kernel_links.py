@@ -8,7 +8,7 @@ still waits for its link.
 from collections.abc import Iterable
 from typing import Final
 
-from protocol.group import NO_START, Statement
+from protocol.group import NO_START, Inside, Statement
 from protocol.handshake import minor_of
 
 INTERLOCK_MINOR: Final = 7
@@ -20,12 +20,27 @@ def all_have_interlock(statements: Iterable[Statement]) -> bool:
     return all(minor_of(statement.blocks) >= INTERLOCK_MINOR for statement in statements)
 
 
+def started_by(statement: Statement) -> frozenset[str]:
+    """Return the lockspaces that the sender has started."""
+    return frozenset({fs for fs, claim in statement.claims.items() if claim.inside is Inside.MEMBER})
+
+
+def linked_in(statement: Statement, node: int) -> frozenset[str]:
+    """Return the lockspaces in which the sender's kernel links this node."""
+    return statement.linked.get(node, frozenset())
+
+
+def reports_links(statement: Statement, fs: str) -> bool:
+    """Whether the sender has started this lockspace, and says whom it links there."""
+    return fs in linked_in(statement, statement.life.node)
+
+
 def leaves_out(member: Statement, other: Statement, fs: str) -> bool:
     """Whether a member's kernel goes on without the other node. Both have reported that they have the lockspace."""
-    if fs in member.linked:
-        return other.life.node not in member.linked[fs] and not _waits_for_link(other, member, fs)
+    if reports_links(member, fs):
+        return fs not in linked_in(member, other.life.node) and not _waits_for_link(other, member, fs)
     # Release 0.9.0 reports no links. It lacks a node that lacks it, if it has made a later START.
-    return fs in other.linked and has_started_later(member, other, fs) and leaves_out(other, member, fs)
+    return reports_links(other, fs) and has_started_later(member, other, fs) and leaves_out(other, member, fs)
 
 
 def has_started_later(one: Statement, other: Statement, fs: str) -> bool:

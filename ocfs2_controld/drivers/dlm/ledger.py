@@ -17,10 +17,11 @@ from ocfs2_controld.core.machines import returned_after_fence
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import TaggedMessage
+from ocfs2_controld.core.vouching import own_effect
 from ocfs2_controld.drivers.dlm.state import Ledger, dlm_state, since_start, update
-from ocfs2_controld.group.kernel_links import all_have_interlock
+from ocfs2_controld.group.kernel_links import INTERLOCK_MINOR, linked_in, started_by
 from protocol.frozen import FrozenMap, replace
-from protocol.group import Fenced, GroupTable, Inside, Leave, Statement, Withdraw
+from protocol.group import Fenced, GroupTable, Leave, Statement, Withdraw
 from protocol.identity import UNKNOWN_BOOT, Life
 
 _NONE: frozenset[str] = frozenset()
@@ -41,10 +42,15 @@ def live_links(state: State, fs: str) -> set[int]:
     return local.links.keys() - since_start(local).released
 
 
-def linked(state: State) -> FrozenMap[str, frozenset[int]]:
-    """Return those links for each lockspace that this node has started, for its Statement."""
-    used = (fs for fs, local in state.locals.items() if local.usage is Usage.USED)
-    return FrozenMap({fs: frozenset(live_links(state, fs)) for fs in used})
+def linked(state: State) -> FrozenMap[int, frozenset[str]]:
+    """Return for each node the started lockspaces that have such a link to it, for this daemon's Statement."""
+    links = {
+        fs: local.links.keys() if local.driver_state is None else local.links.keys() - since_start(local).released
+        for fs, local in state.locals.items()
+        if local.usage is Usage.USED
+    }
+    by_node = {node: frozenset({fs for fs in links if node in links[fs]}) for node in set().union(*links.values())}
+    return FrozenMap(by_node | {state.engine.local: frozenset(links)})
 
 
 def known_mounts(state: State) -> FrozenMap[int, frozenset[str]]:
@@ -64,7 +70,7 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
     """Begin the ledger anew. Each member speaks for itself, and the witnesses speak for the absent nodes."""
     state = s.state
     assert state.table is not None  # noqa: S101 (a change has been completed)
-    is_enforced = all_have_interlock(statements)
+    is_enforced = all(peer.minor >= INTERLOCK_MINOR for peer in state.present.values())
     mounts = _witnessed(statements) if is_enforced else _according_to(state.table, state)
     fenced = returned_after_fence(statements)
     for statement in statements:
@@ -73,7 +79,7 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
         # A node that has to reset reports its stale mounts. They count unless a witness knows of its fence as well.
         mounts[node] = names & mounts.get(node, names) if node in state.evictions else names
     unseen = frozenset(node for statement in statements for node in statement.configured).difference(mounts)
-    update(state, ledger=Ledger(FrozenMap(mounts), unseen, is_enforced))
+    update(state, ledger=Ledger(FrozenMap(mounts), unseen, is_enforced, own_effect(state).opaque))
     _release_links(s, statements, fenced)
 
 
@@ -94,25 +100,31 @@ def _according_to(table: GroupTable, state: State) -> dict[int, frozenset[str]]:
 
 def _own_word(statement: Statement, table: GroupTable) -> frozenset[str]:
     """Return the lockspaces that a node has started, and those that the table lets it start."""
-    started = (fs for fs, claim in statement.claims.items() if claim.inside is Inside.MEMBER)
-    joining = (fs for fs, g in table.groups.items() if g.joiner == statement.life and g.joiner in g.members)
-    return frozenset((*started, *joining))
+    life = statement.life
+    joining = {fs for fs, g in table.groups.items() if g.joiner is not None and g.joiner == life and life in g.members}
+    return started_by(statement) | joining
 
 
 def _release_links(s: Step, statements: Sequence[Statement], fenced: set[Life]) -> None:
     """Release each link whose node the Statements show to be without that lockspace."""
     state, mounts = s.state, dlm_state(s.state).ledger.mounts
+    own = state.channel.statements[state.member]
     present = {statement.life for statement in statements}
     ended = {life for statement in statements for life in _ended_boots(statement)}.difference(present) | fenced
-    for fs, local in state.locals.items():
-        for node in sorted(live_links(state, fs) - {state.engine.local}):
-            life = local.links[node] or _last_known_boot(state, node)
-            has_rebooted = node in state.present and not life.unknown and life not in present
-            has_none = node in mounts and fs not in mounts[node]
-            if life in ended or has_rebooted:
-                _release(s, fs, node, failed=life)
-            elif has_none or (node not in state.present and _is_unlinked_by_peer(state, statements, fs, node)):
-                _release(s, fs, node, failed=None if life in present else life)
+    for node, names in own.linked.items():
+        if node == state.engine.local:
+            continue
+        # The kernel has one entry for each node, so all these links are for the same boot.
+        life = state.local(min(names)).links.get(node) or _last_known_boot(own, node)
+        has_rebooted = node in state.present and not life.unknown and life not in present
+        if life in ended or has_rebooted:
+            released = names
+        elif node in state.present:
+            released = names - mounts[node]
+        else:
+            released = (names - mounts.get(node, names)) | _unlinked_by_peers(own, statements, node)
+        for fs in sorted(released):
+            _release(s, fs, node, failed=None if life in present - fenced else life)
 
 
 def _ended_boots(statement: Statement) -> Iterator[Life]:
@@ -121,19 +133,22 @@ def _ended_boots(statement: Statement) -> Iterator[Life]:
     return (life for life in (*statement.fenced, *recorded) if not life.unknown)
 
 
-def _last_known_boot(state: State, node: int) -> Life:
+def _last_known_boot(own: Statement, node: int) -> Life:
     """Return the boot that a link from before this daemon's start was made for, if its predecessor has told."""
-    known = [life for life in state.channel.statements[state.member].machines if life.node == node]
+    known = [life for life in own.machines if life.node == node]
     return known[0] if len(known) == 1 else Life(node, UNKNOWN_BOOT)
 
 
-def _is_unlinked_by_peer(state: State, statements: Sequence[Statement], fs: str, node: int) -> bool:
-    """Whether a fellow member has had the evidence for an absent node, and has released its link.
+def _unlinked_by_peers(own: Statement, statements: Sequence[Statement], node: int) -> set[str]:
+    """Return the lockspaces in which a fellow member has had the evidence for an absent node, and links it no more.
 
     A member that has stopped for a join may lack the joiner too, but then the joiner has written nothing.
     """
-    peers = (x.linked[fs] for x in statements if fs in x.linked and x.life.node in live_links(state, fs))
-    return any(state.engine.local in theirs and node not in theirs for theirs in peers)
+    found: set[str] = set()
+    for peer in statements:
+        shared = linked_in(own, peer.life.node) & linked_in(peer, own.life.node)
+        found |= shared - linked_in(peer, node)
+    return found & linked_in(own, node)
 
 
 # Messages and kernel calls.
@@ -147,12 +162,12 @@ def message_delivered(s: Step, sender: Life, message: TaggedMessage) -> None:
         return
     if (fs := getattr(message, "fs", None)) is None:
         return
-    g, mounts = state.group(fs), dlm_state(state).ledger.mounts
+    g = state.group(fs)
     if isinstance(message, Leave | Withdraw) and sender not in g.members:
-        _store(state, sender.node, mounts[sender.node] - {fs})
+        _store(state, sender.node, _mounts_of(state, sender.node) - {fs})
         _release(s, fs, sender.node, failed=None)
     if g.joiner is not None and g.joiner in g.members and not may_have(state, g.joiner.node, fs):
-        _store(state, g.joiner.node, mounts.get(g.joiner.node, _NONE) | {fs})
+        _store(state, g.joiner.node, _mounts_of(state, g.joiner.node) | {fs})
 
 
 def _fence_delivered(s: Step, message: Fenced) -> None:
@@ -164,6 +179,10 @@ def _fence_delivered(s: Step, message: Fenced) -> None:
         _store(state, node, _NONE)
     for fs, local in state.locals.items():
         _release(s, fs, node, failed=local.links.get(node) or message.life)
+
+
+def _mounts_of(state: State, node: int) -> frozenset[str]:
+    return dlm_state(state).ledger.mounts.get(node, _NONE)
 
 
 def _store(state: State, node: int, names: frozenset[str]) -> None:

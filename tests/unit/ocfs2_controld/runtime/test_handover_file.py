@@ -37,7 +37,7 @@ NOTES = Handover(
 
 def test_the_file_of_the_previous_release_is_read_whole():
     assert decode(VERSION_1, "b", 100.0) == NOTES
-    assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1) | {"witnessed": [[5, []]]}
+    assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1) | {"witnessed": [[[5], []]]}
 
 
 @pytest.mark.parametrize("witnessed", [{}, {3: frozenset({"F", "G"})}])
