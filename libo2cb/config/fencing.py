@@ -63,7 +63,7 @@ class FenceDevice(ConfigTable):
                 raise AtKey(key, "is set automatically for each call of the agent: remove it")
             if SECRET.fullmatch(name):
                 raise AtKey(
-                    key, 'every user can read this file: move it to a file of its own, named by secrets = "FILE"'
+                    key, 'passwords do not belong here: move it to a file of its own, named by secrets = "FILE"'
                 )
             if not isinstance(value, str | int | float) or describe_invisible(str(value)):
                 raise AtKey(key, "must be a number, true, false, or one line of text without hidden characters")

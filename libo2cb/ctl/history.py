@@ -42,7 +42,7 @@ def run(options: argparse.Namespace) -> int:
 def _sandbox_logs(option: str | None) -> list[Path]:
     """A sandbox's node logs to files of its own. Without a usable configuration, the journal is read."""
     try:
-        home = common.sandbox_home(common.configuration(option))
+        home = common.sandbox_home(common.public_configuration(option))
     except ConfigError:
         return []
     return [home / "log"] if home else []
@@ -50,7 +50,7 @@ def _sandbox_logs(option: str | None) -> list[Path]:
 
 def _is_classic(option: str | None) -> bool:
     with suppress(ConfigError):
-        return traits(common.configuration(option).kernel.driver).disk_heartbeat
+        return traits(common.public_configuration(option).kernel.driver).disk_heartbeat
     return False
 
 

@@ -56,10 +56,10 @@ def show(command: str, options: argparse.Namespace) -> int:
         Failure: the status cannot be determined.
     """
     if options.count:
-        return _count(command, common.configuration(options.config))
+        return _count(command, common.public_configuration(options.config))
     details, lock_time = getattr(options, "details", False), getattr(options, "lock_time", None)
     if options.device is not None or options.uuid is not None:
-        config = common.configuration(options.config)
+        config = common.public_configuration(options.config)
         fs = filesystem(options, config)
         picture = partial(_filesystem, config, fs, lock_time)
     else:
@@ -94,7 +94,7 @@ def gatherer(
         return _with_mounts(config, _ask(config, lock_time, count_locks=count_locks, details=details))
 
     try:
-        config = common.configuration(option)
+        config = common.public_configuration(option)
     except ConfigError as error:
         left = without_mistakes(error)
         if left is None and not error.path.exists():

@@ -12,7 +12,7 @@ from typing import Final, NoReturn, TypeVar
 
 from libo2cb import choose
 from libo2cb.client.report import TIMEOUT, Unanswered, ask_report, server_uids
-from libo2cb.config import Config, find_config, load
+from libo2cb.config import Config, find_config, load, public
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import NotThere, O2cbError
@@ -120,10 +120,23 @@ def configuration(option: str | None, environ: Mapping[str, str] = os.environ) -
     Raises:
         ConfigError: the file is missing or invalid.
         UsageError: --config is empty.
+        Failure: this user may not read it.
     """
+    if public.is_closed(path := _config_path(option, environ)):
+        raise Failure(f"{path} can hold a secret, and is closed to you: run this as root, or with sudo")
+    return load(path)
+
+
+def public_configuration(option: str | None) -> Config:
+    """As `configuration`, for the commands of any user. One who may not read the file gets it without [fencing]."""
+    path = _config_path(option, os.environ)
+    return public.load_public(path) if public.is_closed(path) else load(path)
+
+
+def _config_path(option: str | None, environ: Mapping[str, str]) -> Path:
     if option is not None:
         require_nonempty(option, "FILE of --config")
-    return load(find_config(option, environ))
+    return find_config(option, environ)
 
 
 def uuid(text: str) -> str:

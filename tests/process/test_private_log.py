@@ -1,4 +1,4 @@
-"""What a fence command prints may hold a password, so only root can read it."""
+"""The configuration and the output of a fence command may hold a password, so only root can read them."""
 
 import os
 import re
@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from libo2cb.client.report import ask_dump
+from libo2cb.config import public
 from libo2cb.sandbox.homes import NodeSettings
 from tests.process.lab import DAEMONS, OCFS2, TRUSTED, Lab
 
@@ -22,6 +23,12 @@ for name in sys.argv[1:]:
         print(ask_dump("the daemon", name, frozenset({0}), 60))
     except Unanswered as refusal:
         print(refusal.do)
+"""
+RUN_AS_NOBODY = """
+import os, sys
+from libo2cb.ctl import __main__, config, metrics, status
+os.setuid(65534)
+sys.exit(__main__.main(sys.argv[1:]))
 """
 
 
@@ -48,3 +55,28 @@ def test_other_users_see_a_failed_fence_but_not_its_output():
         assert "in the daemon's log" in seen
         assert "42x" not in seen
         assert seen.count("run this as root") == len(sockets)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to query as another user")
+def test_other_users_get_status_and_metrics_without_reading_the_configuration():
+    def ask(*words):
+        command = (sys.executable, "-c", RUN_AS_NOBODY, *words, "--config", n1.home.config)
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout + done.stderr
+
+    with Lab.up(1, NodeSettings(driver="dlm"), daemons=False) as lab:
+        n1 = lab["n1"]
+        lab.sandbox.root.chmod(0o755)
+        n1.home.config.chmod(0o600)
+        try:
+            for daemon in DAEMONS:
+                n1.start(daemon)
+            n1.ready()
+            code, status = ask("status")
+            assert (code, status.split()[0]) == (0, "OK"), status
+            assert 'ocfs2_daemon_up{daemon="ocfs2_controld"} 1.0' in ask("metrics")[1]
+            code, refusal = ask("config")
+            assert (code, "run this as root" in refusal) == (1, True), refusal
+        finally:
+            public._copy_of(n1.home.config).unlink(missing_ok=True)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from libo2cb import systemd
-from libo2cb.config import ConfigError, parse, system_files
+from libo2cb.config import DEFAULT_PATH, ConfigError, parse, system_files
 from libo2cb.config.reading import read_bytes
 from libo2cb.config.retyped import retyped_options
 from libo2cb.config.text import decode, plain
@@ -262,11 +262,13 @@ def _write(change: FileChange) -> str:
         raise Failure(f"{change.path} has changed in the meantime, and stays as it is: run this again")
     try:
         if change.before is None:
-            store(path, content)
+            store(path, content, mode=0o600 if change.path.name == DEFAULT_PATH.name else 0o644)
             return f"Created {change.path}"
         status = path.stat()
         backup = next(each for n in count(1) if not (each := Path(f"{path}.~{n}~")).exists())
         mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
+        if change.path.name == DEFAULT_PATH.name:  # it can hold a secret
+            mode &= ~0o077
         store(backup, change.before, mode=mode, owner=owner)
         store(path, content, mode=mode, owner=owner)
     except OSError as error:

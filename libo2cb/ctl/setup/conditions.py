@@ -62,7 +62,7 @@ def for_o2cb(option: str | None) -> None:
 def require_root(option: str | None) -> None:
     """Refuse other users, before a disk or corosync refuses them with a misleading error. A sandbox needs no root."""
     with suppress(ConfigError):
-        if os.geteuid() == 0 or in_sandbox(common.configuration(option)):
+        if os.geteuid() == 0 or in_sandbox(common.public_configuration(option)):
             return
     raise Failure("only root can change the setup of a node: run this again as root, or with sudo")
 

@@ -134,10 +134,9 @@ def test_options_reach_the_agent_in_its_spelling_and_never_make_it_log_secrets(t
 
 
 @pytest.mark.parametrize("name", ["community", "client_secret", "snmp_auth_passwd"])
-def test_a_password_that_a_release_accepted_in_options_is_a_warning_and_is_masked(tmp_path, name):
+def test_a_secret_in_options_is_accepted_and_masked(tmp_path, name):
     table = device("n2", script(tmp_path / "own", "cat; exit 1"), **{name: "hush"})
-    (line,) = check_kind(fencing(table))
-    assert (line.grade, name in line.what, "hush" in str(line)) == (Grade.NOTE, True, False)
+    assert list(check_kind(fencing(table))) == []
     assert f"{name}=***" in fence(tmp_path, table).output
 
 

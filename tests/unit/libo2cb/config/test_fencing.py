@@ -19,7 +19,10 @@ def test_options_are_accepted_as_a_man_page_spells_them():
     ("text", "output"),
     [
         (AGENTS + "levl = 2", 'line 13: fencing.device.1.levl: unknown key (did you mean "level"?)'),
-        (AGENTS + '[fencing.device.options]\nPassword = "hush"', "line 14: fencing.device.1.options.Password: every"),
+        (
+            AGENTS + '[fencing.device.options]\nPassword = "hush"',
+            "line 14: fencing.device.1.options.Password: passwords",
+        ),
         (AGENTS + "options = { password = hush }", "line 13: is not valid TOML"),
         (AGENTS + 'secrets = "password=hush"', "line 13: fencing.device.1.secrets"),
         (AGENTS + 'options = "password=hush"', "must be a table"),

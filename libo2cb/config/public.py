@@ -1,0 +1,43 @@
+"""What other users than root know of controld.toml. They cannot read it, because its table [fencing] can hold a secret.
+
+A daemon that starts leaves the other tables in the run directory. They are enough to find the daemons and ask for their
+reports. The copy outlasts the daemon, so that status can say why that has ended.
+"""
+
+import os
+import stat
+import zlib
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.config.model import Config, Sockets
+from libo2cb.files import read_json, store
+
+DIRECTORY: Final = Sockets.model_construct().run
+"""Not sockets.run, since the reader does not know that."""
+_NO_FENCING: Final = {"fencing": {"kind": "manual"}}
+_DEFAULTS: Final = {"engine": {"kind": "corosync"}, "kernel": {"driver": "dlm"}}
+
+
+def publish(config: Config, path: Path) -> None:
+    """Leave the copy of the file that `config` was read from. A full run directory is no reason to fail."""
+    with suppress(OSError):
+        # The many files of sandboxes are open to all.
+        if config.engine.kind != "sandbox" or not path.stat().st_mode & stat.S_IROTH:
+            store(_copy_of(path), config.model_dump_json(exclude={"fencing"}, exclude_unset=True))
+
+
+def is_closed(path: Path) -> bool:
+    """Whether this user may not read the file."""
+    return not os.access(path, os.R_OK, effective_ids=True)
+
+
+def load_public(path: Path) -> Config:
+    """The file without [fencing], as a daemon has last read it. If none has in this boot, the package's settings."""
+    published = read_json(_copy_of(path), lambda tables: Config.model_validate(tables | _NO_FENCING))
+    return published or Config.model_validate(_DEFAULTS)
+
+
+def _copy_of(path: Path) -> Path:
+    return DIRECTORY / f"public-{zlib.crc32(os.fsencode(path.resolve())):08x}.json"
