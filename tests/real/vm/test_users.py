@@ -136,12 +136,12 @@ def test_offline_tools_are_refused_beside_a_live_mount(cluster, label):
     assert "WR 5-14 nodeid 2 pid" in listed
     assert "is not a logical volume" in typed(cluster, 2, f"{GROW} /mnt/0", fails=True)
     cluster.umount(2).check()
-    # On n1, which has it mounted, tunefs.ocfs2 would damage the kernel's heap: see test_heap.py.
     for node, command in (
         (2, "fsck.ocfs2 -fy"),
         (2, "tunefs.ocfs2 -N 5"),
         (2, "tunefs.ocfs2 -L x"),
         (1, "fsck.ocfs2 -fy"),
+        (1, "tunefs.ocfs2 -L x"),
     ):
         typed(cluster, node, f"{command} /dev/vda", fails=True)
         writer.goes_on()

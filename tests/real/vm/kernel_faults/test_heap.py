@@ -2,6 +2,7 @@
 
 tunefs.ocfs2 does, on a node that has the volume mounted: fs/dlm copies the mount's 64-byte value blocks to and from the
 32-byte buffers of a program's locks. Without slub_debug the kernel panics much later, in an unrelated allocation.
+Our daemon therefore refuses the tool there.
 """
 
 import pytest
@@ -63,8 +64,9 @@ def test_tunefs_copies_the_neighbour_of_its_value_block_beside_a_mount(cluster):
     assert "Pass 1" in cluster.run(1, "echo y | fsck.ocfs2 -fn /dev/vda").out
     assert "abort" in cluster.run(1, "fsck.ocfs2 -fy /dev/vda").out
     assert RED_ZONE not in cluster.run(1, value_block).check()
-    assert "Trylock failed" in cluster.run(1, "tunefs.ocfs2 -L other /dev/vda").out
-    assert RED_ZONE in cluster.run(1, value_block).check()
+    is_admitted = cluster.rig.control != "ours"
+    assert ("Trylock failed" in cluster.run(1, "tunefs.ocfs2 -L other /dev/vda").out) == is_admitted
+    assert (RED_ZONE in cluster.run(1, value_block).check()) == is_admitted
 
 
 def test_tunefs_writes_beyond_its_value_block_when_another_node_masters_the_lock(cluster):
@@ -73,8 +75,11 @@ def test_tunefs_writes_beyond_its_value_block_when_another_node_masters_the_lock
     for node, blocks in ((1, 28_000), (2, 30_000)):
         cluster.run(node, f"tunefs.ocfs2 -S /dev/vda {blocks}")
     reports = heap.take_reports(cluster, 2)
-    assert "Right Redzone overwritten" in reports
-    assert "dlm_free_lkb" in reports
+    if cluster.rig.control == "ours":
+        assert not reports
+    else:
+        assert "Right Redzone overwritten" in reports
+        assert "dlm_free_lkb" in reports
 
 
 def test_switching_daemons_does_no_damage(cluster):
