@@ -137,7 +137,7 @@ class BusySite(Cluster):
 
     def _set_up_storage(self, number: int) -> None:
         self.wait(number, "systemctl is-active multi-user.target")
-        self.run(number, f"set -e\n{of_storage_page('iscsi')}\nsystemctl start open-iscsi").check()
+        self.run(number, f"set -e\n{of_storage_page('iscsi')}").check()
         self.wait(number, "test -b /dev/sdb && udevadm settle")
         self.run(number, "set -e\n" + of_storage_page("multipath")).check()
         self.wait(number, f"test -b {self.disks[0].device}")

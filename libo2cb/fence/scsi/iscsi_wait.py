@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.files import read_or_empty, store
 from libo2cb.kernel import block
+from libo2cb.programs import run_program
 
 WAIT_SECONDS: Final = 900
 """How long I/O waits. Without a limit a shutdown would never end, and a fenced node would keep its writes for days."""
@@ -140,11 +141,22 @@ def apply() -> list[str]:
     return errors
 
 
+def _ensure_logout() -> None:
+    """A session that waits would hold a shutdown for as long, unless the stop of open-iscsi.service logs out.
+
+    That unit is inactive after a login by hand. A stop that is under way is not cancelled.
+    """
+    with suppress(OSError):
+        run_program(("systemctl", "start", "--no-block", "--job-mode=fail", "open-iscsi.service"), 10.0)
+
+
 def main() -> str | None:
     """Run `apply`, one process at a time, and return what has failed."""
     try:
         RECORD.parent.mkdir(mode=0o700, exist_ok=True)
         fcntl.flock(os.open(RECORD.parent, os.O_RDONLY), fcntl.LOCK_EX)
+        if _too_short(_least_values(listed())):
+            _ensure_logout()
         return "\n".join(apply()) or None
     except OSError as error:
         return f"cannot write {RECORD}, so no time-out was changed: {error.strerror}"

@@ -110,7 +110,7 @@ def _corosync_conf(nodes: int) -> str:
 
 def _log_in(storage: Storage, node: System) -> None:
     node.until("sleep 1; systemctl is-active multi-user.target")
-    pair.run(node, f"cp /etc/corosync/corosync.conf {SAMPLE}\n{of_storage_page('iscsi')}\nsystemctl start open-iscsi")
+    pair.run(node, f"cp /etc/corosync/corosync.conf {SAMPLE}\n{of_storage_page('iscsi')}")
     path = replace(storage, paths=1).device(0)
     node.until(f"test -b {path}")
     if storage.paths > 1:

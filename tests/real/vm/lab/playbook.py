@@ -94,7 +94,7 @@ class Site:
         mirror.use(node, archive())
         node.until("sleep 2; systemctl is-active multi-user.target")
         if disks:
-            pair.run(node, f"{of_storage_page('iscsi')}\nsystemctl start open-iscsi")
+            pair.run(node, of_storage_page("iscsi"))
             node.until(f"sleep 1; test -b {LUNS[0]} -a -b {LUNS[1]}")
 
     def inventory(self, *numbers: int, volumes: int = 1, diskless: int = 0, **of_hosts: dict[str, object]) -> None:

@@ -15,6 +15,7 @@ def notes(tmp_path, monkeypatch):
     monkeypatch.setattr(block, "by_number", lambda _: tmp_path / "session2/root")
     monkeypatch.setattr(boot_login, "DISCOVERY_CONF", tmp_path / "discovery.conf")
     monkeypatch.setattr(boot_login, "OTHER_NVME_FILES", [tmp_path / "config.json"])
+    monkeypatch.setattr(boot_login, "NVME_DROP_INS", tmp_path / "nvme-fabrics.conf.d")
 
     def check(files):
         for name, text in files.items():
@@ -82,6 +83,7 @@ def test_only_the_target_that_a_node_boots_from_needs_no_record(notes, monkeypat
         ({"discovery.conf": "--transport=tcp --traddr=10.0.0.1\r\n"}, 0),
         ({"discovery.conf": "-t tcp -a san.example"}, 0),
         ({"config.json": '{"traddr":"10.0.0.1"}'}, 0),
+        ({"nvme-fabrics.conf.d/san.conf": "controller = transport=tcp;traddr=10.0.0.1;trsvcid=8009"}, 0),
         ({"session1/disk/device/nvme1/transport": "fc"}, 0),
     ],
 )
