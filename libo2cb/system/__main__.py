@@ -27,7 +27,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("root", type=Path, metavar="DESTDIR", help="a package's staging directory, or /")
     for option, default, meaning in (
         ("--prefix", "/usr", "contains bin, sbin, lib and share (default: /usr)"),
-        ("--units", None, "directory for systemd units (default: PREFIX/lib/systemd/system)"),
+        ("--units", None, "for systemd units; PATH-generators gets a generator (default: PREFIX/lib/systemd/system)"),
         ("--udev", None, "directory for udev rules (default: PREFIX/lib/udev/rules.d)"),
         ("--private", None, "directory for the units' scripts (default: PREFIX/lib/ocfs2-controld)"),
         ("--python", sys.executable, "the interpreter that has the modules (default: %(default)s)"),

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from importlib.metadata import distribution
 from pathlib import Path
@@ -13,8 +14,9 @@ HERE: Final = Path(__file__).parent
 FILES: Final = (
     ("../daemon/units", "*.service", "{units}/{name}", 0o644),
     ("units", "**/*", "{units}/{name}", 0o644),
+    ("generators", "*", "{units}-generators/{name}", 0o755),
     ("scripts", "*", "{private}/{name}", 0o755),
-    ("config", "controld.toml", "/etc/ocfs2/{name}", 0o644),
+    ("config", "controld.toml", "/etc/ocfs2/{name}", 0o600),
     ("config", "needrestart.conf", "/etc/needrestart/conf.d/ocfs2-controld.conf", 0o644),
     ("config", "modules.conf", "{prefix}/lib/modules-load.d/ocfs2-controld.conf", 0o644),
     ("config", "udev.rules", "{udev}/60-ocfs2-controld.rules", 0o644),
@@ -66,7 +68,7 @@ class Layout:
 
 
 def install(root: Path, layout: Layout) -> Iterator[Path]:
-    """Write the files below `root`, and yield the path of each. Existing configuration is kept.
+    """Write the files below `root`, and yield the path of each. Existing configuration keeps its text.
 
     Raises:
         OSError: a file cannot be written.
@@ -78,6 +80,10 @@ def install(root: Path, layout: Layout) -> Iterator[Path]:
             file = root / destination.format(name=source.relative_to(HERE / directory), **asdict(layout)).lstrip("/")
             if not (destination.startswith("/etc/") and (file.exists() or file.is_symlink())):
                 yield _write(file, layout.relocate(source.read_text("utf-8")), mode)
+    # It can hold a secret, and so can its backups. An earlier installation has left them open.
+    for file in (root / "etc/ocfs2").glob("controld.toml*"):
+        with suppress(FileNotFoundError):  # a link
+            file.chmod(0o600)
     entries = distribution("ocfs2-controld").entry_points
     for command, (place, _) in COMMANDS.items():
         launcher = LAUNCHER.format(python=layout.python, entry=entries[command])

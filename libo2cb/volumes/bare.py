@@ -5,7 +5,7 @@ import os
 import posixpath
 import shlex
 from collections.abc import Collection, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import islice
 from typing import Final
 
@@ -16,23 +16,30 @@ NAMED: Final = 3
 VIEW: Final = "/run/bare"
 
 
+@contextmanager
+def uncovered(directory: str) -> Iterator[int]:
+    """Open a directory without the mounts below it. Only root can. Raises OSError."""
+    # A copy of its mount belongs to no namespace, and ends when it is closed.
+    flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
+    top = ctypes.CDLL(None, use_errno=True).syscall(_OPEN_TREE, _AT_FDCWD, os.fsencode(directory), flags)
+    if top < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), directory)
+    try:
+        yield top
+    finally:
+        os.close(top)
+
+
 def files_in(point: str, *, mounted: bool) -> list[str]:
     """The first few files in a mount point's own directory, which a mount hides. The volume is not touched.
 
     While the volume is mounted, only root can find them.
     """
     parent, name = posixpath.split(point)
-    # A copy of the parent's mount has none of the mounts below it. It belongs to no namespace, and ends when closed.
-    flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
-    top = ctypes.CDLL(None).syscall(_OPEN_TREE, _AT_FDCWD, os.fsencode(parent), flags) if mounted else None
-    if top is not None and top < 0:
-        return []
-    try:
+    with suppress(OSError), uncovered(parent) if mounted else nullcontext() as top:
         found = islice(_files(point if top is None else name, top), NAMED + 1)
         return [posixpath.join(parent, each) for each in found]
-    finally:
-        if top is not None:
-            os.close(top)
+    return []
 
 
 def _files(directory: str, top: int | None) -> Iterator[str]:

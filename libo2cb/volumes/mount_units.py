@@ -19,6 +19,7 @@ from protocol.frozen import replace
 _BEFORE_FSTAB: Final = ("etc/systemd/system.control", "etc/systemd/system", "run/systemd/system")
 """A unit in these directories overrides a line of fstab."""
 _AFTER_FSTAB: Final = ("usr/local/lib/systemd/system", "lib/systemd/system", "usr/lib/systemd/system")
+PLACES: Final = (*_BEFORE_FSTAB, *_AFTER_FSTAB)
 _SUFFIXES: Final = (".mount", ".automount")
 _WANTS_SINCE: Final = 257
 
@@ -46,16 +47,16 @@ class MountUnits:
         self._overriding: set[str] = set()
         self._drop_ins: defaultdict[str, dict[str, Path]] = defaultdict(dict)
         self._enabled: set[str] = set()
-        for place in (*_BEFORE_FSTAB, *_AFTER_FSTAB):
-            for path in _listed(root / place):
+        for place in PLACES:
+            for path in listed(root / place):
                 if path.suffix == ".mount":
                     self._files.setdefault(path.name, path)
                     self._overriding.update([path.name] if place in _BEFORE_FSTAB else [])
                 elif path.name.endswith("mount.d"):
-                    for file in (each for each in _listed(path) if each.suffix == ".conf"):
+                    for file in (each for each in listed(path) if each.suffix == ".conf"):
                         self._drop_ins[path.stem].setdefault(file.name, file)
                 elif path.suffix in {".wants", ".requires"}:
-                    self._enabled.update(link.name for link in _listed(path) if link.suffix in _SUFFIXES)
+                    self._enabled.update(link.name for link in listed(path) if link.suffix in _SUFFIXES)
 
     def _with_wanted_units(self, line: FstabLine) -> FstabLine:
         """From systemd 257 on, x-systemd.wants= is Wants= together with After=. Older ones ignore it."""
@@ -86,7 +87,7 @@ class MountUnits:
         if line.garbled or not (files or enabled or on_access):
             return line
 
-        settings = [setting for file in files for setting in _settings(file)]
+        settings = [setting for file in files for setting in settings_of(file)]
         mount = {key: value.replace("%%", "%") for section, key, value in settings if section == "Mount"}
         base = FstabLine(line.number, "", (), "auto", line.mount_point, unit=str(own)) if own else line
         fstype = mount.get("Type") or base.fstype
@@ -119,7 +120,8 @@ class MountUnits:
         return [found[key] for key in sorted(found)]
 
 
-def _listed(directory: Path) -> list[Path]:
+def listed(directory: Path) -> list[Path]:
+    """What a directory holds; nothing if it cannot be read."""
     with suppress(OSError):
         return list(directory.iterdir())
     return []
@@ -132,7 +134,7 @@ def _is_mask(path: Path) -> bool:
     return False
 
 
-def _settings(path: Path) -> Iterator[tuple[str, str, str]]:
+def settings_of(path: Path) -> Iterator[tuple[str, str, str]]:
     """The section, key and value of each assignment. A file that cannot be read has none."""
     try:
         lines = map(str.strip, system_files.read(path).removeprefix("\ufeff").split("\n"))

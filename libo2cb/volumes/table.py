@@ -35,9 +35,9 @@ def read_table(path: Path | None = None) -> list[FstabLine]:
 
 def table_for(text: str) -> list[FstabLine]:
     """What `read_table` would return if fstab had this text."""
-    remote, lines = _remote(mounted()), []
+    shared, lines = remote(mounted()), []
     for line in fstab.parse(text):
-        point = _resolved(line.mount_point, remote) if line.mount_point.startswith("/") else line.mount_point
+        point = resolved(line.mount_point, shared) if line.mount_point.startswith("/") else line.mount_point
         lines.append(line if point == line.mount_point else replace(line, mount_point=point))
     return [_with_group(entry) for entry in MountUnits(UNITS_ROOT).in_force(lines)]
 
@@ -75,24 +75,35 @@ def with_dependents(table: Iterable[FstabLine], is_chosen: Callable[[FstabLine],
     return [entry for point, entry in reversed(first.items()) if point in found]
 
 
+def cluster_mounts(table: Iterable[FstabLine]) -> list[FstabLine]:
+    """The cluster volumes, the other filesystems on shared LVM, and the mounts that depend on those."""
+
+    def is_chosen(entry: FstabLine) -> bool:
+        waits = fstab.CLUSTER_UNIT in entry.required_units or bool(entry.started_groups)
+        return (entry.is_cluster_volume or waits) and entry.mount_point.startswith("/") and entry.mount_point != "/"
+
+    return with_dependents(table, is_chosen)
+
+
 def _first_entries(table: Iterable[FstabLine]) -> dict[str, FstabLine]:
     """By mount point, from the end of the table. systemd skips the later lines for a mount point."""
     return {entry.mount_point: entry for entry in reversed([*table])}
 
 
 def _source_paths(entries: Mapping[str, FstabLine], mounts: Mapping[str, FstabLine]) -> dict[str, str]:
-    remote = _remote(mounts)
-    return {point: _source_path(entry, remote) for point, entry in entries.items()}
+    shared = remote(mounts)
+    return {point: _source_path(entry, shared) for point, entry in entries.items()}
 
 
-def _remote(mounts: Mapping[str, FstabLine]) -> set[str]:
+def remote(mounts: Mapping[str, FstabLine]) -> set[str]:
+    """The mount points below which an access can hang."""
     return {point for point, it in mounts.items() if it.is_remote or it.fstype.startswith(("autofs", "fuse"))}
 
 
 def _source_path(entry: FstabLine, remote: set[str]) -> str:
     """The directory or the file that an entry mounts; empty if its source is of another kind."""
     is_path = entry.source.startswith("/") and not entry.source.startswith(("/dev/", "//"))
-    return _resolved(entry.source, remote) if is_path and not entry.garbled else ""
+    return resolved(entry.source, remote) if is_path and not entry.garbled else ""
 
 
 def _ancestors(path: str) -> list[str]:
@@ -167,7 +178,7 @@ def _with_group(entry: FstabLine) -> FstabLine:
     return replace(entry, group=block.volume_group(device)) if device else entry
 
 
-def _resolved(point: str, remote: set[str]) -> str:
+def resolved(point: str, remote: set[str]) -> str:
     """A mount point without symbolic links, as systemd makes it. Those on a remote filesystem are not followed."""
     done, rest, links = "/", point.split("/"), 0
     while rest and (done == "/" or done not in remote) and links < _MAX_LINKS:

@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.package.chroot import BUILDER, PYTHONS, built, fresh, next_version
 
 pytestmark = [
@@ -35,6 +36,7 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         assert "/pydantic/" in files, "the next release's would not load in this one's Python"
         assert "/psutil/" not in files, "Debian's psutil is new enough in both releases"
         assert "/lvm-adopt" in files
+        assert debian.run("stat -c %a /etc/ocfs2/controld.toml").check() == "600\n"
         notice = debian.run("cat /usr/share/doc/ocfs2-controld/copyright").check()
         listed = re.findall(r"(?m)^([\w-]+) (\d\S*): ", notice)
         contained = set(re.findall(r"(?m)/site-packages/(?!ocfs2_)(\w+-\S+)\.dist-info$", files))
@@ -70,3 +72,30 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         debian.run("cp /lib/systemd/system/san-login.service /etc/systemd/system; systemctl enable san-login").check()
         debian.run(f"{APT} purge ocfs2-controld; systemctl is-enabled san-login").check()
         assert not debian.run("find /etc /usr /var/lib -name 'o*[-_]controld*' -o -name 'controld.toml*'").check()
+
+
+def test_libvirt_starts_and_is_updated_beside_sealed_mount_points_and_a_purge_unseals_them(suite: str) -> None:
+    fstab = f"""LABEL=vm /srv/vm ocfs2 {FSTAB_OPTIONS} 0 0
+LABEL=images /var/lib/libvirt/images ocfs2 {FSTAB_OPTIONS} 0 0
+/srv/vm/save /var/lib/libvirt/qemu/save none bind,_netdev,nofail 0 0
+/srv/vm/home /home none bind,_netdev,nofail 0 0
+/srv/vm/www /srv/www none bind,_netdev,nofail 0 0"""
+    points = "/srv/vm /srv/www /home /var/lib/libvirt/images /var/lib/libvirt/qemu/save"
+    sealed = f"for point in {points}; do test -w $point || echo $point; done"
+    libvirt = "libvirt-daemon-system libvirt-clients"
+    with fresh(suite) as debian:
+        shutil.copy(built(suite), debian.files / "first.deb")
+        debian.run(f"{APT} update; {APT} install ./first.deb {libvirt}").check()
+        debian.run(f"echo '{fstab}' >/etc/fstab; mkdir -p /srv/www /var/lib/libvirt/qemu/save").check()
+        debian.run("/usr/lib/ocfs2-controld/bin/python3 -I -m libo2cb.volumes.seal").check()
+        assert debian.run(sealed).check().split() == ["/srv/vm", "/srv/www"]
+        generate = "mkdir /tmp/units; /lib/systemd/system-generators/ocfs2-controld-generator /tmp/units"
+        debian.run(
+            f"{generate}; grep -x Before=ocfs2-guests.target /tmp/units/var-lib-libvirt-qemu-save.mount.d/*"
+        ).check()
+
+        answers = "until virsh --connect qemu:///system list; do kill -0 $!; sleep 1; done"
+        debian.run(f"mount -t sysfs sysfs /sys; libvirtd & {answers}").check()
+        debian.run(f"{APT} --reinstall install $(dpkg -l 'libvirt*' | awk '/^ii/ {{print $2}}')").check()
+        debian.run(f"{APT} purge ocfs2-controld").check()
+        assert not debian.run(sealed).check()

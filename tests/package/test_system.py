@@ -43,11 +43,14 @@ def test_every_file_has_a_destination():
     assert {file for file in HERE.glob("[a-z]*/**/*") if file.is_file()} <= listed | {*HERE.glob("ansible/**/*")}
 
 
-def test_a_second_installation_keeps_the_configuration(tmp_path):
+def test_a_second_installation_keeps_the_configuration_and_closes_it_to_other_users(tmp_path):
     assert main([str(tmp_path)]) == 0
     (tmp_path / "etc/ocfs2/controld.toml").write_text("# mine")
+    assert (tmp_path / "etc/ocfs2/controld.toml").stat().st_mode & 0o777 == 0o600
+    (tmp_path / "etc/ocfs2/controld.toml.~1~").write_text("# old")
     assert main([str(tmp_path)]) == 0
     assert (tmp_path / "etc/ocfs2/controld.toml").read_text() == "# mine"
+    assert {file.stat().st_mode & 0o777 for file in (tmp_path / "etc/ocfs2").iterdir()} == {0o600}
 
 
 @pytest.mark.parametrize("path", ["relative", "/two words", "/100%", "/a/../b"])

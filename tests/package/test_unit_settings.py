@@ -17,6 +17,7 @@ CLUSTER, UNMOUNT, LEAVE = "ocfs2-cluster.service", "ocfs2-unmount.service", "ocf
 GROUP, RETRY, HOLD = "ocfs2-lvm@.service", "ocfs2-mount-retry.service", "ocfs2-mounts.service"
 GUESTS = "pve-ha-lrm.service pve-guests.service libvirt-guests.service"
 CONTAINERS = "docker.service snap.docker.dockerd.service podman-restart.service"
+LATER_GUESTS = "libvirtd.service lxc.service incus.service incus-startup.service lxd.service"
 KUBERNETES = "kubelet k3s k3s-agent rke2-server rke2-agent k0scontroller k0sworker snap.microk8s.daemon-kubelite"
 ONLY_ON_O2CB = f"[ ! -e /etc/systemd/system/multi-user.target.wants/{O2CB} ] || {PRIVATE}/on-o2cb"
 START_AGAIN = """case "$$EXIT_STATUS" in 75|USR1|KILL) exec systemctl --no-block start %n; esac"""
@@ -62,6 +63,14 @@ OF_ONE_UNIT = {
         "ExecStartPost=-+/bin/sh -c 'echo -1000 >/proc/${MAINPID}/oom_score_adj'": "a lack of memory costs a vote",
     },
     "open-iscsi.service": {"SuccessExitStatus=8 19 24": "after a failed login a shutdown does not log out, and hangs"},
+    "san-login.service": {"Wants=open-iscsi.service": "after a login by hand a shutdown does not log out, and hangs"},
+    "systemd-nspawn@.service": {f"After={HOLD} ocfs2-users.target": "a container runs without its volume"},
+    "lxc@.service": {f"After={HOLD} ocfs2-users.target": "likewise"},
+    "ocfs2-seal.service": {
+        f"ExecStart=-{PRIVATE}/bin/python3 -I -m libo2cb.volumes.seal": "a service writes into the bare directory",
+        "DefaultDependencies=no; After=local-fs.target; Before=sysinit.target": "likewise, in the first boot",
+        "TimeoutStartSec=2min": "it can hold up a boot for ever",
+    },
     "dlm.service": {f"ExecCondition=/bin/sh -c '! {PRIVATE}/serves-dlm'": "a second lock manager takes the kernel"},
     "o2cb.service": {
         f"ExecCondition=/bin/sh -c '{ONLY_ON_O2CB}'": "a second cluster stack takes the kernel",
@@ -102,6 +111,7 @@ OF_ONE_UNIT = {
     },
     HOLD: {
         f"Before={GUESTS} libvirtd.service {CONTAINERS} podman.service": "they write into the bare directory",
+        f"Before={LATER_GUESTS}": "likewise",
         f"Before={' '.join(f'{name}.service' for name in KUBERNETES.split())}": "likewise",
         f"Type=oneshot; Environment=PATIENCE=180; ExecStart={PRIVATE}/wait-for-mounts": "likewise",
         f"RemainAfterExit=yes; PartOf={CLUSTER}": "it holds up each restart of libvirtd, or never holds again",
@@ -119,10 +129,12 @@ OF_ONE_UNIT = {
     },
     "ocfs2-users.target": {
         f"After={UNMOUNT}; Before={GUESTS} virt-guest-shutdown.target {CONTAINERS}": "a shutdown kills the guests",
+        f"Before={LATER_GUESTS}": "likewise",
     },
     "ocfs2-guests.target": {"Before=ocfs2-users.target": "a guest's memory is saved under the mount point"},
     "ocfs2-lvm-users@.target": {
         f"After=ocfs2-lvm@%i.service; Before={GUESTS} virt-guest-shutdown.target {CONTAINERS}": "likewise",
+        f"Before={LATER_GUESTS}": "likewise",
     },
     GROUP: {
         f"Requires={CLUSTER}; After={CLUSTER} lvmlocks.service": "corosync stops under an active volume",

@@ -105,7 +105,6 @@ def _fstab(text: str, own: FstabLine | None, wanted: Wanted) -> str:
         "nofail",
         *patience,
         f"x-systemd.requires={unit}",
-        fstab.OUTLAST_GUESTS,
         *([errors_panic.OPTION] if wanted.panics else []),
     )
     if own is None:

@@ -15,7 +15,7 @@ from libo2cb.ctl.setup import nvme, sbd, scsi
 from libo2cb.fence.scsi import iscsi_wait, tables, topology
 from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.status.human import clean
-from libo2cb.volumes import table
+from libo2cb.volumes import seal, table
 
 
 def leftovers(configuration: Path) -> list[str]:
@@ -58,6 +58,8 @@ def _mounts() -> Iterator[str]:
 def _files() -> Iterator[str]:
     for path in filter(Path.exists, (panic.SYSCTL_FILE, scsi.MULTIPATH_FILE, iscsi_wait.LIST, nvme.UDEV_RULES)):
         yield f"- {path}, unless you purge the package."
+    for point in seal.recorded():
+        yield f"- The immutable flag of the mount point {point}, unless you purge the package."
     if "ocfs2_ctl fence setup sbd" in system_files.read(sbd.UNIT):
         yield "- sbd, which resets this machine if it loses its disk. To end it:"
         yield f"    systemctl disable sbd; rm {sbd.UNIT}; reboot"

@@ -1,6 +1,7 @@
 """Plans `ocfs2_ctl setup volume`: the volume on a disk, its line in fstab, and its mount."""
 
 import os
+import shlex
 import uuid
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -19,7 +20,7 @@ from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.kernel.write_protection import write_protection
 from libo2cb.tools.common import Failure
-from libo2cb.volumes import bare, copies, fstab, profile, table
+from libo2cb.volumes import bare, copies, fstab, profile, seal, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of
 from protocol.frozen import EMPTY, frozen
@@ -137,6 +138,10 @@ def plan(request: Request, node: Node, volume: Volume | None) -> Plan:
         changes.append(Command("Repeat the login if the array starts later than this node", san_login.ENABLE))
     if at_boot or not mounted:
         changes.append(Command(f"Reload systemd, so that it sees {entry.origin}", ("systemctl", "daemon-reload")))
+    if at_boot and mounted:  # otherwise the start of the mount does this
+        changes.append(
+            Command(f"Refuse writes into {point} without its volume", ("systemctl", "start", fstab.SEAL_UNIT))
+        )
     if wanted.group and not request.shared:  # lvcreate leaves a volume active in exclusive mode
         name = "/".join(disk.logical_volume)
         changes.append(Command("Share the logical volume", ("lvchange", "--activate", "sy", name)))
@@ -273,6 +278,8 @@ def _is_mounted(request: Request, node: Node, others: Sequence[FstabLine]) -> bo
             if found := [entry.path for entry in islice(entries, bare.NAMED + 1)]:
                 what = f"{point} is not empty, and the mount would hide {bare.listing(found)}"
                 do = "stop what writes there, move its files away, and run this again; then move them onto the volume"
+                if str(point) in seal.recorded():
+                    do = f"run {shlex.join(('chattr', '-R', '-i', str(point)))}; {do}"
                 raise Failure(f"{what}: {do}. Or name another mount point")
     except OSError as error:
         raise Failure(f"cannot mount on {point}: {error.strerror}; name another mount point") from None

@@ -4,7 +4,8 @@ Adds the volume to /etc/fstab, mounts it, and checks the node. DEVICE is a disk
 that all nodes see, or a logical volume in a shared volume group. It shows its
 changes and asks first, and can be repeated. Run it on every node, in any order
 or at once; for a new disk, add --format. With iSCSI or NVMe over TCP it enables
-san-login.service, unless that is masked.
+san-login.service, unless that is masked. The mount point is made immutable, so
+that nothing is written there while the volume is not mounted.
 
 With more than one node, it refuses a device that each node manages by itself,
 or that lies on one: a thin pool, a cache, a snapshot, or RAID on the nodes.

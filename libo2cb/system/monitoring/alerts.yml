@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.mount_point }} is not mounted on {{ $labels.instance }}"
-          description: "Programs may be writing into the bare directory. Run `ocfs2_ctl check` on that node."
+          description: "Programs that need it fail. Run `ocfs2_ctl check` on that node."
       - alert: Ocfs2FenceDeviceFailing
         expr: ocfs2_fence_device_ok == 0
         labels: {severity: warning}

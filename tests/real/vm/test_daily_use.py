@@ -20,7 +20,8 @@ def test_a_short_path_a_bare_mount_point_and_a_mount_without_locks():
         typed(cluster, 1, f"{without_sbin} report -o /run/report.tar.gz")
         typed(cluster, 1, "tar -xOf /run/report.tar.gz --wildcards '*/corosync/quorum.txt' | grep Quorate")
 
-        typed(cluster, 1, "systemctl stop /srv/vm; date >/srv/vm/upload")
+        typed(cluster, 1, "systemctl start ocfs2-seal; systemctl stop /srv/vm; if date >/srv/vm/upload; then false; fi")
+        typed(cluster, 1, "chattr -i /srv/vm; date >/srv/vm/upload")  # as with an earlier release
         for command in (f"{SETUP} {first} /srv/vm", "ocfs2_ctl check"):
             assert re.search("/srv/vm/upload.*move", typed(cluster, 1, command, fails=True))
         hidden = typed(cluster, 1, "systemctl start /srv/vm; ocfs2_ctl check")

@@ -258,7 +258,7 @@ def test_a_mounted_ocfs2_volume_gets_barriers_only_in_fstab(machine, monkeypatch
     table.MOUNTS.write_text(f"{machine.device} {machine.point} ocfs2 rw 0 0\n")
     code, output = machine.run("--yes")
     assert (code, machine.line().values("barrier")) == (0, values), output
-    assert machine.calls() == ["systemctl daemon-reload"]
+    assert machine.calls() == ["systemctl daemon-reload", "systemctl start ocfs2-seal.service"]
     assert "Nothing needs to change" in machine.run("--yes")[1]
 
 
@@ -644,7 +644,7 @@ def test_an_existing_line_keeps_its_options_and_is_made_to_wait_for_the_cluster(
     machine.make(*ocfs2())
     machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 noatime,x-systemd.requires=o2cb.service 0 0\n")
     assert machine.run("--yes")[0] == 0
-    options = f"noatime,{fstab.FSTAB_OPTIONS},{fstab.OUTLAST_GUESTS},barrier=1"
+    options = f"noatime,{fstab.FSTAB_OPTIONS},barrier=1"
     assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 {options} 0 0\n"
 
 
