@@ -66,4 +66,4 @@ def test_debian_holds_only_packaging():
     names = {file.name.removeprefix("ocfs2-controld.") for file in (SOURCE / "debian").iterdir()} - {"__pycache__"}
     build = {"build", "control", "copyright", "distribution.py", "mount-wrapper", "rules", "source"}
     build |= {"libraries.txt", "list_bundled.py"}
-    assert names == build | {"docs", "lintian-overrides", "postinst", "postrm", "prerm", "triggers"}
+    assert names == build | {"docs", "lintian-overrides", "postinst", "postrm", "preinst", "prerm", "triggers"}
