@@ -13,8 +13,8 @@ AGENTS_DELAY: Final = 20.0
 ALL_NODES: Final = "*"
 VERBOSE_OPTIONS: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
 """Options that make an agent log everything that it sends to its device."""
-OWN_FLAGS: Final = frozenset({"plain_preempt", "aptpl"})
-"""Options that are on or off, and that the daemons read themselves."""
+OWN_FLAGS: Final = {"plain_preempt": False, "aptpl": True}
+"""Options that are on or off, and that the daemons read themselves, with their defaults."""
 _OFF: Final = frozenset({"false", "no", "n", "off", "0"})
 
 
@@ -68,6 +68,7 @@ class FenceDevice(ConfigTable):
             if not isinstance(value, str | int | float) or describe_invisible(str(value)):
                 raise AtKey(key, "must be a number, true, false, or one line of text without hidden characters")
             if name in OWN_FLAGS and str(value).strip().lower() in _OFF:
+                found |= {name: "0"} if OWN_FLAGS[name] else {}
                 continue
             if value is not False:  # agents treat a flag as set even if its value is 0
                 found[name] = "1" if value is True else str(value).strip()
@@ -100,6 +101,7 @@ class Fencing(ConfigTable):
         survivor: which of two nodes survives a cut; that with the lower number unless given.
         delay: seconds that the other one waits before it fences the survivor.
         test_every: seconds from one test of the devices to the next.
+        cache_survives: whether a reported write cache outlasts a crash of the array; None until that is said.
     """
 
     kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker", "heartbeat"], Choice] = "manual"
@@ -111,6 +113,7 @@ class Fencing(ConfigTable):
     survivor: Name | None = None
     delay: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] | None = None
     test_every: Seconds = 86400.0
+    cache_survives: bool | None = None
 
     @field_validator("device", mode="before")
     @classmethod

@@ -7,6 +7,7 @@ from typing import Final
 from libo2cb.config import Fencing
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import iscsi_wait
+from libo2cb.fence.scsi.array import fibre_channel_port
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.kernel import block
 
@@ -56,11 +57,10 @@ def _transport_seconds(path: Path) -> int:
 
 def fibre_channel_seconds(path: Path) -> int | None:
     """For how long Fibre Channel holds I/O to a port that is gone; None for another transport."""
-    for parent in path.parents:
-        if (port := parent / "fc_remote_ports" / parent.name).is_dir():
-            is_fast = block.attribute(port, "fast_io_fail_tmo").isdecimal()
-            return _number(port, "fast_io_fail_tmo" if is_fast else "dev_loss_tmo")
-    return None
+    if (port := fibre_channel_port(path)) is None:
+        return None
+    is_fast = block.attribute(port, "fast_io_fail_tmo").isdecimal()
+    return _number(port, "fast_io_fail_tmo" if is_fast else "dev_loss_tmo")
 
 
 def _number(directory: Path, name: str) -> int:

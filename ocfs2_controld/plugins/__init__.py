@@ -18,6 +18,7 @@ Fencing:
     reservations/      registers this node's key with the disks, and watches it
     fence_devices/     tests the fence devices, and asks them whether this node is fenced
     stuck/             fences a member that has lost its disks or the DLM's network
+    array_outage/      resets this node while its array is away, if that may have lost its cache or its keys
 
 Finding out what status reports:
 

@@ -118,6 +118,12 @@ PLUGINS: Final = (
     PluginSpec(
         "reservations", "plugins.reservations.plugin:Reservations", _has_fence_devices, "SCSI keys are not watched"
     ),
+    PluginSpec(
+        "array_outage",
+        "plugins.array_outage.plugin:ArrayOutage",
+        _real_dlm,
+        "this node would go on after the array has lost its write cache or its keys",
+    ),
     # These two serve any fence method. Status and logs know them by the first method that used them.
     PluginSpec(
         "sbd",

@@ -50,6 +50,7 @@ from libo2cb.volumes import fstab
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol import (
+    array_outage,
     client,
     dlm_controld,
     dlm_tool,
@@ -280,6 +281,7 @@ def parsers() -> dict[str, Parser]:
             [*map(validation.encode, (validation.Findings("a", (("fine", "b"),)), validation.Account("a", True, 1.5)))],
         ),
         "stuck": Parser(stuck.decode, [*map(stuck.encode, (evidence, stuck.Fencing(2, "b", stuck.Cause.DISK)))]),
+        "array": Parser(array_outage.decode, [array_outage.encode(array_outage.Lost(("naa.1",), holds_fences=True))]),
         "health": Parser(health.decode, [*map(health.encode, probes)]),
         "dlm_tool": Parser(lambda data: dlm_tool.parse(data[:size].ljust(size, b"\0")), [request], bad_message),
         "dlm_controld": Parser(dlm_controld.running_version, [dlm_controld.handshake(1)]),

@@ -52,6 +52,7 @@ UNITS = (
     "ocfs2_controld/group/test_reconcile",
     "ocfs2_controld/group/test_eviction",
     "test_ancestor_bugs",
+    "ocfs2_controld/plugins/array_outage/test_rule",
     "ocfs2_controld/plugins/stuck/test_rule",
     "ocfs2_controld/plugins/stuck/test_evidence",
     "ocfs2_controld/plugins/validation/test_turn",

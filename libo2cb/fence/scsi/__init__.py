@@ -29,6 +29,7 @@ Sending commands to the disks:
 
 What we know of the storage, and of the ways to it:
 
+    array.py          the disks that are on an array, and whether they have a path
     iscsi_wait.py     iSCSI sessions, and how long their I/O waits for the array
     multipath.py      the settings of multipath
     further_paths.py  the paths that a disk's name does not lead to

@@ -45,8 +45,13 @@ def identity(disk: str) -> str:
 def fabric_controllers(disk: str) -> list[Path]:
     """The sysfs directories of the controllers that reach a namespace over a fabric. Only those have a host id."""
     device = block.in_sysfs(disk)
-    # With native multipath, `device` is the subsystem, which has a link to each controller.
-    parents = [leaf / "device" for leaf in block.leaves(device)] if device else []
+    return controllers_of(device) if device else []
+
+
+def controllers_of(device: Path) -> list[Path]:
+    """Like `fabric_controllers`, for a device that is given by its directory in sysfs."""
+    # With native multipath, "device" leads to the subsystem, which has a link to each controller.
+    parents = [leaf / "device" for leaf in block.leaves(device)]
     found = (each.resolve() for parent in parents for each in (parent, *parent.glob("nvme*")))
     return sorted(each for each in found if block.attribute(each, "hostid"))
 
@@ -180,5 +185,6 @@ class Nvme(Transport):
             arguments = f"resv-register --rrega=2 --crkey={reading.host_key} --nrkey={key}"
         path = reading.paths[0].disk
         kept = self.persistence([path])
-        answer = self._run(path, f"{arguments} --cptpl=3" if kept and kept.capable else arguments)
+        persists = kept and kept.capable and self._agent.option("aptpl") != "0"
+        answer = self._run(path, f"{arguments} --cptpl=3" if persists else arguments)
         return [] if answer.ok else [answer]

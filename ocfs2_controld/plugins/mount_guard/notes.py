@@ -25,6 +25,8 @@ TRIAL_SECONDS: Final = 300.0
 UNSEEN_SECONDS: Final = 3600.0
 """After this time a mount counts as harmless although it was never seen, as one in another namespace is not."""
 HOLD_SECONDS: Final = 1800.0
+COUNTDOWN: Final = "array"
+"""The key in `FencingState.unready` while this node counts down to a reset, because its array is away."""
 
 
 @frozen
@@ -101,11 +103,11 @@ class Note:
 
 
 def expects_fence(state: State, fs: str) -> bool:
-    """Whether this node knows that it is fenced, or is about to be.
+    """Whether this node knows that it is fenced, or is about to be, or is about to reset itself.
 
     That the others have fenced it afterwards shows nothing, since they also fence a node that has panicked.
     """
-    if state.fencing.self_fenced or state.reset is not None or "drill" in state.fencing.unready:
+    if state.fencing.self_fenced or state.reset is not None or state.fencing.unready.keys() & {"drill", COUNTDOWN}:
         return True
     local = state.local(fs)
     if local.usage is not Usage.USED or local.running or local.found_running:

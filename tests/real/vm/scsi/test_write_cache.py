@@ -1,9 +1,12 @@
-"""A crash of an array with and without a volatile write cache, and the manual's way to end the wait."""
+"""A crash of an array with and without a volatile write cache, the resets while it is away, and ending the wait."""
+
+import time
 
 import pytest
 
 from tests.real.vm.lab.site import site
-from tests.real.vm.scsi.lab import of_storage_page
+from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.scsi.lab import Storage, of_storage_page
 from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
@@ -38,7 +41,7 @@ def test_no_fsync_succeeds_for_a_write_that_the_cache_has_lost():
     with site(nodes=1, storage=LateStorage(paths=2, disguised=True, backstore=("fileio", "buffered"))) as cluster:
         cluster.check_kernel_log = lambda: None  # OCFS2 may panic
         assert "--wait-for-array" in set_up(cluster)
-        assert typed(cluster, 1, "ocfs2_ctl check").count("write cache, so") == 1
+        assert typed(cluster, 1, "ocfs2_ctl check").count("resets itself") == 1
         acknowledged = crash_under_a_write(cluster)
         cluster.until("the write fails", lambda: not cluster.on or cluster.run(1, "pgrep -x dd").code)
         assert not acknowledged.exists()
@@ -53,6 +56,68 @@ def test_an_array_without_a_cache_is_waited_for_and_loses_nothing():
         cluster.target.repair(cluster.on)
         cluster.until("the fsync succeeds", acknowledged.exists)
         assert typed(cluster, 2, "uniq /srv/vm/file") == "new\n"
+
+
+def endure(cluster, seconds):
+    on, end = set(cluster.on), time.monotonic() + seconds
+    cluster.until("the fault has lasted", lambda: set(cluster.on) != on or time.monotonic() >= end)
+    assert set(cluster.on) == on
+
+
+def test_busy_nodes_reset_only_when_none_has_a_path_and_switch_nobody_off():
+    """The fence device is a power switch, and the cache is said not to survive."""
+    fencing = f"{Rig().fencing}\ncache_survives = false"
+    with stock(Rig(storage=Storage(paths=2), fencing=fencing)) as cluster:
+        cluster.mount_all()
+        for node in cluster.on:
+            write = f"dd if=/dev/zero of=/mnt/0/n{node} bs=64k count=4 conv=notrunc,fsync status=none"
+            cluster.begin(node, f"bash -c 'while {write}; do echo >>/out/written; sleep 0.2; done'", "writer")
+
+        def writes_go_on():
+            files = [guest.out / "written" for guest in cluster.guests.values()]
+            wanted = {file: (file.stat().st_size if file.exists() else 0) + 3 for file in files}
+            cluster.until("both write", lambda: all(it.exists() and it.stat().st_size > wanted[it] for it in files))
+
+        for nodes, paths, seconds in (([1, 2], [1], 30), ([1, 2], [], 15), ([2], [], 40)):
+            writes_go_on()
+            cluster.target.cut(nodes, *paths)
+            endure(cluster, seconds)
+            cluster.target.repair(nodes)
+            cluster.each(lambda it: cluster.wait(it, "! grep -v running /sys/block/sd?/device/state"), cluster.on)
+        writes_go_on()
+
+        began, ended = time.monotonic(), {}
+        cluster.target.cut([1])
+        endure(cluster, 9)
+        cluster.target.cut([2])
+        cluster.wait(1, "ours ocfs2_ctl status | grep 'this node resets itself in'")
+
+        def both_have_reset():
+            for node in {1, 2}.difference(cluster.on):
+                ended.setdefault(node, round(time.monotonic() - began))
+            return not cluster.on
+
+        cluster.until("both reset", both_have_reset)
+        print(f"Seconds from the first cut to each reset: {ended}")
+        assert cluster.fenced == []
+
+
+def test_a_fenced_node_resets_before_the_array_can_forget_its_keys():
+    with site(nodes=2, storage=Storage(backstore=("fileio",))) as cluster:
+        cluster.target.guest.run("rm -r /out/target/pr").check()
+        disk = cluster.disks[0].device
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {disk}")
+        for node in cluster.on:
+            cluster.run(node, f"ocfs2_ctl setup volume --yes --format {disk} /srv/vm")
+            cluster.run(node, "mountpoint /srv/vm").check()
+        cluster.target.cut([1, 2])
+        endure(cluster, 40)
+        cluster.target.repair([1])
+        cluster.wait(1, "grep running /sys/block/sda/device/state")
+        cluster.cut([1], [2])
+        cluster.until("n2 resets", lambda: 2 not in cluster.on)
+        cluster.replayed(2)
+        typed(cluster, 1, WRITE.format("new"))
 
 
 def test_the_wait_is_ended_without_losing_the_fence():

@@ -73,6 +73,7 @@ def test_one_table_serves_all_nodes_unless_a_node_has_its_own():
 def test_a_flag_of_the_daemons_means_what_it_says_and_belongs_in_the_options(flag, typed, on):
     text = 'engine.kind="corosync"\nkernel.driver="dlm"\n'
     text += '[fencing]\nkind="agents"\n[[fencing.device]]\nagent="fence_scsi"\n'
-    assert bool(parse(f"{text}options = {{ {flag} = {typed} }}").fencing.device[0].options) == on
+    options = dict(parse(f"{text}options = {{ {flag} = {typed} }}").fencing.device[0].options)
+    assert (options.get(flag) not in {None, "0"}) == on
     with pytest.raises(ConfigError, match="inside the options"):
         parse(f"{text}{flag} = {typed}")

@@ -1,0 +1,136 @@
+"""Finds the array's disks under the mounted volumes, and reads their state. It may block, so it runs in threads."""
+
+import time
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.config import ConfigError, Fencing, find_config, load
+from libo2cb.fence.scsi import array
+from libo2cb.fence.scsi.disk import agents_of, disks_of, on_disks
+from libo2cb.kernel import block, gfs2_sysfs
+from libo2cb.kernel.mounts import mountinfo_lines
+from libo2cb.status.lockspaces import is_volume
+from libo2cb.volumes.write_cache import volatile_cache
+from ocfs2_controld.plugins.health.mounts import MountFinder
+
+LAYOUT_SECONDS: Final = 60.0
+"""How often the disks of a volume are looked up again. LVM can move a volume without any event here."""
+_READ_ONLY: Final = frozenset({b"ro", b"spectator"})
+_COMPLETED: Final = (0, 4)
+"""The fields of a device's file `stat` that count the reads and the writes that have ended."""
+
+
+class ArrayDisk(NamedTuple):
+    """A whole disk with all its paths.
+
+    Attributes:
+        device: its directory in sysfs.
+        title: the name that an administrator knows.
+        identity: the same on every node; empty if it has none.
+        cached: it reports a volatile write cache.
+    """
+
+    device: Path
+    title: str
+    identity: str
+    cached: bool
+
+
+class Paths(NamedTuple):
+    """The state of a disk: whether it has a usable path, and how many requests it has completed."""
+
+    usable: bool
+    completed: tuple[str, ...]
+
+
+class DiskFinder:
+    """Follows the volumes, also those that the mount table does not list.
+
+    Args:
+        root: the directory that has /sys and /proc.
+    """
+
+    def __init__(self, root: Path = Path("/")) -> None:
+        self._root = root
+        self._ocfs2 = MountFinder(root)
+        self._writable: dict[str, bool] = {}
+        self._layouts: dict[str, tuple[float, list[ArrayDisk]]] = {}
+
+    def find(self, lockspaces: Mapping[str, tuple[str, ...]]) -> dict[ArrayDisk, bool]:
+        """Return the disks, and whether each holds a writable volume. The argument has the mount points."""
+        ocfs2 = {name: points for name, points in lockspaces.items() if is_volume(name)}
+        numbers = set(self._ocfs2.find(ocfs2, ocfs2, {})[0].values())
+        numbers |= {it.device_number for it in gfs2_sysfs.clustered(self._root) if it.lockspace in lockspaces} - {""}
+        lines = mountinfo_lines((self._root / "proc/self/mountinfo").read_bytes(), ("ocfs2", "gfs2")) if numbers else []
+        listed = {block.number_text(it.mount.device.device): _READ_ONLY.isdisjoint(it.options) for it in lines}
+        self._writable = {number: listed.get(number, self._writable.get(number, True)) for number in numbers}
+        self._layouts = {number: self._layout(number) for number in numbers}
+        found: dict[ArrayDisk, bool] = {}
+        for number, (_, disks) in self._layouts.items():
+            for disk in disks:
+                found[disk] = found.get(disk, False) or self._writable[number]
+        return found
+
+    def _layout(self, number: str) -> tuple[float, list[ArrayDisk]]:
+        """A disk without paths may show neither its cache nor its identity, so the last reading stays in an outage."""
+        now, known = time.monotonic(), self._layouts.get(number)
+        if known and (now < known[0] + LAYOUT_SECONDS or not all(array.has_path(it.device) for it in known[1])):
+            return known
+        device = (self._root / "sys/dev/block" / number).resolve()
+        return now, [_described(disk) for disk in array.waiting_disks(device)]
+
+
+def _described(disk: Path) -> ArrayDisk:
+    names = (block.attribute(path, name) for path in array.paths(disk) for name in ("wwid", "device/wwid"))
+    identity = next(filter(None, names), "")
+    return ArrayDisk(disk, block.title(disk), identity, bool(volatile_cache(disk)))
+
+
+def read_paths(disks: Iterable[ArrayDisk]) -> dict[ArrayDisk, Paths]:
+    """Read the state of these disks. One that has been deleted is left out: its volumes can never write again."""
+    found = {}
+    for disk in disks:
+        if counts := block.attribute(disk.device, "stat").split():
+            found[disk] = Paths(array.has_path(disk.device), tuple(counts[field] for field in _COMPLETED))
+    return found
+
+
+def persistence(fencing: Fencing, node: str, disks: Collection[ArrayDisk]) -> dict[ArrayDisk, bool]:
+    """Return whether a restart of the array would undo a fence, for each of these disks of which that can be told.
+
+    Raises:
+        DeviceError: the fence disks cannot be listed.
+    """
+    paths = {disk: {*block.leaves(disk.device)} for disk in disks if array.has_path(disk.device)}
+    asked = {}
+    for fence_disk in disks_of(agents_of(fencing, node), fencing.timeout):
+        device = block.in_sysfs(fence_disk.path)
+        leaves = set(block.leaves(device) if device else ())
+        for disk, its_paths in paths.items():
+            if leaves & its_paths or (disk.identity and disk.identity == fence_disk.identity):
+                asked[disk] = fence_disk
+    answers = dict(zip(asked, on_disks(lambda it: it.persistence(), asked.values()), strict=True))
+    uncovered = {disk: False for disk in paths if disk not in asked}  # no fence relies on those
+    return uncovered | {disk: not answer.active for disk, answer in answers.items() if answer}
+
+
+class CacheAnswer:
+    """Follows fencing.cache_survives in controld.toml.
+
+    `setup volume` writes that key, on all nodes at once. A restart of the daemons would disturb their mounts.
+    """
+
+    def __init__(self, at_start: bool | None) -> None:
+        self._survives = at_start
+        self._version: object = None
+
+    def read(self) -> bool | None:
+        """Return the key's value. The last one stays while the file is missing or invalid."""
+        with suppress(ConfigError, OSError):
+            path = find_config(None)
+            status = path.stat()
+            if (version := (status.st_ino, status.st_ctime_ns, status.st_size)) != self._version:
+                self._survives, self._version = load(path).fencing.cache_survives, version
+        return self._survives

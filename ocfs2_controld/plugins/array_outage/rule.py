@@ -1,0 +1,151 @@
+"""When a node that has lost all paths to a disk resets itself. Pure.
+
+Each danger of each disk has a clock, which counts the seconds since the disk is last known to have answered. While a
+path looks usable, the clock stops at DETECTION_SECONDS. So a slow array resets nobody, and the time that the transport
+has needed to notice an outage still counts.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum
+from typing import Final, NamedTuple
+
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.core.votes import votes_lowered
+from protocol.array_outage import RESET_SECONDS
+from protocol.frozen import frozen
+
+DETECTION_SECONDS: Final = 10.0
+"""By open-iscsi's defaults, a dead path looks usable for this long after its last answer."""
+MAX_STEP: Final = 3.0
+"""The most that the time between two looks counts for. After a longer gap, this machine itself was paused."""
+PEER_SECONDS: Final = 6.0
+"""For how long another node's read shows that the array is running. Such reads follow each other within 2 s."""
+
+
+class Danger(Enum):
+    """What a restart of the array could do to the volumes."""
+
+    CACHE = "if its array has crashed, the writes in its volatile cache are lost"
+    KEYS = "this node may have been fenced, which a restart of that array would undo"
+
+
+@frozen
+class Disk:
+    """A disk on an array, under a mounted volume.
+
+    Attributes:
+        writable: one of its volumes is mounted writable.
+        loses_cache: it reports a write cache, and the administrator has said that this does not survive a crash.
+        forgets_keys: a fence relies on its reservation, which is not known to survive a restart of the array.
+    """
+
+    name: str
+    writable: bool = True
+    loses_cache: bool = False
+    forgets_keys: bool = False
+
+
+@frozen
+class Look:
+    """What has been seen of a disk since the previous look.
+
+    Attributes:
+        has_path: the kernel sends commands to it now.
+        answered: some I/O has completed.
+        read_by_peer: another node has read it.
+    """
+
+    has_path: bool
+    answered: bool = False
+    read_by_peer: bool = False
+
+
+class Risk(NamedTuple):
+    """One danger of one disk."""
+
+    disk: str
+    danger: Danger
+
+
+@frozen
+class Clock:
+    """The state of one risk.
+
+    Attributes:
+        silent: the seconds since the disk last answered. Before the first answer, the worst is assumed.
+        lost: it has no path.
+        vouched: the last answer was to another node.
+    """
+
+    silent: float = DETECTION_SECONDS
+    lost: bool = False
+    vouched: bool = False
+
+    @property
+    def is_running(self) -> bool:
+        """Whether this node is counting down to its reset."""
+        return self.lost and not (self.vouched and self.silent < PEER_SECONDS)
+
+    @property
+    def remaining(self) -> float:
+        """The seconds until the reset."""
+        return max(0.0, RESET_SECONDS - self.silent)
+
+
+def may_be_fenced(state: State) -> bool:
+    """Whether another node could be fencing this one without its knowledge."""
+    if state.fencing.without_quorum_since is not None:
+        return True
+    if state.table is None or not (state.engine.two_node or votes_lowered(state)):
+        return False
+    return any(life.node not in state.engine.members for life in needs_fence(state.table))
+
+
+def risks(disks: Iterable[Disk], *, in_doubt: bool) -> Iterator[Risk]:
+    """Yield the risks that have to be watched. `in_doubt` is the result of `may_be_fenced`."""
+    for disk in disks:
+        if disk.writable and disk.loses_cache:
+            yield Risk(disk.name, Danger.CACHE)
+        if disk.writable and disk.forgets_keys and in_doubt:
+            yield Risk(disk.name, Danger.KEYS)
+
+
+def advance(
+    clocks: Mapping[Risk, Clock], watched: Iterable[Risk], looks: Mapping[str, Look], seconds: float
+) -> dict[Risk, Clock]:
+    """Return the clocks after a look that has followed the previous one by so many seconds."""
+    step = min(seconds, MAX_STEP)
+    return {
+        risk: _advanced(clocks.get(risk, Clock()), risk.danger, looks[risk.disk], step if risk in clocks else 0.0)
+        for risk in watched
+        if risk.disk in looks
+    }
+
+
+def _advanced(clock: Clock, danger: Danger, look: Look, step: float) -> Clock:
+    if look.has_path:
+        return Clock(0.0 if look.answered else min(clock.silent + step, DETECTION_SECONDS))
+    # A read shows that the array has not crashed. It does not show that this node is still allowed to write.
+    if look.read_by_peer and danger is Danger.CACHE:
+        return Clock(0.0, lost=True, vouched=True)
+    return Clock(clock.silent + step, lost=True, vouched=clock.vouched)
+
+
+def countdowns(clocks: Mapping[Risk, Clock]) -> list[Risk]:
+    """Return the risks for which this node is going to reset, the most urgent first."""
+    return sorted((risk for risk, clock in clocks.items() if clock.is_running), key=lambda risk: clocks[risk].remaining)
+
+
+def due(clocks: Mapping[Risk, Clock]) -> list[Risk]:
+    """Return the risks for which this node has to reset now."""
+    return [risk for risk in countdowns(clocks) if not clocks[risk].remaining]
+
+
+def holds_fences(clocks: Mapping[Risk, Clock]) -> bool:
+    """Whether the cluster should begin no fence, because its nodes are probably resetting one after the other.
+
+    A power fence of the first would keep it off, and the fencing node would be gone a moment later. A countdown for the
+    keys holds nothing up: a fence of the lost peer is what ends it.
+    """
+    return any(risk.danger is Danger.CACHE for risk in countdowns(clocks))
