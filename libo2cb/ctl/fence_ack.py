@@ -1,35 +1,43 @@
 """`ocfs2_ctl fence ack`, which usage/fence_ack.py describes."""
 
 import argparse
+import asyncio
+import shlex
 import sys
+from typing import Final
 
+from libo2cb.choose import in_sandbox
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
 from libo2cb.ctl.operands import reported_node
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.drivers import traits
+from libo2cb.fence import still_running
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
-from libo2cb.status.schema import Lost, Ocfs2Report
+from libo2cb.status.schema import Lost, O2cbReport, Ocfs2Report
 from libo2cb.tools import common
 from libo2cb.tools.common import OCFS2, Failure
 from protocol import client
 
+_ADDRESS_SECONDS: Final = 0.4
+"""With the probe, an acknowledgement takes at most 2 s longer."""
+
 
 def run(options: argparse.Namespace) -> int:
     """Pass the acknowledgement to the daemon."""
-    return acknowledge(COMMAND, common.configuration(options.config), options.node, sure=options.sure)
+    return acknowledge(common.configuration(options.config), options.node, sure=options.sure, cut_off=options.cut_off)
 
 
-def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:  # noqa: ARG001 (a released signature)
+def acknowledge(config: Config, node: str, *, sure: bool, cut_off: bool = False) -> int:
     """Tell the daemon that every failed boot of a node has ended, and return the exit code 0.
 
     Args:
-        command: not used.
         sure: skip the confirmation prompts.
+        cut_off: the node may still run, because the operator has cut it off from the storage.
 
     Raises:
-        Failure: the node does not await fencing, the operator did not confirm, or the daemon refuses.
+        Failure: the node does not await fencing or still runs, the operator did not confirm, or the daemon refuses.
         Unanswered: the daemon does not answer.
     """
     if traits(config.kernel.driver).disk_heartbeat:
@@ -54,7 +62,9 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
             "If they are, this node and they will corrupt the volumes, and healthy nodes will be reset.\n"
         )
     if not sure:
-        _confirm(node, groups, minority=minority)
+        _confirm(node, groups, minority=minority, cut_off=cut_off)
+    if not cut_off and traits(config.kernel.driver).lockspaces and not in_sandbox(config):
+        _require_silence(config, report, node)
     for boot in boots:
         message = client.Fenced(node, boot)
         answer = ask(OCFS2, config.sockets.clients, server_uids(config), message)
@@ -65,6 +75,24 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
     outlook = f"recovery still waits for {' and '.join(waits)}" if waits else f"{groups or 'mounts'} can resume"
     common.print_result(f"{clean(node)} counts as fenced; {outlook}. See: {COMMAND} status")
     return 0
+
+
+def _require_silence(config: Config, report: Ocfs2Report, node: str) -> None:
+    """Raise Failure if the node's kernel still has a lockspace."""
+    o2cb = common.ask_for(O2cbReport, config, _ADDRESS_SECONDS)
+    # After a change of the nodelist, the kernels keep the old addresses.
+    in_kernel = {} if isinstance(o2cb, NoAnswer) else {entry.number: entry.address for entry in o2cb.nodes}
+    configured = {entry.number: entry.address for entry in report.engine.nodelist}
+    local = next((entry.number for entry in report.engine.nodelist if entry.name == report.local_name), 0)
+    lives = {peer.number: peer.life for peer in report.nodes if peer.up is not None}
+    routes: list[still_running.Route] = []
+    for lost in _unfenced(report):
+        # Another machine or a later boot would answer in place of the one that has failed.
+        if lost.name == node and lost.code != "node_replaced" and lives.get(lost.number, lost.life) == lost.life:
+            members, port = report.engine.members, config.cluster.port
+            routes += still_running.routes(local, lost.number, members, port, in_kernel, configured)
+    if route := asyncio.run(still_running.answering(routes)):
+        raise Failure(still_running.refusal(node, route, f"{COMMAND} fence ack {shlex.quote(node)}"))
 
 
 def _awaits_fence(config: Config, node: str, boot: str) -> bool:
@@ -88,17 +116,19 @@ def _unfenced_boots(report: Ocfs2Report, node: str) -> list[str]:
     return list(dict.fromkeys("" if boot == "unknown" else boot for boot in boots))
 
 
-def _confirm(node: str, groups: str, *, minority: bool) -> None:
+def _confirm(node: str, groups: str, *, minority: bool, cut_off: bool) -> None:
     """Ask for different answers, so that none is typed from habit. Raises Failure unless all match."""
     if not sys.stdin.isatty():
         raise Failure("cannot ask for confirmation: stdin is not a terminal; use --yes-i-am-sure")
+    state, short = ("cut off from all shared disks", "cut off") if cut_off else ("powered off", "off")
     sys.stderr.write(
-        f"Is {clean(node)} powered off, and will it stay off until it is rebooted?\n"
-        f"If it is still running, its writes will corrupt {groups or 'what it had mounted'}.\n"
+        f"Is {clean(node)} {state}, and will it stay {short} until it is rebooted?\n"
+        f"If it {'can still write' if cut_off else 'is still running'}, its writes will corrupt"
+        f" {groups or 'what it had mounted'}.\n"
     )
-    if _prompt("Type the node's name if it is off: ") != node:
+    if _prompt(f"Type the node's name if it is {short}: ") != node:
         raise Failure(f"that is not {node}: nothing was acknowledged")
-    if _prompt('Have you verified that it is off, and not just unreachable? Type "off": ') != "off":
+    if _prompt(f'Have you verified that it is {short}, and not just unreachable? Type "off": ') != "off":
         raise Failure("nothing was acknowledged")
     if minority and _prompt('Have you verified that no majority is running elsewhere? Type "none": ') != "none":
         raise Failure(f"nothing was acknowledged; run {COMMAND} status on the other nodes")

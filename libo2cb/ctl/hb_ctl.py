@@ -19,7 +19,7 @@ from libo2cb.client.join import begin_group_join, complete_group_join, group_lea
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config, find_config
-from libo2cb.ctl import fence_ack, operands, status
+from libo2cb.ctl import operands, status
 from libo2cb.ctl.replace import replace
 from libo2cb.ctl.status import document
 from libo2cb.ctl.usage.status import SECONDS, seconds
@@ -46,7 +46,7 @@ usage: ocfs2_hb_ctl -S (-d DEVICE | -u UUID) SERVICE   hold a reference to a vol
        ocfs2_hb_ctl -I [--json] --strict               exit with 1 instead of 0 if the cluster is degraded
        ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID)     for cluster managers: join the mount group
        ocfs2_hb_ctl --node-down NODE (-d DEVICE | -u UUID)   leave it; for another node, both only verify its state
-       ocfs2_hb_ctl --fenced NODE [--yes-i-am-sure]    same as ocfs2_ctl fence ack
+       ocfs2_hb_ctl --fenced NODE [--yes-i-am-sure] [--cut-off-from-storage]   same as ocfs2_ctl fence ack
        ocfs2_hb_ctl --fence-test [NODE]                same as ocfs2_ctl fence test
        ocfs2_hb_ctl --unfence                          same as ocfs2_ctl fence unfence
        ocfs2_hb_ctl --check [--json]                   same as ocfs2_ctl check
@@ -80,6 +80,7 @@ def _parser() -> common.Arguments:
     parser.add_argument("--strict", action="store_true")
     parser.add_argument("--watch", metavar="SECONDS", nargs="?", const=SECONDS, type=seconds)
     parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true")
+    parser.add_argument("--cut-off-from-storage", dest="cut_off", action="store_true")
     parser.add_argument("-v", dest="verbose", action="store_true")
     parser.add_argument("--config")
     parser.add_argument("service", nargs="?")
@@ -142,6 +143,8 @@ def _check_options(options: argparse.Namespace) -> None:
         raise UsageError("--details requires -I")
     if options.sure and options.action != "fenced":
         raise UsageError("--yes-i-am-sure requires --fenced")
+    if options.cut_off and options.action != "fenced":
+        raise UsageError("--cut-off-from-storage requires --fenced")
     if options.priority is not None and options.action != "priority":
         raise UsageError("-n requires -P")
 
@@ -181,7 +184,9 @@ def _act(command: str, config: Config, options: argparse.Namespace) -> int:
         case "kill":
             return _kill(config, options)
         case "fenced":
-            return fence_ack.acknowledge(command, config, options.fenced, sure=options.sure)
+            from libo2cb.ctl import fence_ack  # noqa: PLC0415 (umount should not wait for it)
+
+            return fence_ack.acknowledge(config, options.fenced, sure=options.sure, cut_off=options.cut_off)
         case "replace":
             return replace(config, options.replace)
         case "node_up" | "node_down":

@@ -5,5 +5,6 @@
     devices/    within the method "agents", one file for each kind of device
     agent.py    calls one ClusterLabs fence agent
 
+still_running.py tests whether a node that an operator calls off still answers.
 ocfs2_controld.fence.coordinator decides who fences whom, and when. The methods are here because the tools use them too.
 """

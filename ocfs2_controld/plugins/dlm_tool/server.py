@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import shlex
 import socket
 import time
 from collections import Counter
@@ -11,18 +12,23 @@ from errno import EADDRINUSE, ENOENT, EOPNOTSUPP, EPERM
 from functools import partial
 from typing import Final
 
+from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
 from libo2cb.daemon import fd_store
 from libo2cb.daemon.throttle import Throttle
 from libo2cb.events import Event, log
+from libo2cb.fence import still_running
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.processes import peer_credentials, socket_address
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import Acknowledged
+from ocfs2_controld.core.machines import is_displaced
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.plugins.dlm_tool import listing
 from ocfs2_controld.plugins.dlm_tool.status import NodeTimes
+from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.plocks.listing import ListedLock
 from ocfs2_controld.plugins.plocks.plugin import PlockPlugin
 from protocol import dlm_tool as wire
@@ -177,11 +183,30 @@ class DlmToolServer(Plugin):
             case ToolCommand.FENCE_ACK if uid not in self._trusted:
                 raise BadMessage("only root may send fence_ack", EPERM)
             case ToolCommand.FENCE_ACK:
-                self.context.post(Acknowledged(number(request.name, "the node of fence_ack", 2**31 - 1), uid))
+                await self._acknowledge(number(request.name, "the node of fence_ack", 2**31 - 1), uid)
                 return b""
             case other:
                 served = "ls, status, dump, dump_config, plocks and fence_ack"
                 raise BadMessage(f"command {other} of dlm_controld is not served; {served} are", EOPNOTSUPP)
+
+    async def _acknowledge(self, node: int, uid: int) -> None:
+        """Pass fence_ack on, unless the node still runs. dlm_tool reads no answer, so only the log can say that."""
+        state, routes = self._state, list[still_running.Route]()
+        lives = (*needs_fence(state.table), *state.table.unseen) if state.table else ()
+        # Another machine or a later boot would answer in place of the one that has failed.
+        failed = [life for life in lives if life.node == node and not is_displaced(state, life)]
+        present = state.present.get(node)
+        if failed and (present is None or present.life in failed) and not in_sandbox(self._config):
+            configured = {each.number: each.address for each in state.engine.nodes}
+            in_kernel = (await in_thread(KernelReader().endpoints, "fence_ack")).addresses
+            engine, port = state.engine, state.settings.port
+            routes += still_running.routes(engine.local, node, engine.members, port, in_kernel, configured)
+        if route := await still_running.answering(routes):
+            name = state.engine.name(node)
+            why = still_running.refusal(name, route, f"ocfs2_ctl fence ack {shlex.quote(name)}")
+            self._logger.write(log(Event.NOTE, "warning", cause=f"fence_ack {node} has changed nothing: {why}"))
+        else:
+            self.context.post(Acknowledged(node, uid))
 
 
 def _label(name: str) -> str:
