@@ -2,6 +2,8 @@
 
 import argparse
 import shlex
+import sys
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -18,12 +20,14 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
 from libo2cb.fence.two_nodes import survivor
+from libo2cb.programs import run_program
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 
 _SECONDS: Final = range(5, 121)
 """Every fence waits twice this long, and the start of sbd longer still."""
+_NEVER_PAUSED: Final = "--never-paused"
 
 
 def run(options: argparse.Namespace) -> int:
@@ -57,9 +61,12 @@ def _set_up(options: argparse.Namespace, made: list[changes.Change]) -> int:
         detection=engine.detection,
         is_survivor=engine.two_node and preferred == engine.local,
     )
+    if not any(device.is_sbd for device in config.fencing.device):
+        _require_no_pauses(options)
     plan, then = with_restart(with_stuck(plan, config, path, disks), config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run, made=made) and made:
         words = [*(("--watchdog-timeout", str(seconds)) if seconds else ()), *disks]
+        words[:0] = [_NEVER_PAUSED] if options.never_paused else []
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(words)}\n"
             f"Then on every node:    {then}\n"
@@ -70,6 +77,28 @@ def _set_up(options: argparse.Namespace, made: list[changes.Change]) -> int:
         )
         advise_detour(config)
     return 0
+
+
+def _require_no_pauses(options: argparse.Namespace) -> None:
+    """Refuse a virtual machine, unless the operator says that it is never paused. --yes does not say that."""
+    if options.never_paused or not _is_virtual():
+        return
+    why = (
+        "this node is a virtual machine, whose watchdog stands still while it is paused, as for a snapshot or on a full"
+        " datastore. sbd would count it as fenced, and its writes would destroy the volume when it goes on"
+    )
+    if options.yes or options.dry_run or sys.stdin is None or not sys.stdin.isatty():
+        do = f"Fence by reservations or by the hypervisor's agent. If its host never pauses it, add {_NEVER_PAUSED}"
+        raise Failure(f"nothing was changed, because {why}. {do}")
+    common.print_result(f"Warning: {why}. Reservations or the hypervisor's agent are safe here.")
+    changes.confirm("Are you sure that this machine is never paused?")
+    options.never_paused = True
+
+
+def _is_virtual() -> bool:
+    with suppress(OSError):
+        return run_program(("systemd-detect-virt", "--quiet", "--vm")).code == 0
+    return False
 
 
 def _require_programs() -> None:

@@ -5,7 +5,7 @@ import os
 import re
 import shlex
 import stat
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -37,6 +37,19 @@ CALL_SECONDS: Final = 5
 
 _USUAL: Final = sbd.Header(WATCHDOG_SECONDS, 2 * WATCHDOG_SECONDS + 5)
 _OUR_UNIT_KEYS: Final = frozenset({"ExecStart", "ExecStop", "EnvironmentFile", "PIDFile", "Type", "PartOf", "BindsTo"})
+_OTHER_UNIT_DIRECTORIES = (
+    Path("/run/systemd/system"),
+    Path("/usr/local/lib/systemd/system"),
+    Path("/lib/systemd/system"),
+)
+_SECONDS_PER_UNIT: Final = {
+    "us|usec": 1e-6,
+    "ms|msec": 1e-3,
+    "|s|sec|seconds?": 1,
+    "m|min|minutes?": 60,
+    "h|hr|hours?": 3600,
+    "d|days?|w|weeks?|M|months?|y|years?": 86400,  # at least
+}
 _UNIT: Final = """\
 # Written by `ocfs2_ctl fence setup sbd`. It replaces the package's unit, which stops sbd together with corosync: the
 # other nodes would then recover a node that still writes, because it reads no message and its watchdog is off.
@@ -119,6 +132,7 @@ def plan(
         "SBD_OPTS": f"-n {node}",
     }
     start_seconds = wait + 180
+    _require_time_to_start(wait + header.watchdog)  # after its delay, sbd still has to read its disks
     unit = _UNIT.format(environment=ENVIRONMENT, load=_SOFTDOG * load_softdog, start_seconds=start_seconds)
     files = [
         edit_file(ENVIRONMENT, lambda text: with_settings(text, settings, header)),
@@ -218,12 +232,45 @@ def _require_shared(disk: str) -> None:
         raise Failure(f"{disk} cannot be used for sbd: {why}. Instead, {shared_disk.ALTERNATIVES}")
 
 
+def _drop_in_settings() -> Iterator[tuple[str, str, str]]:
+    """The place, key and value of each line of sbd's drop-ins, in systemd's order. They apply to our unit too."""
+    files: dict[str, Path] = {}
+    for directory in (UNIT.parent, *_OTHER_UNIT_DIRECTORIES):
+        for path in (directory / f"{UNIT.name}.d").glob("*.conf"):
+            files.setdefault(path.name, path)
+    for _, path in sorted(files.items()):
+        for number, line in enumerate(system_files.read(path).split("\n") if path.is_file() else (), 1):
+            key, _, value = line.partition("=")
+            yield f"{path} line {number}", key.strip(), value.strip()
+
+
 def _require_no_drop_in() -> None:
-    """A drop-in applies to our unit as it did to the package's."""
-    for path in sorted(UNIT.with_name(f"{UNIT.name}.d").glob("*.conf")):
-        for number, line in enumerate(system_files.read(path).split("\n"), 1):
-            if (key := line.partition("=")[0].strip()) in _OUR_UNIT_KEYS:
-                raise Failure(f"{path} line {number} overrides {key} of sbd's unit: remove it, and run this again")
+    for place, key, _ in _drop_in_settings():
+        if key in _OUR_UNIT_KEYS:
+            raise Failure(f"{place} overrides {key} of sbd's unit: remove it, and run this again")
+
+
+def _require_time_to_start(needed: int) -> None:
+    """Of several time-outs the last counts, and systemd ignores one that it cannot read."""
+    settings = (each for each in _drop_in_settings() if each[1] in {"TimeoutSec", "TimeoutStartSec"})
+    limits = [(place, key, seconds) for place, key, value in settings if (seconds := _time_span(value)) is not None]
+    for place, key, seconds in limits[-1:]:
+        if seconds < needed:
+            why = (
+                f"{place} sets {key} to {seconds:g} s, but the start of sbd can take {needed} s, and would be cut short"
+            )
+            raise Failure(f"{why}: remove that line, and run this again")
+
+
+def _time_span(text: str) -> float | None:
+    """The seconds of a time-out in systemd's notation, such as "2min 30s"; None if it is not valid."""
+    if text == "infinity":
+        return math.inf
+    parts = re.findall(r"(\d+(?:\.\d+)?)\s*([A-Za-z]*)", text)
+    factors = [next((x for names, x in _SECONDS_PER_UNIT.items() if re.fullmatch(names, unit)), 0) for _, unit in parts]
+    if not parts or not all(factors) or "".join(map("".join, parts)) != "".join(text.split()):
+        return None
+    return sum(float(number) * factor for (number, _), factor in zip(parts, factors, strict=True)) or math.inf
 
 
 def _unlike_plan(watched: set[str], disks: Sequence[str], watchdog: str, header: sbd.Header, environment: str) -> str:

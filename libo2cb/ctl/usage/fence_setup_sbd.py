@@ -5,6 +5,9 @@ starts sbd, adds one device table for all nodes to controld.toml, and restarts
 the daemons. It shows its changes and asks first, and never overwrites a disk
 that holds data. Run it on every node, one after the other, while corosync runs.
 
+On a virtual machine the first setup asks separately, and --yes alone means no.
+A paused node outlasts its watchdog, and then writes after its fence.
+
 An sbd disk is kept, unless its time-outs are unsafe. sbd's use of Pacemaker is
 turned off. At boot sbd starts msgwait late, and corosync after it. Options in
 SBD_OPTS that override this are removed, such as -P, -T, -w and -d.
@@ -39,5 +42,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a node that cannot read the disk for this long resets "
         f"(default: {WATCHDOG_SECONDS}, with multipath {MULTIPATH_WATCHDOG_SECONDS})",
     )
+    parser.add_argument("--never-paused", action="store_true", help="this virtual machine's host never pauses it")
     add_confirmation(parser)
     add_json(parser)

@@ -15,7 +15,7 @@ from tests.real.vm.lab.uml import STABLE
 pytestmark = pytest.mark.apart
 
 DISK = "/dev/vdb"
-SET_UP = "ours ocfs2_ctl fence setup sbd --yes --watchdog-timeout 10"
+SET_UP = "ours ocfs2_ctl fence setup sbd --yes --never-paused --watchdog-timeout 10"
 
 
 @contextmanager

@@ -21,7 +21,11 @@ def test_sbd_runs_from_before_the_first_mount_until_after_the_last():
         # An operator installs it on a running machine. At boot, Debian's unit would keep corosync from starting.
         run(machine, "systemctl enable sbd")
         with stays_mounted(machine):
-            print(run(machine, typed("sbd")[0].replace("/dev/sdc", "/dev/disk/by-id/wwn-0x5001") + " --yes"))
+            print(
+                run(
+                    machine, typed("sbd")[0].replace("/dev/sdc", "/dev/disk/by-id/wwn-0x5001") + " --yes --never-paused"
+                )
+            )
             assert "msgwait 35 s" in machine.until("sleep 2; ocfs2_ctl fence test n1")
             assert machine.run("systemctl stop sbd").code != 0
         in_order(machine.reboot(), MOUNT, OCFS2, "corosync.service", "sbd")

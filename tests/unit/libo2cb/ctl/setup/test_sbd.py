@@ -2,14 +2,19 @@
 
 import shutil
 import subprocess
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
 from libo2cb.check import fence_disks
 from libo2cb.config import Fencing, parse
 from libo2cb.config.system_files import systemd_assignments, systemd_values
-from libo2cb.ctl.setup import sbd
+from libo2cb.ctl import fence_setup_sbd
+from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.setup import changes, conditions, sbd
 from libo2cb.ctl.setup.changes import Command, FileChange
+from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence import sbd as program
 from libo2cb.fence import sbd_settings, shared_disk
 from libo2cb.tools.common import Failure
@@ -23,6 +28,7 @@ def plan(tmp_path, monkeypatch):
     for name in ("ENVIRONMENT", "DEV"):
         monkeypatch.setattr(sbd, name, tmp_path / name)
     monkeypatch.setattr(sbd, "UNIT", tmp_path / "sbd.service")
+    monkeypatch.setattr(sbd, "_OTHER_UNIT_DIRECTORIES", (tmp_path / "run",))
     monkeypatch.setattr(program, "PROC", tmp_path / "proc")
     monkeypatch.setattr(sbd, "_header_or_blank", lambda disk: None if "blank" in disk else program.Header(10, 20))
     monkeypatch.setattr(sbd_settings, "WATCHDOGS", tmp_path / "watchdogs")
@@ -61,6 +67,56 @@ def test_sbd_starts_only_after_the_fence_of_the_previous_boot_would_have_ended(p
     environment, unit, _ = texts(plan("/dev/blank", detection=6.6, is_survivor=is_survivor))
     assert f'SBD_DELAY_START="{seconds}"' in environment
     assert f"TimeoutStartSec={seconds + 180}" in unit
+
+
+@pytest.mark.parametrize(
+    ("files", "refused"),
+    [
+        ({"a": "TimeoutSec=30"}, "a.conf line 2"),
+        ({"a": "TimeoutStartSec = 30s\r"}, "a.conf line 2"),
+        ({"run/a": "TimeoutSec=30000ms"}, "a.conf line 2"),
+        ({"a": "TimeoutSec=infinity", "run/b": "TimeoutStartSec=0.5min"}, "b.conf line 2"),
+        ({"a": "TimeoutSec=30\nTimeoutSec=soon"}, "a.conf line 2"),
+        ({"a": "TimeoutSec=30", "b": "TimeoutStartSec=1min 30s"}, ""),
+        ({"a": "TimeoutSec=0", "run/a": "TimeoutSec=30"}, ""),
+        ({"a": "TimeoutStopSec=5\n#TimeoutSec=5"}, ""),
+    ],
+)
+def test_a_drop_in_that_would_cut_the_start_short_is_named(plan, tmp_path, files, refused):
+    for name, text in files.items():
+        (directory := (tmp_path / name).with_name("sbd.service.d")).mkdir(parents=True, exist_ok=True)
+        (directory / f"{name[-1]}.conf").write_text(f"[Service]\n{text}\n")
+    with pytest.raises(Failure, match=refused) if refused else nullcontext():
+        plan("/dev/used")
+
+
+@pytest.mark.parametrize(
+    ("virtual", "has_sbd", "flags", "typed", "accepted"),
+    [
+        (True, False, ["--yes"], "y", False),
+        (True, False, [], "n", False),
+        (True, False, [], "y", True),
+        (True, False, ["--yes", "--never-paused"], "", True),
+        (True, True, ["--yes"], "", True),
+        (False, False, ["--yes"], "", True),
+    ],
+)
+def test_a_virtual_machine_needs_a_yes_of_its_own(
+    plan, tmp_path, monkeypatch, capsys, *, virtual, has_sbd, flags, typed, accepted
+):
+    path = tmp_path / "controld.toml"
+    if has_sbd:
+        path.write_text(texts(plan("/dev/used"))[-1])
+    script(tmp_path / "systemd-detect-virt", f"exit {int(not virtual)}")
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    engine = EngineUp("demo", 1, (ConfiguredNode(1, "n1", ""),))
+    monkeypatch.setattr(conditions, "for_sbd", lambda _: (parse(path.read_text()), engine))
+    monkeypatch.setattr(fence_setup_sbd, "_require_programs", lambda: None)
+    monkeypatch.setattr(changes, "apply", lambda steps, made, **_: made.extend(steps) or True)
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
+    monkeypatch.setattr("builtins.input", lambda _: typed)
+    assert (main(["fence", "setup", "sbd", "--config", str(path), *flags, "/dev/used"]) == 0) == accepted
+    assert ("sbd --never-paused /dev/used" in capsys.readouterr().out) == (accepted and virtual and not has_sbd)
 
 
 def test_a_watchdog_that_another_program_holds_is_reported_with_the_alternatives(plan):
