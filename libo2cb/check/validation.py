@@ -9,7 +9,7 @@ from libo2cb.fence.scsi import validated
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine, failed, note
-from libo2cb.status.human import listed, some
+from libo2cb.status.human import some
 
 TOPIC: Final = "validate"
 
@@ -26,9 +26,8 @@ def check_validated(config: Config, node: str, nodes: Collection[str]) -> Iterat
     with suppress(DeviceError):  # the test of the devices reports it
         for disk in disks_of(agents_of(config.fencing, node), config.fencing.timeout):
             victims = validated.of_nodes(results, disk.name, nodes)
-            if writers := [name for name, refused in victims.items() if not refused]:
-                what = f"in the last validation, {disk.path} accepted writes of {listed(writers)} without a key"
-                yield failed(TOPIC, what, "fence by a power device or sbd; or repair the storage: ocfs2_ctl validate")
+            if writers := validated.writers(results, disk.name, nodes):
+                yield failed(TOPIC, validated.failure(disk.path, writers), validated.REMEDY)
             elif not victims and disk.name in untestable:
                 lacking.append(disk.path)
             elif not victims:

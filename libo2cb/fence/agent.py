@@ -151,7 +151,9 @@ class FenceAgent:
 
     def check_options(self) -> None:
         """Refuse options that the agent would ignore."""
-        for name, _ in self.configured.options:
+        for name, value in self.configured.options:
+            if (name, value) == ("aptpl", "0"):  # the daemons read that themselves, for every kind of reservation
+                continue
             ours = next((text for names, text in _PACEMAKER_OPTIONS.items() if re.fullmatch(names, name)), None)
             if ours and name not in self.metadata.options:
                 why = f"{name} is an option of Pacemaker, not of {self.name}"

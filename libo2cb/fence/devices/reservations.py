@@ -1,21 +1,29 @@
 """Fencing by reservations. No agent runs: the commands are our own, and only a reading of the disks proves anything."""
 
+import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.proof import ASKABLE, FenceEffect, Proof
-from libo2cb.fence.scsi import abort, doubts, further_paths, record, rules, tools
+from libo2cb.fence.scsi import abort, doubts, further_paths, record, rules, tools, validated
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, on_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
-from libo2cb.fence.scsi.tools import Outcome, tool_of
+from libo2cb.fence.scsi.tools import MPATHPERSIST, Outcome, tool_of
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.reason import RebootHere, RebootTested
+
+MULTIPATH_WAIT_SECONDS: Final = 5.0
+"""The default of power_wait with multipath. Before 0.13, multipathd can register a key just after its removal."""
+
+
+class NotEnforced(DeviceError):
+    """The node's key is gone, but a disk is known to accept writes without one."""
 
 
 class _DiskTest(NamedTuple):
@@ -110,8 +118,26 @@ class ReservationDevice(Device):
                         tried[each], progress = failure, abort.after(progress, each, ok=aborted)
                     due = [each.disk for each in batch]
                 case _:
-                    self._let_writes_end(step, readings)
+                    self._require_enforcement()
                     progress = abort.after(progress, step)
+                    following = self._next_step(own, list(readings.values()), progress)
+                    self._let_writes_end(step, readings, wait_follows=isinstance(following, abort.Wait))
+
+    def _require_enforcement(self) -> None:
+        """Raise NotEnforced if a validation has seen one of the disks accept the write of a node without a key."""
+        results = validated.load(self.context.state_dir) if self.context.state_dir else {}
+        names, node = [node.name for node in self.context.nodes], self.agent.node
+        for disk in self._disks.values():
+            if validated.writers(results, disk.name, names):
+                why = f"{disk.path} has failed its validation, so removing the key proves nothing"
+                raise NotEnforced(why, f"power {node} off, then: ocfs2_ctl fence ack {shlex.quote(node)}", urgent=True)
+
+    def _power_wait(self, *, wait_follows: bool) -> float:
+        """The seconds after which the keys are read again. A longer wait that follows makes the default needless."""
+        if "power_wait" in self.agent.options:
+            return self.agent.timing.power_wait
+        on_multipath = any(disk.tool is MPATHPERSIST for disk in self._disks.values())
+        return max(self.agent.timing.power_wait, MULTIPATH_WAIT_SECONDS if on_multipath and not wait_follows else 0.0)
 
     def _next_step(
         self, own: rules.Registration, readings: Sequence[rules.Reading], progress: abort.Progress
@@ -146,10 +172,12 @@ class ReservationDevice(Device):
 
         return list(filter(None, on_disks(send, (self._disks[each.disk] for each in batch))))
 
-    def _let_writes_end(self, step: abort.Drain | abort.Wait, readings: dict[str, rules.Reading]) -> None:
+    def _let_writes_end(
+        self, step: abort.Drain | abort.Wait, readings: dict[str, rules.Reading], *, wait_follows: bool
+    ) -> None:
         if isinstance(step, abort.Drain):
             on_disks(lambda disk: disk.drain(readings[disk.path]), self._disks.values())
-            time.sleep(self.agent.timing.power_wait)
+            time.sleep(self._power_wait(wait_follows=wait_follows))
             return
         self.agent.note("off", f"waiting {step.seconds:g} s, because no abort was seen to succeed on {step.disk}")
         end = time.monotonic() + step.seconds

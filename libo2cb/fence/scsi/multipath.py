@@ -17,6 +17,10 @@ FROM_FILE: Final = "file"
 """The value with which multipathd stores whichever key is registered."""
 _OUTPUT_BYTES: Final = 1 << 22
 _POLLING_SECONDS: Final = 5
+_SECTIONS: Final = frozenset(
+    {"defaults", "blacklist", "blacklist_exceptions", "devices", "device", "multipaths", "multipath"}
+    | {"overrides", "protocol"}
+)
 _TOKEN: Final = re.compile(r'"(?P<string>[^"]*)"?|(?P<word>[{}]|[^\s"{}#!]+)|[#!].*')
 
 
@@ -95,8 +99,10 @@ def settings(text: str, keyword: str) -> Iterator[Setting]:
                 if sections.pop() == "defaults" or device:
                     yield from (Setting(at, device, value) for at, value in found)
                 found, device = [], ""
-            case [name, "{", *_] | ["defaults" | "multipaths" | "multipath" as name]:
+            # multipath opens a section at its name, and skips a brace on a line of its own.
+            case [name, *rest] if rest[:1] == ["{"] or (name in _SECTIONS and not rest):
                 sections.append(name)
+                found = []
             case ["wwid", value, *_] if sections[-1:] == ["multipath"]:
                 device = value
             case [name, value, *_] if name == keyword:

@@ -115,8 +115,7 @@ class Scsi(Transport):
         return self._needs_aptpl(self.persistence(paths))
 
     def _needs_aptpl(self, found: Persistence | None) -> bool:
-        # fence_mpath has no option with which an administrator could ask for it.
-        asked = bool(self._agent.option("aptpl")) or self._is_multipath
+        asked = self._agent.option("aptpl") != "0"
         return asked if found is None else found.active or (found.capable and asked)
 
     def _with_aptpl(self, send: Callable[[str], Answer], arguments: str, found: Persistence | None) -> Answer:

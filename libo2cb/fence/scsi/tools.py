@@ -133,7 +133,13 @@ class Persistence:
 
 _CODES: Final = {0: Outcome.DONE, None: Outcome.UNANSWERED, 126: Outcome.NOT_INSTALLED, 127: Outcome.NOT_INSTALLED}
 _SCSI_CODES: Final = {2: Outcome.NOT_READY, 5: Outcome.UNSUPPORTED, 6: Outcome.ATTENTION}
-_SG_CODES: Final = _SCSI_CODES | {9: Outcome.UNSUPPORTED, 14: Outcome.MISCOMPARE, 24: Outcome.CONFLICT}
+_SG_CODES: Final = {
+    **_SCSI_CODES,
+    9: Outcome.UNSUPPORTED,
+    14: Outcome.MISCOMPARE,
+    19: Outcome.UNSUPPORTED,  # an invalid field in the parameter list, which was 5 before sg3-utils 1.48
+    24: Outcome.CONFLICT,
+}
 _NVME_STATUS: Final = re.compile(r"NVMe status:.*\((?:0x)?([0-9a-f]{1,4})\)")
 _NVME_CODES: Final = {
     **dict.fromkeys((0x1, 0x2, 0x18), Outcome.UNSUPPORTED),  # invalid opcode, invalid field, wrong size of host ids

@@ -17,7 +17,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.config import STATE_DIR
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.fence.scsi import abort, doubts, dropping, initiators, record, request, rules, sharing
+from libo2cb.fence.scsi import abort, doubts, dropping, initiators, record, request, rules, sharing, validated
 from libo2cb.fence.scsi.disk import Disk, named_disks, on_disks
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
@@ -83,6 +83,7 @@ class Reservations(Plugin):
         self._is_recorded = False  # whether a successor would know that this boot has registered
         self._save_error = ""
         self._reported: rules.UnfenceStep = rules.Done()
+        self._validated: validated.Results = {}
 
     async def start(self) -> None:
         """Hold mounts back until the disks have been read."""
@@ -116,6 +117,10 @@ class Reservations(Plugin):
             why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
             yield why, "run on every node: ocfs2_ctl fence setup scsi DEVICE, or nvme for such a disk"
         yield from self._connections.faults()
+        names = [node.name for node in self._state.engine.nodes] if self._state and self._validated else []
+        for disk in self.disks if names else ():
+            if writers := validated.writers(self._validated, disk.name, names):
+                yield f"{validated.failure(disk.path, writers)}, so removing a key there is no fence", validated.REMEDY
         if self._has_key and (clash := self._clash()):
             yield clash.why, clash.do
         if self._survey is not None:
@@ -269,6 +274,7 @@ class Reservations(Plugin):
         now = asyncio.get_running_loop().time()
         if periodic := now >= self._full_pass_due:
             self._full_pass_due, self._surveyed = now + FULL_PASS_SECONDS, None
+            await self.read_validated()
         self._connections.begin_pass(join, requested=bool(requests), periodic=periodic)
         step = await self._attempt(state, operator=any(requests.values()))
         self._report(step)
@@ -441,6 +447,12 @@ class Reservations(Plugin):
     def key(self) -> int:
         """This node's key."""
         return self._own.key
+
+    async def read_validated(self) -> None:
+        """Read the results of the validations, for status. A fence reads them for itself."""
+        with suppress(OSError):
+            directory = validated.directory(self.context.config)
+            self._validated = await in_thread(partial(validated.load, directory), "reservations")
 
     async def offer_key(self) -> None:
         """Begin a validation's turn: count as fenced until `end_turn`, and announce that our key will be missing."""

@@ -2,15 +2,19 @@
 
 import re
 import subprocess
+import time
+from types import SimpleNamespace
 
 import pytest
 
 from libo2cb.check.keys import check_keys
 from libo2cb.config import parse
+from libo2cb.config.fencing import FenceDevice
+from libo2cb.fence.devices import reservations
 from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.scsi import abort, record
+from libo2cb.fence.scsi import abort, record, validated
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import NOBODYS_KEY, Keys, hashed
 from libo2cb.fence.scsi.tables import BUILT_IN, MULTIPATH, NVME, SCSI
@@ -221,7 +225,7 @@ def test_nvme_disks_take_the_key_that_a_node_has_on_scsi(tmp_path):
 def test_each_disk_decides_whether_its_keys_persist(tmp_path, agent):
     storage = Storage(tmp_path, agent, luns=2)
     storage.luns[1].set(capable=False)
-    n1 = Machine(storage, 1, **{"aptpl": True} if agent == SCSI else {})
+    n1 = Machine(storage, 1)
     n1.register()
     assert [disk.test_connection(1).confirms(disk.read()) for disk in n1.disks] == [True, True]
     assert [(lun["keys"], lun["aptpl"]) for lun in storage.luns] == [({"n1": 1}, True), ({"n1": 1}, False)]
@@ -230,8 +234,68 @@ def test_each_disk_decides_whether_its_keys_persist(tmp_path, agent):
 def test_a_disk_that_hides_its_capabilities_is_registered_without_the_flag_that_it_refuses(tmp_path):
     storage = Storage(tmp_path)
     storage.luns[0].set(capable=False, fails={"capabilities": 5})
-    Machine(storage, 1, aptpl=True).register()
+    Machine(storage, 1).register()
     assert storage.luns[0]["keys"] == {"n1": 1}
+
+
+def test_the_sg_persist_of_debian_13_has_another_exit_code_for_that_refusal(tmp_path):
+    storage = Storage(tmp_path)
+    tool = f'case " $* " in *" -Z "*) exit 19;; esac; exec {storage.tool("n1")} "$@"'
+    Machine(storage, 1, sg_persist_path=script(tmp_path / "sg_persist", tool)).register()
+    assert storage.luns[0]["keys"] == {"n1": 1}
+
+
+@every_agent
+def test_an_explicit_no_to_aptpl_is_obeyed(tmp_path, agent):
+    storage = Storage(tmp_path, agent)
+    n1 = Machine(storage, 1, aptpl=False)
+    n1.register()
+    assert (storage.luns[0]["aptpl"], n1.test().ok) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("agent", "options", "seconds"),
+    [
+        (MULTIPATH, {}, 5),
+        (MULTIPATH, {"power_wait": 0}, 0),
+        (MULTIPATH, {"plain_preempt": True}, 0),
+        (MULTIPATH, {"plain_preempt": True, "power_wait": 7}, 7),
+        (SCSI, {}, 0),
+    ],
+)
+def test_a_fence_leaves_multipathd_time_for_a_late_registration(tmp_path, monkeypatch, agent, options, seconds):
+    storage, pauses = Storage(tmp_path, agent), []
+    pair(storage)
+    monkeypatch.setattr(reservations, "time", SimpleNamespace(sleep=pauses.append, monotonic=time.monotonic))
+    assert Machine(storage, 1, **options).fence().proved is Proof.STORAGE_LOST
+    assert pauses[0] == seconds
+
+
+@pytest.mark.parametrize("writer", ["n1", "a node that has left"])
+def test_a_disk_that_has_failed_its_validation_loses_the_key_but_proves_nothing(tmp_path, writer):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    n1.context = replace(n1.context, state_dir=tmp_path)
+    validated.note(tmp_path, writer, SimpleNamespace(passed=(), failed=(n1.disks[0].name,), untestable=()))
+    result = n1.fence()
+    assert (result.proved, storage.writers(NODES)) == (Proof.NOTHING, [["n1"]])
+    assert "ocfs2_ctl fence ack n2" in result.output
+    validated.note(tmp_path, "n1", SimpleNamespace(passed=(n1.disks[0].name,), failed=(), untestable=()))
+    assert n1.fence().proved is Proof.STORAGE_LOST
+
+
+@pytest.mark.parametrize(
+    ("name", "level", "proof"),
+    [("power", 1, Proof.OFF), ("power", 2, Proof.OFF), ("fence_heuristics_x", 1, Proof.NOTHING)],
+)
+def test_a_power_device_makes_up_for_such_a_disk(tmp_path, name, level, proof):
+    storage = Storage(tmp_path)
+    n1, _ = pair(storage)
+    n1.context = replace(n1.context, state_dir=tmp_path)
+    validated.note(tmp_path, "n2", SimpleNamespace(passed=(), failed=(n1.disks[0].name,), untestable=()))
+    power = FenceDevice(node="n2", agent=str(script(tmp_path / name, "true")), level=level)
+    n1.fencing = n1.fencing.model_copy(update={"device": (*n1.fencing.device, power)})
+    assert (n1.fence().proved, storage.writers(NODES)) == (proof, [["n1"]])
 
 
 def test_the_check_counts_old_registrations(tmp_path):
