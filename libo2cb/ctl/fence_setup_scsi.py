@@ -2,17 +2,17 @@
 
 import argparse
 import shlex
-import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
+from libo2cb.check.volumes import shared_volume_groups
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
-from libo2cb.ctl.setup import array_wait, changes, conditions, scsi
+from libo2cb.ctl.setup import cache_question, changes, conditions, scsi
 from libo2cb.ctl.setup.detour import advise_detour
-from libo2cb.ctl.setup.reservations import Plan
+from libo2cb.ctl.setup.reservations import CacheQuestion, Plan
 from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.ctl.setup.stuck import with_reconnect, with_stuck
 from libo2cb.ctl.setup.summary import summarized
@@ -20,27 +20,14 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.human import clean
 from libo2cb.tools import common
+from libo2cb.volumes import table
 
-Planner: TypeAlias = Callable[[Config, Path, Sequence[str], EngineUp | None], Plan]
+Planner: TypeAlias = Callable[[Config, Path, Sequence[str], EngineUp | None, CacheQuestion], Plan]
 
 
 def run(options: argparse.Namespace) -> int:
     """Plan, ask, and change."""
-    return set_up(options, "scsi", partial(scsi.plan, wants_wait=partial(_wants_wait, options)))
-
-
-def _wants_wait(options: argparse.Namespace, disks: Sequence[str]) -> bool:
-    """Return whether I/O is to wait for these disks in spite of their volatile cache. --yes does not answer that."""
-    if options.wait_for_array:
-        return True
-    if options.yes or options.dry_run or sys.stdin is None or not sys.stdin.isatty():
-        return False
-    common.print_result(clean(f"{array_wait.choice(disks)}."))
-    try:
-        changes.confirm("Say yes only if this array's cache survives a crash. Make I/O wait for the array?")
-    except common.Failure:
-        return False
-    return True
+    return set_up(options, "scsi", scsi.plan)
 
 
 def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
@@ -50,8 +37,11 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
 
 def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: list[changes.Change]) -> int:
     config, engine = conditions.for_reservations(options.config)
+    entries = (*table.read_table(), *table.mounted().values())
+    is_new = not (any(entry.is_cluster_volume for entry in entries) or shared_volume_groups())
+    ask = partial(cache_question.answer, options, is_new=is_new)
     try:
-        plan = planner(config, find_config(options.config), options.devices, engine)
+        plan = planner(config, find_config(options.config), options.devices, engine, ask)
     except DeviceError as trouble:
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
@@ -60,8 +50,9 @@ def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: l
     steps = with_reconnect(steps, config, path, two_node=bool(engine and engine.two_node))
     steps, then = with_restart(steps, config, path)
     if changes.apply(steps, yes=options.yes, dry_run=options.dry_run, made=made) and made:
+        words = shlex.join((*cache_question.flags(plan.cache_survives), *plan.disks))
         common.print_result(
-            f"\nOn every other node:   {COMMAND} fence setup {command} {shlex.join((*plan.flags, *plan.disks))}\n"
+            f"\nOn every other node:   {COMMAND} fence setup {command} {words}\n"
             f"Then on every node:    {then}\n"
             f"Then on one node:      {COMMAND} validate\n"
             "If the cluster is in use already, also test a real fence. That ends all programs on NODE.\n"

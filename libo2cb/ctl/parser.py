@@ -120,6 +120,15 @@ def add_confirmation(parser: argparse.ArgumentParser) -> None:
     how.add_argument("--dry-run", action="store_true", help="only show what would change")
 
 
+def add_cache_answer(parser: argparse.ArgumentParser) -> None:
+    """Add --wait-for-array and --no-wait-for-array."""
+    parser.add_argument(
+        "--wait-for-array",
+        action=argparse.BooleanOptionalAction,
+        help="the write cache that the disk reports survives a crash of the array, or does not",
+    )
+
+
 def build(arguments: Sequence[str] | None = None) -> Parser:
     """The parser: complete, or with only the options of the subcommand that these arguments name."""
     top = Parser(prog=COMMAND, description=_DESCRIPTION, epilog=_EPILOG)

@@ -12,14 +12,16 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.check import barriers, direct_writes, errors_panic
+from libo2cb.check.array_wait import cached_array_disks
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.check.peers import peer_settings
 from libo2cb.check.volumes import shared_volume_groups, too_few_slots
-from libo2cb.config import Config
+from libo2cb.config import Config, find_config
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import (
     boot_entry,
+    cache_question,
     changes,
     conditions,
     guard,
@@ -52,7 +54,9 @@ from libo2cb.tools.common import Failure, UsageError
 from libo2cb.volumes import lvm, table
 from libo2cb.volumes.fstab import CLUSTER_TYPES
 from libo2cb.volumes.index import Volume, type_of
+from libo2cb.volumes.write_cache import volatile_cache
 from libo2cb.wording import describe_invisible
+from protocol.frozen import replace
 
 SHARE_SECONDS: Final = 60.0
 """How long --format waits for a node that has the logical volume exclusively to begin its format, or share it."""
@@ -153,8 +157,12 @@ def _set_up(
     # mkfs writes the superblock before the journals. So a volume is complete only if nobody formats after it was read.
     if str(point) not in node.mounts and guard.await_format(config):
         raise _Overtaken
+    survives = _cache_answer(options, config, request, type_of(found) if found else request.new_type)
+    request = replace(request, cache_survives=survives)
     with _unless_overtaken(config, disk, found):
         plan, wanted, entry, adopts = volume.plan(request, node, found)
+    if survives not in {None, config.fencing.cache_survives}:
+        plan.insert(0, cache_question.record(find_config(options.config), bool(survives)))
     of_options = []
     if type_of(wanted.volume) == "gfs2":
         of_options = [*errors_panic.remarks(config.fencing, entry), *([barriers.WHY] if wanted.drops_barriers else [])]
@@ -184,6 +192,18 @@ def _set_up(
     if made:
         common.print_result("\n".join(("", *map(clean, _next_steps(config, report, request, wanted)))))
     return code
+
+
+def _cache_answer(options: argparse.Namespace, config: Config, request: volume.Request, fstype: str) -> bool | None:
+    """Whether the disk's write cache survives a crash; None if that is not known, or changes nothing."""
+    entries = [it for it in (*table.read_table(), *table.mounted().values()) if it.is_cluster_volume]
+    own = [entry for entry in entries if entry.mount_point == str(request.mount_point)]
+    is_writable = not own or any({"ro", "spectator"}.isdisjoint(entry.options) for entry in own)
+    resets = is_writable and bool(cached_array_disks(request.disk.sysfs))
+    if not fstype or not (resets or (fstype == "gfs2" and volatile_cache(request.disk.sysfs))):
+        return None
+    recorded = config.fencing.cache_survives
+    return cache_question.answer(options, recorded, [request.disk.path], is_new=not entries, resets=resets)
 
 
 def _stop_if_too_few_slots(mount: changes.Command, found: Volume, disk: Disk, engine: EngineUp) -> None:
@@ -300,6 +320,7 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
 
 def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted) -> list[str]:
     command = (COMMAND, "setup", "volume", *([errors_panic.FLAG] if request.panics else []))
+    command += cache_question.flags(request.cache_survives)
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if (kind := engine_kind(config.engine.kind)).classic_volumes:

@@ -113,7 +113,8 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         facts = with_keepers(facts) if facts.dlm else facts
         facts = _with_services(replace(facts, lockless_mounts=tuple(lockless_mounts())))
         mounts = table.mounted()
-        facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
+        if not config.fencing.cache_survives:
+            facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), mounts)
             facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))

@@ -1,6 +1,6 @@
 """Whether a volume's disk may have a volatile write cache, and what setups and status say about that."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -8,14 +8,17 @@ from libo2cb.kernel import block
 from libo2cb.status.human import some
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
+from protocol.array_outage import RESET_SECONDS
 
 NO_BARRIERS: Final = "nobarrier"
 """How the kernel lists a mount of GFS2 without them."""
-CRASH_RISK: Final = (
-    "a crash of the array can damage the volume, because the nodes go on without the writes that it has lost"
+YES_FLAG: Final = "--wait-for-array"
+NO_FLAG: Final = "--no-wait-for-array"
+"""The flags with which the setups are told whether the cache survives a crash."""
+COST_OF_NO: Final = (
+    f"a node that has a volume on it mounted writable resets itself after {RESET_SECONDS} s without all paths."
+    f" A restart of a switch or a failover that takes {RESET_SECONDS} s resets these nodes too"
 )
-"""Linux never resends a write that has completed, and the next flush succeeds."""
-SAFE_ARRAY: Final = 'an array that keeps what it has acknowledged; see "Arrays with a write cache" in docs/storage.md'
 
 
 class Cache(NamedTuple):
@@ -45,12 +48,6 @@ def volatile_cache(device: Path) -> Cache | None:
     if lower := block.below(device):
         return next(filter(None, map(volatile_cache, lower)), None)
     return None if block.attribute(device, "queue/write_cache") == "write through" else _OF_ARRAY
-
-
-def warning_of_wait(disks: Sequence[str]) -> str:
-    """Return a setup's warning for disks that report a volatile cache, and whose I/O waits for the array."""
-    what = f"I/O to {some(disks)} waits for an array that reports a volatile write cache"
-    return f"WARNING: {what}. Unless that cache survives it, {CRASH_RISK}. The cure is {SAFE_ARRAY}"
 
 
 def status_notes(mounts: Iterable[FstabLine]) -> Iterator[str]:

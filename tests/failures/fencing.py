@@ -13,6 +13,7 @@ from tests.failures.plan import Plan
 from tests.real.fence.agents import PACKAGES as AGENTS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.sbd import SYSTEMCTL
+from tests.real.vm.scsi import tgt
 
 AGENT: Final = Path(__file__).with_name("agent.sh")
 _FILES: Final = "/etc/ocfs2/controld.toml /etc/ocfs2/iscsi-wait /etc/default/sbd /etc/multipath/conf.d"
@@ -26,18 +27,20 @@ def packages(plan: Plan) -> tuple[str, ...]:
 
 def table(plan: Plan) -> str:
     """The table [fencing] before the setup."""
+    cache = "cache_survives = true\n"  # the lab's array reports a write cache, but loses nothing
     if plan.sbd_disks or plan.reservations:
-        return 'kind = "manual"'
-    return 'kind = "agents"' + "".join(f'\n[[fencing.device]]\nagent = "{AGENT}"\nlevel = {n}' for n in (1, 2))
+        return f'{cache}kind = "manual"'
+    return f'{cache}kind = "agents"' + "".join(f'\n[[fencing.device]]\nagent = "{AGENT}"\nlevel = {n}' for n in (1, 2))
 
 
 def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> str:
     """The script for a node's first boot. Guests keep no files, so it saves what it has written."""
     script = "set -e\n"
     if plan.sbd_disks:
-        script += f"{SYSTEMCTL}\nours ocfs2_ctl fence setup sbd --yes {' '.join(sbd)}\n"
+        script += f"{SYSTEMCTL}\nours ocfs2_ctl fence setup sbd --yes --never-paused {' '.join(sbd)}\n"
     if plan.reservations:
-        script += f"ours ocfs2_ctl fence setup scsi --yes --wait-for-array {' '.join(data)}\n"
+        command = f"ours ocfs2_ctl fence setup scsi --yes --wait-for-array {' '.join(data)}"
+        script += f"{tgt.accepted(command) if plan.tgt else command}\n"
     return script + f"tar --ignore-failed-read -cf {saved}.part {_FILES}; mv {saved}.part {saved}"
 
 

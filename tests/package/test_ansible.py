@@ -18,9 +18,9 @@ import pytest
 import yaml
 
 from libo2cb.check import corosync
-from libo2cb.ctl.setup.array_wait import warning_of_no_wait
 from libo2cb.kernel import identifiers
 from libo2cb.system.install import HERE
+from libo2cb.volumes.write_cache import YES_FLAG
 from tests.support.manual import DOCS, blocks, snippets
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
@@ -470,9 +470,15 @@ def test_a_setup_shows_each_warning_once_and_leaves_its_check_to_the_end():
 
 
 def test_a_warning_that_names_the_flag_for_the_wait_names_the_variable_too():
-    loop = {"results": [{"stdout": "{}", "stderr": warning_of_no_wait([DISK])}]}
+    loop = {"results": [{"stdout": "{}", "stderr": f"Note: if it survives, repeat this with {YES_FLAG}"}]}
     (note,) = results.setup_outcome(loop)["notes"]
     assert "ocfs2_wait_for_array: true" in note
+
+
+@pytest.mark.parametrize("survives", [False, True])
+def test_the_variable_for_the_cache_reaches_the_setup_of_a_volume_only_as_a_yes(example, tmp_path, survives):
+    (volume,) = role.request(example | {"wait_for_array": survives}, str(tmp_path))["volumes"]
+    assert [word for word in volume["arguments"] if "wait" in word] == [YES_FLAG] * survives
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """Plans how I/O to SCSI disks waits while all their paths are down. OCFS2 panics at the first error of its journal.
 
 That panic also protects the volume if the array has lost its cache. So a disk that reports a volatile cache begins to
-wait only if the operator asks for it.
+wait only if the operator has said that this cache survives a crash.
 """
 
 import re
@@ -15,16 +15,14 @@ from libo2cb.config import system_files
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.fence.scsi import iscsi_wait, multipath
 from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
-from libo2cb.fence.stuck import OUTAGE_SECONDS
 from libo2cb.kernel import block
 from libo2cb.programs import run_program
 from libo2cb.status.human import some
-from libo2cb.volumes.write_cache import CRASH_RISK, SAFE_ARRAY, volatile_cache, warning_of_wait
+from libo2cb.volumes.write_cache import volatile_cache
 from protocol.frozen import EMPTY, FrozenMap, frozen
 
 ISCSID_CONF: Final = Path("/etc/iscsi/iscsid.conf")
 HEADER: Final = "# Written by ocfs2_ctl fence setup scsi.\n"
-FLAG: Final = "--wait-for-array"
 _WAITS: Final = f"waits for {WAIT_SECONDS // 60} minutes while the array is away"
 _REPLACEMENT_TIMEOUT: Final = re.compile(r"(?m)^\s*node\.session\.timeo\.replacement_timeout\s*=\s*(-?\d{1,10})")
 
@@ -37,13 +35,11 @@ class Waiting:
         retries: no_path_retry of the multipath devices, by their WWIDs.
         iscsi: the names of the disks with one iSCSI path.
         notes: what to tell the operator, also about the disks that are left alone.
-        undecided: the disks whose volatile cache keeps us from turning a wait on.
     """
 
     retries: FrozenMap[str, str] = EMPTY
     iscsi: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
-    undecided: tuple[str, ...] = ()
 
 
 def on_multipath(
@@ -61,8 +57,6 @@ def on_multipath(
     listed = _listed_units()
     retries = {}
     notes = []
-    undecided = []
-    waiting = {}
     for name, unit in units.items():
         wwid = multipath.wwid(unit)
         seconds = queueing.seconds.get(wwid, 0)
@@ -76,12 +70,7 @@ def on_multipath(
         elif may_wait:
             retries[wwid] = str(queueing.retries_for(WAIT_SECONDS))
             notes.append(f"I/O to {name} {_WAITS}")
-        else:
-            undecided.append(name)
-        if wwid in retries or seconds >= OUTAGE_SECONDS:
-            waiting[name] = unit
-    notes += _cache_warnings(waiting)
-    return Waiting(retries=FrozenMap(retries), notes=tuple(notes), undecided=tuple(undecided))
+    return Waiting(retries=FrozenMap(retries), notes=tuple(notes))
 
 
 def on_single_paths(units: Mapping[str, Path], timeout: float, *, despite_cache: bool) -> Waiting:
@@ -104,43 +93,15 @@ def on_single_paths(units: Mapping[str, Path], timeout: float, *, despite_cache:
             targets.setdefault(target, {})[name] = unit
 
     waiting_already = iscsi_wait.targets_of(_listed_units())
-    undecided = []
     waiting = {}
     for target, disks in targets.items():
-        cached = _cached(disks)
+        cached = [name for name, unit in disks.items() if volatile_cache(unit)]
         if despite_cache or target in waiting_already or not cached:
             waiting.update(disks)
             notes.append(f"I/O {_WAITS}. That holds for all LUNs of the target {target}")
-        else:
-            undecided += cached
-            if len(disks) > len(cached):
-                notes.append(f"All LUNs of the target {target} share one time-out, so {some(cached)} decides for them")
-    notes += _cache_warnings(waiting)
-    return Waiting(iscsi=tuple(sorted(waiting)), notes=tuple(notes), undecided=tuple(undecided))
-
-
-def choice(disks: Sequence[str]) -> str:
-    """Return what it costs to wait for these disks with a volatile cache, and what it costs not to."""
-    return (
-        f"The array reports a volatile write cache for {some(disks)}. If I/O waits while the array is away,"
-        f" {CRASH_RISK}. If it does not wait, a restart of the array panics the nodes that write. The cure for both is"
-        f" {SAFE_ARRAY}"
-    )
-
-
-def warning_of_no_wait(disks: Sequence[str]) -> str:
-    """Return the warning for disks that were left without the wait because of their cache."""
-    do = f"If this array's cache survives a crash, repeat the setup with {FLAG}"
-    return f"WARNING: the wait for the array is not turned on. {choice(disks)}. {do}"
-
-
-def _cached(units: Mapping[str, Path]) -> list[str]:
-    return [name for name, unit in units.items() if volatile_cache(unit)]
-
-
-def _cache_warnings(waiting: Mapping[str, Path]) -> list[str]:
-    cached = _cached(waiting)
-    return [warning_of_wait(cached)] if cached else []
+        elif len(disks) > len(cached):
+            notes.append(f"All LUNs of the target {target} share one time-out, so {some(cached)} decides for them")
+    return Waiting(iscsi=tuple(sorted(waiting)), notes=tuple(notes))
 
 
 def _listed_units() -> set[Path]:

@@ -1,4 +1,4 @@
-"""Puts a fence device or a time-out into the text of a controld.toml. Pure.
+"""Puts a fence device or a key into the text of a controld.toml. Pure.
 
 Nothing of the user's is deleted: what is superseded becomes a comment, and all other lines stay as they are.
 """
@@ -46,18 +46,46 @@ def with_device(text: str, device: Table, replaces: Callable[[Table], bool], set
         return text
 
     parts = [(key, part) for key, part in _parts(text) if not part.startswith(_ON_MANUAL_FENCING)]
-    if any(key == _FENCING and _is_header(part) for key, part in parts) and not any(
-        key == (*_FENCING, "device") for key, _ in parts
-    ):
+    if _has_plain_fencing(parts):
         superseded = [*((*_FENCING, name) for name in changed), *((*_FENCING, "device", index) for index in gone)]
         lines = _edit(parts, superseded, changed) + [line for each in added for line in _device(each)]
-    else:  # there is no table [fencing], or it is written with dotted keys or inline: write it anew
-        lines = [*_edit(parts, [_FENCING], {}), "", "[fencing]", *toml_pairs(wanted | {"device": None})]
-        lines += [line for each in wanted["device"] for line in _device(each)]
+    else:
+        lines = _with_new_fencing(parts, wanted)
     result = "\n".join(lines) + "\n"
     if tomllib.loads(result) != data | {"fencing": wanted}:
         raise Failure(f"cannot edit [fencing] in this file; add by hand: {' '.join(_device(device)).strip()}")
     return result
+
+
+def with_fencing_key(text: str, name: str, value: object) -> str:
+    """The text with this value for a key of [fencing]. Unchanged if it has that already.
+
+    Raises:
+        Failure: the text cannot be edited.
+    """
+    data, parts = tomllib.loads(text), list(_parts(text))
+    wanted = {**data.get("fencing", {}), name: value}
+    if wanted == data.get("fencing"):
+        return text
+    if _has_plain_fencing(parts):
+        lines = _edit(parts, [(*_FENCING, name)], {name: value})
+    else:
+        lines = _with_new_fencing(parts, wanted)
+    result = "\n".join(lines) + "\n"
+    if tomllib.loads(result) != data | {"fencing": wanted}:
+        raise Failure(f"cannot edit [fencing] in this file; add by hand: {toml_pairs({name: value})[0]}")
+    return result
+
+
+def _has_plain_fencing(parts: list[tuple[Key, str]]) -> bool:
+    """Whether there is a table [fencing], and it is not written with dotted keys or inline tables."""
+    has_header = any(key == _FENCING and _is_header(part) for key, part in parts)
+    return has_header and not any(key == (*_FENCING, "device") for key, _ in parts)
+
+
+def _with_new_fencing(parts: list[tuple[Key, str]], wanted: Table) -> list[str]:
+    lines = [*_edit(parts, [_FENCING], {}), "", "[fencing]", *toml_pairs({**wanted, "device": None})]
+    return lines + [line for each in wanted.get("device", ()) for line in _device(each)]
 
 
 def with_timeout(text: str, name: str, seconds: int, comment: str) -> str:

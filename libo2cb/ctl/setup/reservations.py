@@ -3,12 +3,13 @@
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from libo2cb.check import panic
+from libo2cb.check.array_wait import cached_array_disks
 from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import layers
@@ -31,10 +32,14 @@ from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
 from libo2cb.volumes.fstab import device_path
 from libo2cb.volumes.table import mounted, read_table
+from protocol.array_outage import RESET_SECONDS
 from protocol.frozen import FrozenMap, frozen
 
 BY_ID: Final = Path("/dev/disk/by-id")
 _MULTIPATH_LINKS: Final = "dm-uuid-mpath-*"
+
+CacheQuestion: TypeAlias = Callable[[bool | None, Sequence[str]], bool | None]
+"""Gives the new value of fencing.cache_survives, from its present one and the disks that report a volatile cache."""
 
 
 @frozen
@@ -83,14 +88,14 @@ class Plan:
         notes: what was found, for the operator.
         changes: what is to be done.
         needs_stuck: the changes make I/O wait for lost paths, which is only safe with timeouts.stuck.
-        flags: those with which the setup makes the same choices on the other nodes.
+        cache_survives: the answer that the other nodes need too; None if there is none, or no disk reports a cache.
     """
 
     disks: tuple[str, ...]
     notes: tuple[str, ...]
     changes: tuple[Change, ...]
     needs_stuck: bool = False
-    flags: tuple[str, ...] = ()
+    cache_survives: bool | None = None
 
 
 @frozen
@@ -115,12 +120,10 @@ class Examined:
 
     Attributes:
         notes: for the operator.
-        keeps_keys: some disk can keep its keys over a restart of the storage.
         options: those that the disks need in their [[fencing.device]].
     """
 
     notes: tuple[str, ...]
-    keeps_keys: bool
     options: FrozenMap[str, object]
 
 
@@ -167,6 +170,8 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
     Raises:
         Failure, DeviceError: one cannot be used.
     """
+    if on_tgt := list(filter(tgt.serves, found.units)):
+        raise Failure(f"reservations cannot fence {' and '.join(on_tgt)}: {tgt.FAULTS}. Instead, {tgt.INSTEAD}")
     disks = [Disk(name, "", agent, tool_of(agent) or SG_PERSIST, fencing.timeout) for name in found.units]
     known = any(map(topology.names_reservations, fencing.device))
     owners = _owners(engine) if engine else {}
@@ -183,23 +188,41 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
         if engine:
             warnings += _check_keys(reading, owners, engine, known=known)
     warnings += _foreign_data(fencing, found, engine)
-    if on_tgt := list(filter(tgt.serves, found.units)):
-        warnings.append(f"WARNING: {' and '.join(on_tgt)}: {tgt.FAULTS}. Instead, {tgt.INSTEAD}")
     for why, do in topology.lvm_reservations(found.units, fencing.timeout):
         raise Failure(f"{why}. Run: {do}")
     if forgetful := [disk.path for disk in disks if not ((kept := disk.persistence()) and kept.capable)]:
         notes.append(
-            f"WARNING: the keys on {' and '.join(forgetful)} may not survive a restart of the storage, which can undo"
-            f" a fence. After such a restart, run on every node: {UNFENCE}"
+            f"WARNING: the keys on {' and '.join(forgetful)} may not survive a restart of the storage. So a node that"
+            f" may have been fenced resets itself after {RESET_SECONDS} s without all paths, as all nodes do without"
+            f" their only switch. After a restart of the storage, run on every node: {UNFENCE}"
         )
     if found.others:
         do = f"ocfs2_ctl fence setup {(SCSI if found.kind is NVME else NVME).command} {shlex.join(found.others)}"
         notes.append(f"WARNING: a shared volume is also on disks of another kind. For those, run: {do}")
-    return Examined((*notes, *warnings), len(forgetful) < len(disks), FrozenMap(options))
+    return Examined((*notes, *warnings), FrozenMap(options))
 
 
-def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options: Mapping[str, object]) -> Change:
-    """The change of controld.toml that writes one [[fencing.device]] for all nodes, with these options added."""
+def ask_about_cache(fencing: Fencing, found: Found, ask: CacheQuestion | None) -> bool | None:
+    """Whether the write cache of these disks survives a crash; None if that is not known, or they report none."""
+    cached = [name for name, unit in found.units.items() if cached_array_disks(unit)]
+    if not cached:
+        return None
+    return ask(fencing.cache_survives, cached) if ask else fencing.cache_survives
+
+
+def edit(
+    fencing: Fencing,
+    path: Path,
+    found: Found,
+    like: FenceDevice,
+    options: Mapping[str, object],
+    *,
+    cache_survives: bool | None = None,
+) -> Change:
+    """The change of controld.toml that writes one [[fencing.device]] for all nodes, with these options added.
+
+    It also records `cache_survives`, unless that is None.
+    """
     kind, old = found.kind, list(filter(topology.names_reservations, fencing.device))
     if any(dict(each.options).get(tables.PLAIN_PREEMPT) for each in filter(kind.has_table, old)):
         options = {**options, tables.PLAIN_PREEMPT: True}  # it must also outlast a change to multipath
@@ -218,7 +241,10 @@ def edit(fencing: Fencing, path: Path, found: Found, like: FenceDevice, options:
 
     # The disk decides between two nodes, so neither has to wait, unless the operator prefers one.
     undelayed = len(old) == len(fencing.device) and fencing.delay is None and fencing.survivor is None
-    return edit_configuration(path, table, is_replaced, {"delay": 0} if undelayed else {})
+    settings: dict[str, object] = {"delay": 0} if undelayed else {}
+    if cache_survives is not None:
+        settings["cache_survives"] = cache_survives
+    return edit_configuration(path, table, is_replaced, settings)
 
 
 def reboot_after_a_panic(config: Config) -> Iterator[Change]:

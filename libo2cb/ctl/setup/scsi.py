@@ -1,6 +1,6 @@
 """Plans the setup of fencing by SCSI reservations. reservations.py has what it shares with NVMe."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -9,7 +9,7 @@ from libo2cb.config import Config, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import array_wait, reservations
 from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
-from libo2cb.ctl.setup.reservations import Plan
+from libo2cb.ctl.setup.reservations import CacheQuestion, Plan
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import tables, topology
@@ -26,14 +26,14 @@ def plan(
     path: Path,
     devices: Sequence[str],
     engine: EngineUp | None,
-    wants_wait: Callable[[Sequence[str]], bool] | None = None,
+    ask: CacheQuestion | None = None,
 ) -> Plan:
     """Plan for the given devices, those configured already, and those of the shared volumes that this node knows.
 
     Args:
         devices: disks, or volumes on them.
         engine: the cluster; None if corosync does not run.
-        wants_wait: says whether I/O is to wait for these disks in spite of their volatile cache. By default it is not.
+        ask: without it, fencing.cache_survives stays as it is.
 
     Raises:
         Failure, DeviceError: reservations cannot be used here.
@@ -53,30 +53,25 @@ def plan(
     programs = {tool.option.removesuffix("_path"): tool for tool in (SG_PERSIST, MPATHPERSIST)[: 1 + multipath]}
     require_programs({it: tool.package for it, tool in programs.items() if agent.option(tool.option) == it})
     examined = reservations.examine(fencing, found, agent, engine)
-    # The option only permits the flag. Each disk is asked whether it takes it.
-    options = {} if multipath else {"key_value": "hash", **({"aptpl": True} if examined.keeps_keys else {})}
+    options: dict[str, object] = {} if multipath else {"key_value": "hash"}
+    if (aptpl := dict(like.options).get("aptpl")) is not None:
+        options["aptpl"] = aptpl != "0"  # it stays true or false, and does not become text
     if multipath:
         _refuse_fixed_keys({wwid(unit) for unit in units})
         theirs = [file for file in _multipath_files() if file != MULTIPATH_FILE]
         choose = partial(array_wait.on_multipath, found.units, MULTIPATH_FILE, theirs, fencing.timeout)
     else:
         choose = partial(array_wait.on_single_paths, found.units, fencing.timeout)
-    waiting = choose(despite_cache=False)
-    flags: tuple[str, ...] = ()
-    if waiting.undecided and wants_wait and wants_wait(waiting.undecided):
-        waiting = choose(despite_cache=True)
-        flags = (array_wait.FLAG,)
+    survives = reservations.ask_about_cache(fencing, found, ask)
+    waiting = choose(despite_cache=bool(survives))
     changes = (
         *_multipath_changes(waiting.retries, for_keys=multipath),
         *array_wait.iscsi_changes(waiting.iscsi),
         *reservations.reboot_after_a_panic(config),
-        reservations.edit(fencing, path, found, like, {**options, **examined.options}),
+        reservations.edit(fencing, path, found, like, {**options, **examined.options}, cache_survives=survives),
     )
-    notes = [*examined.notes, *waiting.notes]
-    if waiting.undecided:
-        notes.append(array_wait.warning_of_no_wait(waiting.undecided))
     needs_stuck = bool(waiting.retries or waiting.iscsi)
-    return Plan(tuple(found.units), tuple(notes), changes, needs_stuck=needs_stuck, flags=flags)
+    return Plan(tuple(found.units), (*examined.notes, *waiting.notes), changes, needs_stuck, survives)
 
 
 def stop_waiting(names: Collection[str]) -> list[Change]:

@@ -23,6 +23,7 @@ from libo2cb.tools.common import Failure
 from libo2cb.volumes import bare, copies, fstab, profile, seal, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of
+from libo2cb.volumes.write_cache import YES_FLAG, volatile_cache
 from protocol.frozen import EMPTY, frozen
 
 MOUNT: Final = "Mount it"
@@ -42,6 +43,7 @@ class Request:
         shared: the disk is a logical volume that is active in shared mode already.
         panics: mount GFS2 with errors=panic.
         outlives_fence: a fence leaves this node running, so a new line for GFS2 gets that option in any case.
+        cache_survives: whether the write cache that the disk reports outlasts a crash; None if that is not known.
     """
 
     disk: Disk
@@ -51,6 +53,7 @@ class Request:
     shared: bool = False
     panics: bool = False
     outlives_fence: bool = False
+    cache_survives: bool | None = None
 
 
 @frozen
@@ -185,7 +188,8 @@ def _wanted(request: Request, node: Node, volume: Volume, own: FstabLine | None)
     if not group and not source.startswith("/dev/disk/by-id/"):
         source = f"UUID={uuid.UUID(volume.uuid)}"
     shared = group if group in node.shared_groups else ""
-    drops_barriers = type_of(volume) == "gfs2" and barriers.should_turn_off(request.disk.sysfs, own)
+    is_safe = bool(request.cache_survives) or not volatile_cache(request.disk.sysfs)
+    drops_barriers = type_of(volume) == "gfs2" and is_safe and barriers.is_undecided(own)
     panics = request.panics or (type_of(volume) == "gfs2" and request.outlives_fence and own is None)
     return boot_entry.Wanted(
         request.disk.path,
@@ -232,6 +236,10 @@ def _new_volume(request: Request, node: Node, others: Sequence[FstabLine]) -> Ne
         raise Failure(f"O2CB itself serves OCFS2 here: add --type gfs2, or format a blank disk with {mkfs}")
     require_programs({f"mkfs.{fstype}": _PACKAGES[fstype], "wipefs": "util-linux"})
     disk.require_blank()
+    if fstype == "gfs2" and not request.cache_survives and (cache := volatile_cache(disk.sysfs)):
+        why = f"{cache.what}, with which GFS2 loses data, with barriers or without"
+        do = f"Use OCFS2, or turn that cache off. If {cache.name} survives a crash and a power loss, add {YES_FLAG}"
+        raise Failure(f"{disk.title} will not be formatted: {why}. {do}")
     elsewhere = (it.stack for it in _own_volumes(node).values())  # another node may mount those
     stack = _stack_in_use(node, others) or next(elsewhere, traits("dlm").stacks[0])
     taken = {tag_of(entry.source) for entry in others} | {tag for it in node.volumes.values() for tag in tags_of(it)}

@@ -8,13 +8,19 @@ the disks. It needs nvme-cli.
 Run it on every node.
 
 If kernel.panic is 0 it is set, so that a fenced node that panics reboots. A udev
-rule keeps the kernel from deleting a controller whose path stays down.
+rule keeps the kernel from deleting a controller whose path stays down, and
+turns fast_io_fail_tmo off, so that I/O waits while the array is away.
+
+If a disk reports a volatile write cache, the setup asks once whether that
+survives a crash, and records the answer. Only a yes turns the wait on. After a
+no, a node with a writable volume resets itself after 25 s without all paths.
+--yes alone means no on a node without a volume, and answers nothing on others.
 """
 
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
+from libo2cb.ctl.parser import add_cache_answer, add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl fence setup nvme /dev/nvme1n1 /dev/nvme1n2
@@ -24,5 +30,6 @@ ocfs2_ctl fence setup nvme --dry-run /dev/nvme1n1"""
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
     parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
+    add_cache_answer(parser)
     add_confirmation(parser)
     add_json(parser)

@@ -4,16 +4,17 @@ Checks that the disks support reservations and that their paths agree, and adds
 one device table for all nodes to controld.toml. Disks that are configured
 already, or that hold a shared volume known to this node, are included. It then
 restarts the daemons. It shows its changes and asks first, and writes no data to
-the disks. It needs sg3-utils. Run it on every node.
+the disks. It needs sg3-utils. Run it on every node. It refuses a disk of tgt.
 
 With multipath or iSCSI, I/O to the disks then waits for 15 minutes while the
 array is away, and timeouts.stuck is set if it is missing. A longer wait stays,
 and so does a value that you have set for that disk or iSCSI target.
 
-If a disk reports a volatile write cache, the setup asks separately before it
-turns that wait on, and --yes alone means no. With the wait, a crash of such an
-array can damage the volume; without it, a restart of the array panics the nodes
-that write. A wait that is in force stays.
+If a disk reports a volatile write cache, the setup asks once whether that
+survives a crash, and records the answer. Only a yes turns the wait on. After a
+no, a node with a writable volume resets itself after 25 s without all paths.
+--yes alone means no on a node without a volume, and answers nothing on others.
+A wait that is in force stays.
 
 If kernel.panic is 0 it is set, so that a fenced node that panics reboots.
 """
@@ -21,7 +22,7 @@ If kernel.panic is 0 it is set, so that a fenced node that panics reboots.
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
+from libo2cb.ctl.parser import add_cache_answer, add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl fence setup scsi /dev/disk/by-id/wwn-0x5000
@@ -31,10 +32,6 @@ ocfs2_ctl fence setup scsi --dry-run /dev/disk/by-id/dm-uuid-mpath-35000"""
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
     parser.add_argument("devices", metavar="DEVICE", nargs="+", type=nonempty, help="a shared disk, or a volume on it")
-    parser.add_argument(
-        "--wait-for-array",
-        action="store_true",
-        help="turn the wait on also for a disk that reports a volatile write cache; safe only if that survives a crash",
-    )
+    add_cache_answer(parser)
     add_confirmation(parser)
     add_json(parser)

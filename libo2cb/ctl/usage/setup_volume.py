@@ -20,6 +20,10 @@ OCFS2 gets barrier=1, unless its line has barrier=0. GFS2 gets an option that
 turns barriers off, if the disk has no volatile write cache. A new line for GFS2
 also gets errors=panic, if reservations or switch ports fence this cluster.
 
+If the disk reports a volatile write cache, the setup asks once whether that
+survives a crash, as `fence setup scsi` does. GFS2 is created on such a disk, and
+has its barriers turned off, only after a yes.
+
 --format takes only a blank disk: one that is not in use, has no signature, and
 has zeros in its first and last 16 MiB. There is no option to overwrite one. The
 volume gets a label of its own, and the cluster stack of the other volumes, or
@@ -41,7 +45,7 @@ check has failed.
 import argparse
 from typing import Final
 
-from libo2cb.ctl.parser import add_confirmation, add_json, nonempty
+from libo2cb.ctl.parser import add_cache_answer, add_confirmation, add_json, nonempty
 
 EXAMPLES: Final = """\
 ocfs2_ctl setup volume --format /dev/disk/by-id/wwn-0x5000 /srv/vm
@@ -65,5 +69,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="GFS2: add errors=panic to an existing line too, and with any kind of fence",
     )
+    add_cache_answer(parser)
     add_confirmation(parser)
     add_json(parser)

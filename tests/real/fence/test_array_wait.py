@@ -2,6 +2,7 @@
 
 import os
 import pty
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -11,16 +12,18 @@ import pytest
 from libo2cb.check.array_wait import check_array_wait
 from libo2cb.config import load, parse
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import array_wait, changes, scsi
+from libo2cb.ctl.setup import array_wait, changes, nvme, scsi
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import iscsi_wait
 from libo2cb.fence.stuck import advised_seconds
 from libo2cb.kernel import block
+from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
 from tests.real.fence.agents import script
 from tests.real.fence.setup_machine import Machine
 from tests.real.fence.storage import Lun
 
+ALIAS = "multipaths {\n multipath {\n wwid 31\n alias a\n }\n}"
 POSTRM = Path(__file__).parents[3] / "debian/ocfs2-controld.postrm"
 
 
@@ -143,6 +146,9 @@ def test_a_purge_restores_what_nobody_has_changed_since(machine, tmp_path):
         ("off", 5, "defaults {\n no_path_retry fail\n}", "180"),
         ("off", 5, "multipaths {\n multipath {\n wwid 31\n alias a\n }\n}", "180"),
         ("off", 5, 'multipaths {\r\n\tmultipath {\r\n no_path_retry 0 # mine\r\n wwid "31"\r\n }\r\n}', None),
+        ("18 chk", 5, f"devices\n{{\n device\n {{\n no_path_retry 18\n }}\n}}\n{ALIAS}", "180"),
+        ("18 chk", 5, f"overrides\n{{\n protocol\n {{\n type scsi:fcp\n }}\n no_path_retry 18\n}}\n{ALIAS}", "180"),
+        ("off", 5, "multipaths\n{\n multipath\n {\n wwid 31\n no_path_retry 0\n }\n}", None),
         ("on", 5, "", None),
         ("100 chk", 10, "", None),
     ],
@@ -165,8 +171,9 @@ def test_a_second_setup_keeps_the_queueing_and_a_drop_ends_it(machine, capsys):
     assert command.words == ("multipathd", "reconfigure", "all")
 
 
-def notes(disk, agent="fence_scsi", more="timeouts.stuck = 165"):
-    fencing = f'fencing = {{ kind = "agents", device = [{{ agent = "{agent}" }}] }}'
+def notes(disk, agent="fence_scsi", more="timeouts.stuck = 165", survives=""):
+    answer = survives and f"cache_survives = {survives}, "
+    fencing = f'fencing = {{ {answer}kind = "agents", device = [{{ agent = "{agent}" }}] }}'
     config = parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\n{fencing}\n{more}')
     return list(check_array_wait(config, [FstabLine(1, str(disk), ())]))
 
@@ -186,8 +193,8 @@ def test_the_remedy_for_one_path_fits_the_fence_method(machine):
     assert not notes(disk)
     assert "timeouts.stuck is not set" in notes(disk, more="")[0].what
     (block.in_sysfs(disk) / "device/vendor").write_text("IET\n")
-    assert notes(disk)[0].do.startswith("unmount")
-    assert not notes(disk, "fence_ipmilan")
+    (iscsi_wait.SESSIONS / "session1/recovery_tmo").write_text("120\n")
+    assert "fence setup" not in notes(disk)[0].do
 
 
 @pytest.mark.parametrize(("queueing", "count"), [("-", 1), ("59 chk", 1), ("60 chk", 0), ("on", 0), ("20 sec", 0)])
@@ -225,7 +232,7 @@ def test_no_wait_is_advised_below_a_mirror(machine, layer, level):
     assert notes(mirror, "fence_ipmilan") == notes(volume, "fence_ipmilan") == []
     machine.report_cache("sda")
     (line,) = notes(volume, "fence_ipmilan")
-    assert "write cache" in line.what
+    assert (line.grade, "write cache" in line.what) == ("note", True)
     assert "no_path_retry" not in line.do
 
 
@@ -245,44 +252,74 @@ def waits(machine):
     return "900" in machine.sessions() or bool(array_wait.retries_in(scsi.MULTIPATH_FILE))
 
 
-def test_yes_alone_sets_up_the_fence_without_the_wait(machine, cached, capsys):
+def survives(machine):
+    return load(machine.config).fencing.cache_survives
+
+
+def as_after_an_update(machine, disk, monkeypatch):
+    """The node has a volume and no answer, and its wait is in force."""
+    assert machine.set_up("--wait-for-array", disk) == 0
+    machine.config.write_text(machine.config.read_text().replace("cache_survives = true", ""))
+    machine.multipathd("180 chk")
+    monkeypatch.setattr(table, "read_table", lambda: [FstabLine(1, "/dev/gone", ())])
+    return [FstabLine(1, str(disk), ())]
+
+
+def test_yes_alone_means_no_on_a_new_node(machine, cached, capsys):
     assert machine.set_up(cached) == 0
-    assert load(machine.config).fencing.device
-    assert not waits(machine)
+    assert (survives(machine), waits(machine)) == (False, False)
     output = capsys.readouterr().out
-    (warning,) = (line for line in output.splitlines() if "write cache" in line)
-    assert warning.startswith("WARNING")
-    for words in ("damage the volume", "panics", "keeps what it has acknowledged", "--wait-for-array"):
-        assert words in warning
-    assert "scsi --wait-for-array" not in output
+    (remark,) = (line for line in output.splitlines() if "write cache" in line)
+    assert all(words in remark for words in ("Note", "resets itself after 25 s", "a switch", "--wait-for-array"))
+    assert "fence setup scsi --no-wait-for-array /" in output
 
 
 def test_the_flag_turns_the_wait_on_and_a_repeated_setup_keeps_it(machine, cached, capsys):
-    assert machine.set_up("--wait-for-array", cached) == 0
-    assert waits(machine)
+    assert machine.set_up(cached) == machine.set_up("--wait-for-array", cached) == 0
+    assert (survives(machine), waits(machine)) == (True, True)
     assert "fence setup scsi --wait-for-array /" in capsys.readouterr().out
     for queueing in ("180 chk", "500 sec"):  # the latter while the array is away
         machine.multipathd(queueing)
         assert machine.set_up(cached) == 0
         assert waits(machine)
         output = capsys.readouterr().out
-        assert "Nothing needs to change" in output
-        assert "waits for an array that reports a volatile write cache" in output
+        assert ("Nothing needs to change" in output, "cache" in output.replace(str(cached), "")) == (True, False)
+
+
+@pytest.mark.parametrize("flag", ["--wait-for-array", "--no-wait-for-array"])
+def test_after_an_update_the_check_fails_until_its_command_has_answered(machine, cached, monkeypatch, flag):
+    mounts = as_after_an_update(machine, cached, monkeypatch)
+    assert (machine.set_up(cached), survives(machine), waits(machine)) == (0, None, True)
+    (line,) = check_array_wait(load(machine.config), mounts)
+    assert (line.grade, "--no-wait-for-array" in line.do, "a switch" in line.do) == ("wrong", True, True)
+    *words, _, disk = shlex.split(line.do.partition("ocfs2_ctl ")[2].partition(";")[0])
+    assert main([*words, flag, disk, "--yes", "--config", str(machine.config)]) == 0
+    assert (survives(machine), waits(machine)) == (flag == "--wait-for-array", True)
+    left = [(line.grade, "a switch" in line.what) for line in check_array_wait(load(machine.config), mounts)]
+    assert left == ([] if survives(machine) else [("note", True)])
+
+
+def test_a_disk_without_a_cache_records_no_answer(machine):
+    assert machine.set_up("--wait-for-array", machine.iscsi("sda", "1")) == 0
+    assert survives(machine) is None
 
 
 @pytest.mark.parametrize("answers", [("y", "y"), ("", "y"), ("n", "y"), ("y", "n")])
-def test_a_terminal_is_asked_separately(machine, cached, monkeypatch, capsys, answers):
-    for_wait, for_changes = answers
+def test_a_terminal_is_asked_separately_and_once(machine, cached, monkeypatch, capsys, answers):
+    for_cache, for_changes = answers
+    setup = ["fence", "setup", "scsi", "--config", str(machine.config), str(cached)]
     keyboard, terminal = pty.openpty()
     with os.fdopen(keyboard, "w") as keys, os.fdopen(terminal) as stdin:
         monkeypatch.setattr(sys, "stdin", stdin)
-        keys.write(f"{for_wait}\n{for_changes}\n")
+        keys.write(f"{for_cache}\n{for_changes}\nn\nn\n")
         keys.flush()
-        code = main(["fence", "setup", "scsi", "--config", str(machine.config), str(cached)])
-    assert (code == 0) == (for_changes == "y")
-    assert waits(machine) == (answers == ("y", "y"))
-    output = capsys.readouterr().out
-    assert output.index("damage the volume") < output.index("wait for the array?") < output.index(changes.QUESTION)
+        assert (main(setup) == 0) == (for_changes == "y")
+        assert survives(machine) == (for_cache == "y" if for_changes == "y" else None)
+        assert waits(machine) == (answers == ("y", "y"))
+        output = capsys.readouterr().out
+        assert output.index("a switch") < output.index("crash of the array?") < output.index(changes.QUESTION)
+        main(setup)
+        assert ("crash of the array?" in capsys.readouterr().out) == (for_changes == "n")
 
 
 def test_one_fence_disk_with_a_cache_decides_for_its_target_only(machine):
@@ -297,13 +334,13 @@ def test_one_fence_disk_with_a_cache_decides_for_its_target_only(machine):
     assert cache.what.startswith(f"{disks[1]}: the disk reports a volatile write cache")
 
 
-def test_a_new_disk_with_a_cache_ends_no_wait_of_its_target(machine, capsys):
+def test_a_new_disk_with_a_cache_ends_no_wait_of_its_target(machine):
     assert machine.set_up(machine.iscsi("sda", "1")) == 0
     new = machine.iscsi("sdb", "2")
     machine.report_cache("sdb")
     assert machine.set_up(new) == 0
     assert machine.sessions() == ["900"]
-    assert f"WARNING: I/O to {new} waits" in capsys.readouterr().out
+    assert survives(machine) is False
 
 
 def test_on_multipath_each_disk_decides_for_itself(machine):
@@ -313,7 +350,7 @@ def test_on_multipath_each_disk_decides_for_itself(machine):
     other = machine.mapped("dm-1", "mpath-32", "sdc")
     units = {str(disk): block.in_sysfs(disk) for disk in (plain, other)}
     waiting = array_wait.on_multipath(units, scsi.MULTIPATH_FILE, [], 10, despite_cache=False)
-    assert (dict(waiting.retries), waiting.undecided) == ({"31": "180"}, (other,))
+    assert dict(waiting.retries) == {"31": "180"}
 
 
 def test_a_wait_outlasts_the_change_to_multipath(machine):
@@ -325,26 +362,18 @@ def test_a_wait_outlasts_the_change_to_multipath(machine):
     assert waits(machine)
 
 
-def test_a_vendors_queueing_gets_a_warning_and_no_question(machine):
-    disk = machine.multipath_lun().path
-    machine.report_cache("sda")
-    machine.multipathd("on")
-    (warning,) = (line for line in machine.plan(disk).notes if "write cache" in line)
-    assert "waits for an array" in warning
+@pytest.mark.parametrize("agent", ["fence_ipmilan", "fence_sbd"])
+def test_without_reservations_the_setup_of_the_volume_answers(cached, agent):
+    (line,) = notes(cached, agent)
+    assert (line.grade, "setup volume --wait-for-array" in line.do) == ("wrong", True)
+    after_a_yes = notes(cached, agent, "timeouts.stuck = 165", survives="true")
+    assert ["fails if the array is away" in line.what and "cache, " not in line.what for line in after_a_yes] == [True]
 
 
-@pytest.mark.parametrize("agent", ["fence_scsi", "fence_ipmilan", "fence_sbd"])
-def test_the_check_has_one_note_for_a_cache_with_or_without_the_wait(machine, cached, agent):
-    (line,) = notes(cached, agent)
-    assert "fails if the array is away" in line.what
-    assert "volatile write cache" in line.what
-    assert ("safe only with such an array" in line.do) == (agent != "fence_sbd")
-    assert ("fence setup scsi --wait-for-array" in line.do) == (agent == "fence_scsi")
-    assert machine.set_up("--wait-for-array", cached) == 0
-    machine.multipathd("180 chk")
-    (line,) = notes(cached, agent)
-    assert "volatile write cache" in line.what
-    assert "I/O to" not in line.what
+@pytest.mark.parametrize(("options", "fails"), [((), True), (("ro",), False)])
+def test_a_line_of_fstab_needs_the_answer_if_it_is_writable(machine, cached, options, fails):
+    lines = check_array_wait(load(machine.config), [], [FstabLine(1, str(cached), options)])
+    assert [line.grade for line in lines] == ["wrong"] * fails
 
 
 def test_volumes_and_the_fence_share_the_note_of_their_disk(machine, cached):
@@ -362,11 +391,19 @@ def test_the_cache_of_a_virtual_disk_is_no_matter_of_the_wait(machine):
     assert not notes(disk)
 
 
-def test_nvme_always_waits_so_its_cache_gets_a_warning_and_a_note(machine, capsys):
-    disk = machine.namespace("nvme0n1", "1").path
-    (machine.sys / "nvme0n1/device/nvme0/ctrl_loss_tmo").write_text("off")
-    machine.report_cache("nvme0n1")
-    assert machine.set_up(disk, kind="nvme") == 0
-    assert "waits for an array that reports a volatile write cache" in capsys.readouterr().out
-    (line,) = notes(disk)
-    assert "volatile write cache" in line.what
+@pytest.mark.parametrize(
+    ("cache", "flags", "after"),
+    [("write through", (), "-1"), ("write back", (), "120"), ("write back", ("--wait-for-array",), "-1")],
+)
+def test_nvme_stops_failing_early_unless_its_cache_may_be_lost(machine, cache, flags, after):
+    """Proxmox VE connects with these time-outs."""
+    disk, controller = machine.namespace("nvme0n1", "1").path, machine.sys / "nvme0n1/device/nvme0"
+    for name, value in (("ctrl_loss_tmo", "off"), ("fast_io_fail_tmo", "120"), ("subsysnqn", "nqn.array")):
+        (controller / name).write_text(value)
+    assert "fence setup nvme" in notes(disk, "nvme_reservations")[0].do
+    machine.report_cache("nvme0n1", cache)
+    assert machine.set_up(*flags, disk, kind="nvme") == 0
+    assert block.attribute(controller, "fast_io_fail_tmo") == after
+    rule = nvme.UDEV_RULES.read_text()
+    assert ("ctrl_loss_tmo" in rule, "fast_io_fail_tmo" in rule) == (True, after == "-1")
+    assert survives(machine) == (bool(flags) if cache == "write back" else None)

@@ -110,7 +110,8 @@ class Storage(Disks):
         """Set a node up as its operator would."""
         if disks := " ".join(disk.device for disk in cluster.disks[: self.covered]):
             _install, setup, _restart = typed("scsi")
-            cluster.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").check()
+            command = f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes"
+            cluster.run(number, tgt.accepted(command) if self.tgt else command).check()
 
     def connect(self, target: lio.Lio, number: int, luns: int) -> str:
         """The script with which a guest gets its agents and the stable names of its LUNs."""

@@ -49,7 +49,7 @@ def test_a_write_that_a_renamed_lio_holds_lands_before_the_fence_counts():
 
 
 @pytest.mark.apart
-def test_tgt_is_set_up_without_the_abort_and_fences_a_dead_node():
+def test_an_existing_site_on_tgt_mounts_and_fences_a_dead_node():
     with cluster_on(Storage(tgt=True)) as cluster:
 
         def restart(number):

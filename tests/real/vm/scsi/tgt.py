@@ -31,3 +31,10 @@ class Tgt(lio.Lio):
             $admin --mode target --op bind --initiator-address ALL
         """
         self.guest.run(script).check()
+
+
+def accepted(setup: str) -> str:
+    """The script with which a setup, which refuses tgt, gives a node the configuration of an existing site."""
+    vendors = "/sys/block/sd?/device/vendor"
+    hide = f"echo OTHER >/run/vendor; for it in {vendors}; do mount --bind /run/vendor $it; done"
+    return f"{hide}; {setup} && umount {vendors}"

@@ -72,6 +72,7 @@ class Machine:
         self.home, self.device, self._capsys = home, device, capsys
         self.image, self.fstab, self.point = home / "image", home / "fstab", home / "vm"
         self.sysfs = home / "sys" / "loop"
+        self.config = Path(shutil.copy(ROOT / "libo2cb/system/config/controld.toml", home))
         self.facts = samples.healthy()
         self.node = volume.Node("prod", len(NODES), "", {})
         self.on_lock = lambda: None
@@ -80,7 +81,7 @@ class Machine:
     def run(self, *words):
         """The exit code and the output. `words` may end with another device and mount point."""
         operands = () if words and not str(words[-1]).startswith("-") else (self.device, self.point)
-        config = ("--config", ROOT / "libo2cb/system/config/controld.toml")
+        config = ("--config", self.config)
         code = main(["setup", "volume", *map(str, (*config, *words, *operands))])
         return code, "".join(self._capsys.readouterr())
 
@@ -208,6 +209,43 @@ def test_barriers_are_turned_off_only_without_a_volatile_cache(
     assert (advice("rw"), advice("rw", "nobarrier"), advice("ro")) == (with_barriers, without, [])
     mounts = [replace(machine.line(), source=machine.device, options=it) for it in (("rw", "nobarrier"), ("rw",))]
     assert [any(status_notes([mount])) for mount in mounts] == [bool(without), False]
+
+
+@pytest.mark.parametrize("flags", [(), ("--no-wait-for-array",)])
+def test_gfs2_is_not_created_on_a_volatile_cache(machine, flags):
+    (machine.home / "bin/mkfs.gfs2").symlink_to("/bin/true")
+    machine.attributes(queue__write_cache="write back")
+    assert "add --wait-for-array" in machine.refuses("--format", "--type=gfs2", *flags)
+    assert load(machine.config).fencing.cache_survives is None
+    code, output = machine.run("--dry-run", "--format", "--type=gfs2", "--wait-for-array")
+    assert (code, "mkfs.gfs2" in output, "+ cache_survives = true" in output) == (0, True, True), output
+
+
+def test_a_cache_that_survives_lets_gfs2_turn_its_barriers_off(machine):
+    gfs2_on(machine, "LVM", "write back")
+    code, output = machine.run("--yes", "--wait-for-array")
+    assert (code, "barrier" in machine.line().options, "setup volume --wait-for-array" in output) == (0, True, True)
+    assert not list(check_barriers([replace(machine.line(), options=("nobarrier",))], cache_survives=True))
+
+
+@pytest.mark.parametrize(
+    ("kind", "line", "flags", "recorded"),
+    [
+        ("mpath", "", (), False),
+        ("mpath", "", ("--wait-for-array",), True),
+        ("mpath", "/dev/other /srv/other ocfs2 defaults", (), None),
+        ("mpath", "/dev/other /srv/other ocfs2 defaults", ("--no-wait-for-array",), False),
+        ("LVM", "", (), None),
+        ("LVM", "", ("--wait-for-array",), None),
+    ],
+)
+def test_the_answer_on_the_cache_is_recorded_where_it_changes_something(machine, kind, line, flags, recorded):
+    machine.make(*ocfs2())
+    machine.attributes(dm__uuid=f"{kind}-36001405", queue__write_cache="write back")
+    machine.fstab.write_text(f"{ROOT_LINE}\n{line}\n")
+    for words in (flags, ()):
+        code, output = machine.run("--yes", *words)
+        assert (code, load(machine.config).fencing.cache_survives) == (0, recorded), output
 
 
 @pytest.mark.parametrize(("layers", "added"), [("", True), ("slaves__drbd0__slaves__sda__", False)])
@@ -574,7 +612,7 @@ def test_nothing_is_done_while_the_cluster_cannot_mount(machine):
 def test_a_node_that_cannot_mount_at_boot_is_refused(machine, monkeypatch):
     monkeypatch.setattr(conditions, "_require_boot_mounts", CHECK_NODE)
     assert "does not take another configuration" in machine.refuses("--format")
-    monkeypatch.setattr(conditions, "DEFAULT_PATH", ROOT / "libo2cb/system/config/controld.toml")
+    monkeypatch.setattr(conditions, "DEFAULT_PATH", machine.config)
     monkeypatch.setattr(setup_volume.changes, "unit_property", lambda *_: "not-found")
     assert "install the Debian package" in machine.refuses("--format")
     monkeypatch.setattr(os, "geteuid", lambda: 1000)

@@ -6,7 +6,7 @@ import pytest
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import reservations
-from libo2cb.ctl.setup.config_edit import with_device
+from libo2cb.ctl.setup.config_edit import with_device, with_fencing_key
 from libo2cb.fence.scsi.tables import SCSI
 from libo2cb.tools.common import Failure
 
@@ -47,6 +47,10 @@ def test_the_device_is_added_to_a_file_of_any_layout_and_every_line_is_kept(text
     lines = iter(result.splitlines())
     assert all(any(new in {old, f"# {old}"} for new in lines) for old in text.splitlines())
     assert edited(result) == result
+    for value in (False, True):
+        before, text = tomllib.loads(text), with_fencing_key(text, "cache_survives", value)
+        assert tomllib.loads(text) == before | {"fencing": before.get("fencing", {}) | {"cache_survives": value}}
+        assert with_fencing_key(text, "cache_survives", value) == text
 
 
 def test_a_new_setting_is_placed_where_the_old_one_was():

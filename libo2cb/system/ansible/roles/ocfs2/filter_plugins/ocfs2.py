@@ -76,7 +76,7 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
         raise Stop("ocfs2_disks must be a list of paths, such as [/dev/disk/by-id/wwn-0x5000]")
     if not isinstance(volumes, list):
         raise Stop("ocfs2_volumes must be a list, such as [{device: /dev/disk/by-id/wwn-0x5000, path: /srv/vm}]")
-    checked = [_volume(each) for each in volumes]
+    checked = [_volume(each, wait_for_array=wait_for_array) for each in volumes]
     if any(len({each[key] for each in checked}) < len(checked) for key in ("device", "path")):
         raise Stop("two of ocfs2_volumes have the same device or path: correct that")
     pattern = os.path.expanduser(variables["package"])  # noqa: PTH111 (it is a pattern)
@@ -96,7 +96,7 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
     }
 
 
-def _volume(given: Any) -> Object:
+def _volume(given: Any, *, wait_for_array: bool) -> Object:
     if not isinstance(given, Mapping) or not all(isinstance(given.get(key), str) for key in ("device", "path")):
         raise Stop(f"each of ocfs2_volumes needs a device and a path, and this has not: {given}")
     device, path = given["device"], given["path"]
@@ -111,6 +111,8 @@ def _volume(given: Any) -> Object:
         flags += ["--format", f"--type={given.get('type', 'ocfs2')}"]
         if given.get("small_files"):
             flags.append("--small-files")
+    if wait_for_array:
+        flags.append("--wait-for-array")
     return {"device": device, "path": path, "arguments": [*flags, "--", device, path]}
 
 

@@ -65,8 +65,12 @@ def setup_outcome(loop: Mapping[str, Any], *, shown: Mapping[str, Any] | None = 
     results = loop.get("results", ())
     old = setup_outcome(shown)["notes"] if shown else ()
     notes = dict.fromkeys(line for it in results for line in _REMARK.findall(it.get("stderr", "")) if line not in old)
-    for_the_role = [note.replace(_WAIT_FLAG, f"{_WAIT_FLAG} (set ocfs2_wait_for_array: true)") for note in notes]
-    return {"notes": for_the_role, "errors": [f"{error}." for it in results if (error := summary(it)["error"])]}
+    errors = (f"{error}." for it in results if (error := summary(it)["error"]))
+    return {"notes": list(map(_for_the_role, notes)), "errors": list(map(_for_the_role, errors))}
+
+
+def _for_the_role(text: str) -> str:
+    return text.replace(_WAIT_FLAG, f"{_WAIT_FLAG} (set ocfs2_wait_for_array: true)")
 
 
 def check_outcome(result: Mapping[str, Any], objection: str) -> Object:
