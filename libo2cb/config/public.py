@@ -4,6 +4,7 @@ A daemon that starts leaves the other tables in the run directory. They are enou
 reports. The copy outlasts the daemon, so that status can say why that has ended.
 """
 
+import json
 import os
 import stat
 import zlib
@@ -16,7 +17,6 @@ from libo2cb.files import read_json, store
 
 DIRECTORY: Final = Sockets.model_construct().run
 """Not sockets.run, since the reader does not know that."""
-_NO_FENCING: Final = {"fencing": {"kind": "manual"}}
 _DEFAULTS: Final = {"engine": {"kind": "corosync"}, "kernel": {"driver": "dlm"}}
 
 
@@ -25,7 +25,9 @@ def publish(config: Config, path: Path) -> None:
     with suppress(OSError):
         # The many files of sandboxes are open to all.
         if config.engine.kind != "sandbox" or not path.stat().st_mode & stat.S_IROTH:
-            store(_copy_of(path), config.model_dump_json(exclude={"fencing"}, exclude_unset=True))
+            tables = config.model_dump(mode="json", exclude={"fencing"}, exclude_unset=True)
+            fencing = {"kind": "manual", "cache_survives": config.fencing.cache_survives}  # status needs that key
+            store(_copy_of(path), json.dumps(tables | {"fencing": fencing}))
 
 
 def is_closed(path: Path) -> bool:
@@ -35,7 +37,7 @@ def is_closed(path: Path) -> bool:
 
 def load_public(path: Path) -> Config:
     """The file without [fencing], as a daemon has last read it. If none has in this boot, the package's settings."""
-    published = read_json(_copy_of(path), lambda tables: Config.model_validate(tables | _NO_FENCING))
+    published = read_json(_copy_of(path), Config.model_validate)
     return published or Config.model_validate(_DEFAULTS)
 
 

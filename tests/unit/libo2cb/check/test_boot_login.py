@@ -82,6 +82,7 @@ def test_only_the_target_that_a_node_boots_from_needs_no_record(notes, monkeypat
         ({"discovery.conf": "-t tcp -a 10.0.0.11 -w 10.0.0.9\n-t tcp -a fd00::1"}, 1),
         ({"discovery.conf": "--transport=tcp --traddr=10.0.0.1\r\n"}, 0),
         ({"discovery.conf": "-t tcp -a san.example"}, 0),
+        ({"storage.cfg": "nvmeof: san\n\tportals 10.0.0.1:4420,10.0.1.1:4420\n"}, 0),
         ({"config.json": '{"traddr":"10.0.0.1"}'}, 0),
         ({"nvme-fabrics.conf.d/san.conf": "controller = transport=tcp;traddr=10.0.0.1;trsvcid=8009"}, 0),
         ({"session1/disk/device/nvme1/transport": "fc"}, 0),

@@ -35,3 +35,9 @@ def test_the_copy_has_all_but_the_fencing_and_belongs_to_one_file(tmp_path, dire
     found = public.load_public(tmp_path / "controld.toml")
     assert found.model_dump(exclude={"fencing"}) == config.model_dump(exclude={"fencing"})
     assert public.load_public(tmp_path / "other.toml").engine.kind == "corosync"
+
+
+def test_the_copy_says_whether_the_write_cache_survives(tmp_path, monkeypatch):
+    monkeypatch.setattr(public, "DIRECTORY", tmp_path)
+    public.publish(parse('engine.kind = "corosync"\nkernel.driver = "dlm"\nfencing.cache_survives = true'), tmp_path)
+    assert public.load_public(tmp_path).fencing.cache_survives
