@@ -104,15 +104,17 @@ def persistence(fencing: Fencing, node: str, disks: Collection[ArrayDisk]) -> di
         DeviceError: the fence disks cannot be listed.
     """
     paths = {disk: {*block.leaves(disk.device)} for disk in disks if array.has_path(disk.device)}
-    asked = {}
-    for fence_disk in disks_of(agents_of(fencing, node), fencing.timeout):
+    asked, fence_disks = {}, disks_of(agents_of(fencing, node), fencing.timeout)
+    for fence_disk in fence_disks:
         device = block.in_sysfs(fence_disk.path)
         leaves = set(block.leaves(device) if device else ())
         for disk, its_paths in paths.items():
             if leaves & its_paths or (disk.identity and disk.identity == fence_disk.identity):
                 asked[disk] = fence_disk
     answers = dict(zip(asked, on_disks(lambda it: it.persistence(), asked.values()), strict=True))
-    uncovered = {disk: False for disk in paths if disk not in asked}  # no fence relies on those
+    # No fence relies on the other disks. But a fence disk whose name is missing for now could be one of them.
+    is_complete = all(block.in_sysfs(it.path) for it in fence_disks)
+    uncovered = {disk: False for disk in paths if disk not in asked and is_complete}
     return uncovered | {disk: not answer.active for disk, answer in answers.items() if answer}
 
 

@@ -19,6 +19,7 @@ from libo2cb.fence.stuck import advised_seconds
 from libo2cb.kernel import block
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
+from ocfs2_controld.plugins.array_outage import kernel
 from tests.real.fence.agents import script
 from tests.real.fence.setup_machine import Machine
 from tests.real.fence.storage import Lun
@@ -407,3 +408,20 @@ def test_nvme_stops_failing_early_unless_its_cache_may_be_lost(machine, cache, f
     rule = nvme.UDEV_RULES.read_text()
     assert ("ctrl_loss_tmo" in rule, "fast_io_fail_tmo" in rule) == (True, after == "-1")
     assert survives(machine) == (bool(flags) if cache == "write back" else None)
+
+
+def test_the_daemon_asks_only_the_fence_disks_whether_they_keep_their_keys(machine):
+    names = [machine.iscsi(name, wwn) for name, wwn in (("sda", "1"), ("sdb", "2"), ("sdc", "3"), ("sdd", "4"))]
+    kept, forgetful, silent = (Lun(Path(name)) for name in names[:3])
+    assert machine.set_up(*names[:3]) == 0
+    kept.set(aptpl=True)
+    forgetful.set(capable=False)
+    silent.set(fails={"capabilities": 5})
+    disks = [kernel.ArrayDisk(block.in_sysfs(name), Path(name).resolve().name, "", cached=False) for name in names]
+
+    def forgets():
+        return {disk.title: it for disk, it in kernel.persistence(load(machine.config).fencing, "n1", disks).items()}
+
+    assert forgets() == {"sda": False, "sdb": True, "sdd": False}
+    Path(names[1]).unlink()
+    assert forgets() == {"sda": False}

@@ -94,12 +94,17 @@ class Site:
             before = self.one.plugin._disks
             await eventually(lambda before=before: self.one.plugin._disks is not before)
 
+    async def looked(self):
+        """Wait for a look at the paths that has begun after now."""
+        for _ in range(2):
+            before = self.one.plugin._paths
+            await eventually(lambda before=before: self.one.plugin._paths is not before)
+
     async def pass_time(self, seconds):
+        await self.looked()
         for _ in range(seconds):
             self.clock[0] += 1
-            for _ in range(2):
-                before = self.one.plugin._paths
-                await eventually(lambda before=before: self.one.plugin._paths is not before)
+            await self.looked()
 
 
 @pytest.fixture
