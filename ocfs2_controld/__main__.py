@@ -13,7 +13,7 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import ENVIRONMENT, Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory, running_config, running_stack
+    from libo2cb.daemon import cli, dlm_claim, journal, memory, running_config, running_stack
     from libo2cb.daemon.last_exit import LastExit
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
@@ -70,7 +70,7 @@ def _not_needed() -> int:
     """
     why = "kernel.driver is classic: mounts need no daemon, and o2cb_controld maintains the node entries"
     notify("READY=1", f"STATUS=not needed: {why}", wait=True)
-    sys.stderr.write(f"{NAME}: not needed: {why}\n")
+    sys.stderr.write(f"{journal.prefixes(2)['info'].decode()}{NAME}: not needed: {why}\n")
     return NOT_NEEDED
 
 
@@ -80,7 +80,7 @@ def _serve(config: Config, end: LastExit, claim: int | None) -> int:
     origin = Origin(NAME, uuid.uuid4().hex[:8], choose.boot_id(config, kernel), config.engine.node or "")
     ring = LineRing(config.status.ring)
     locks = LockDirectory(config.sockets.run)
-    logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.observe)
+    logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.observe, syncs=True)
     try:
         ports = Ports(
             membership=choose.membership(config, NAME),

@@ -23,6 +23,7 @@ from datetime import UTC, datetime
 from queue import SimpleQueue
 from typing import Any, Final, Literal, cast
 
+from libo2cb.daemon import journal
 from libo2cb.daemon.imports import without
 from libo2cb.events import Event, Field, Log, log
 
@@ -233,6 +234,7 @@ class Logger:
         ring: the log buffer, for DUMP.
         limit: the maximum number of queued bytes.
         hear: also called with each entry.
+        syncs: whether to have the journal synced before a likely reset, if the log goes there.
     """
 
     def __init__(
@@ -245,6 +247,7 @@ class Logger:
         ring: LineRing | None = None,
         limit: int = QUEUE_BYTES,
         hear: Callable[[Log], None] = lambda _: None,
+        syncs: bool = False,
     ) -> None:
         self.origin = origin
         self._hear = hear
@@ -253,6 +256,8 @@ class Logger:
             self.ring.shown = _as_human
         self._least = _SEVERITY[level]
         self._writer = Writer(descriptor, limit)
+        self._prefixes = journal.prefixes(descriptor)
+        self._sync = journal.JournalSync(self.flush) if syncs and journal.reads(descriptor) else None
         self._told = 0
         self._violation_credit, self._violation_at, self._violations_skipped = float(MAX_VIOLATIONS), 0.0, 0
         self._second = (0, "")
@@ -272,6 +277,8 @@ class Logger:
             self._log_dropped()
             if entry.event is not Event.VIOLATION or entry.level != "warning" or self._admit_violation():
                 self._logger.emit(entry)
+        if self._sync:
+            self._sync.observe(entry)
         self._hear(entry)
 
     def flush(self, seconds: float = FLUSH_SECONDS) -> bool:
@@ -330,7 +337,7 @@ class Logger:
     def _filter(self, _writer: Writer, level: str, line: bytes) -> bytes:
         if _SEVERITY[level] < self._least:
             raise structlog.DropEvent
-        return line
+        return self._prefixes[level] + line
 
     def _time(self) -> str:
         """Return the current time in ISO 8601. All but the microseconds is cached, as it rarely changes."""
