@@ -1,6 +1,7 @@
 """`ocfs2_ctl history`, which usage/history.py describes."""
 
 import argparse
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -26,7 +27,7 @@ def run(options: argparse.Namespace) -> int:
         entries = logs.read(paths, EVENTS, None if since is None else since - DAY)
     except logs.LogError as error:
         raise common.Failure(_CLASSIC if not paths and _is_classic(options.config) else str(error)) from error
-    found = [incident for incident in incidents(entries, labels()) if since is None or incident.end >= since]
+    found = [each for each in incidents(entries, labels(), time.time()) if since is None or each.end >= since]
     found = found[-options.last :] if options.last else found
     if options.svg:
         _draw(Path(options.svg), svg.draw(found))

@@ -1,16 +1,20 @@
 """Merges the outages of several nodes into incidents, and splits each node's time into phases. Pure."""
 
+from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from math import inf
 from typing import Final
 
-from libo2cb.history import outages
+from libo2cb.history import endings, outages
+from libo2cb.history.endings import Ending
 from libo2cb.history.logs import Entry
 from libo2cb.history.outages import Outage
-from libo2cb.status.human import counted
+from libo2cb.status.human import counted, listed, moment
 from libo2cb.status.lockspaces import short_name
+from libo2cb.status.schema import utc_text
 from protocol.frozen import EMPTY
 
 MIN_STALL: Final = 5.0
@@ -19,7 +23,7 @@ CLOCK_SKEW: Final = 1.0
 """Seconds by which the nodes' clocks may differ."""
 _PROBLEM: Final = "kernel_problem"
 _PROBLEM_ENDED: Final = "kernel_problem_ended"
-EVENTS: Final = outages.EVENTS | {_PROBLEM, _PROBLEM_ENDED}
+EVENTS: Final = outages.EVENTS | endings.EVENTS | {_PROBLEM, _PROBLEM_ENDED}
 
 
 class Step(StrEnum):
@@ -101,15 +105,66 @@ class Incident:
         ]
 
 
-def incidents(entries: Sequence[Entry], known_labels: Mapping[str, str] = EMPTY) -> list[Incident]:
-    """The incidents in these log entries, oldest first. `known_labels` name the volumes that the logs do not."""
+def incidents(entries: Sequence[Entry], known_labels: Mapping[str, str] = EMPTY, now: float = inf) -> list[Incident]:
+    """The incidents in these log entries, oldest first.
+
+    Args:
+        known_labels: name the volumes that the logs do not.
+        now: the time. A fence that has only just become necessary may still come.
+    """
     by_node: defaultdict[str, list[Entry]] = defaultdict(list)
     for entry in entries:
         by_node[entry.node].append(entry)
     seen = [outage for node, own in by_node.items() for outage in outages.outages(node, own) if _matters(outage)]
     labels = {**known_labels, **{entry.get("fs"): entry.get("label") for entry in entries if entry.get("label")}}
-    found = sorted([*map(_incident, _overlapping(seen)), *_kernel_problems(entries)], key=lambda each: each.start)
+    ends = {node: endings.endings(node, own) for node, own in by_node.items()}
+    failures = _with_causes([_incident(group, now) for group in _overlapping(seen)], ends)
+    found = sorted([*failures, *_kernel_problems(entries)], key=lambda each: each.start)
     return [replace(each, labels=labels) for each in found]
+
+
+def _with_causes(failures: Sequence[Incident], ends: Mapping[str, Sequence[Ending]]) -> Iterator[Incident]:
+    """Add why each node went down, or where to look. A node that went down outside all of them is an incident too."""
+    told: set[Ending] = set()
+    for incident in failures:
+        notes: list[str] = []
+        for lane in incident.lanes:
+            if lane.fenced is None and lane.ended and (lane.failed is None or incident.ended):
+                continue
+            if ending := _ending_in(incident, lane, ends.get(lane.node, ())):
+                told.add(ending)
+                notes += _causes(ending)
+            elif lane.failed is not None and not lane.requested and not lane.phases:
+                notes.append(f"only {lane.node} can tell why: run ocfs2_ctl history there")
+        yield replace(incident, notes=(*incident.notes, *notes))
+    for ending in (each for own in ends.values() for each in own):
+        if ending.back is not None and ending not in told:
+            # Nothing dates a silent end, so it stands at the node's return.
+            at = ending.last if ending.causes or ending.reset else ending.back
+            lane = Lane(ending.node, (Phase(Step.WAITING, at, at),), ended=False)
+            summary = f"{ending.node} went down with volumes in use"
+            yield Incident(summary, at, at, ended=False, lockspaces=(), lanes=(lane,), notes=tuple(_causes(ending)))
+
+
+def _ending_in(incident: Incident, lane: Lane, own: Sequence[Ending]) -> Ending | None:
+    """The end of the boot that a node had when the incident began, if its log shows that it went down."""
+    index = bisect_left(own, incident.start - CLOCK_SKEW, key=lambda ending: ending.back or inf)
+    if index == len(own) or own[index].first > incident.end + CLOCK_SKEW:
+        return None
+    ending = own[index]
+    if ending.back is None and not ending.reset:  # it may still run
+        return ending if lane.failed is not None and (ending.causes or lane.fenced) else None
+    return ending if lane.fenced or ending.last <= incident.end + outages.MAX_FOLLOW_UP else None
+
+
+def _causes(ending: Ending) -> Iterator[str]:
+    if ending.causes:
+        yield f"cause: {ending.node} {listed(ending.causes)}"
+    if ending.reset:
+        yield f"{ending.node} gave up: {ending.reset}"
+    if not (ending.causes or ending.reset):
+        last = moment(utc_text(ending.last), whole_seconds=True)
+        yield f"cause: {ending.node} ended without a word after {last}, as by a crash, a power loss or a reset"
 
 
 def _matters(outage: Outage) -> bool:
@@ -151,7 +206,7 @@ def _phases(outage: Outage) -> Iterator[Phase]:
         yield Phase(Step.JOURNAL_REPLAY, min(starts), max(replayed))
 
 
-def _incident(seen: list[Outage]) -> Incident:
+def _incident(seen: list[Outage], now: float) -> Incident:
     fenced = {name: time for outage in seen for name, time in outage.fenced.items()}
     # A node without quorum takes all others for lost, so only the others are believed.
     lost = {name for outage in seen if not outage.isolation for name in outage.lost} | fenced.keys()
@@ -166,7 +221,7 @@ def _incident(seen: list[Outage]) -> Incident:
     end = max(phase.end for lane in lanes.values() for phase in lane.phases)
     ended = all(lane.ended for lane in lanes.values())
     return Incident(
-        _summary(seen, lost, set(fenced), ended=ended),
+        _summary(seen, lost, set(fenced), ended=ended, is_recent=now - end < outages.MAX_CONSENSUS),
         start,
         end,
         ended,
@@ -184,15 +239,21 @@ def _of_failed_node(lane: Lane, start: float, fenced: float | None) -> Lane:
     return replace(lane, failed=start, fenced=fenced)
 
 
-def _summary(seen: list[Outage], lost: set[str], fenced: set[str], *, ended: bool) -> str:
+def _summary(seen: list[Outage], lost: set[str], fenced: set[str], *, ended: bool, is_recent: bool) -> str:
     requested = {name for outage in seen for name in outage.requested}
     stuck = {name: cause for outage in seen for name, cause in outage.stuck.items() if name not in requested}
     how = dict.fromkeys(requested, "was fenced on request") | {x: f"was fenced because {stuck[x]}" for x in stuck}
     parts = [f"{name} {how.get(name, 'failed and was fenced')}" for name in sorted(fenced)]
-    parts += [f"the fence of {name} did not complete; {stuck[name]}" for name in sorted(stuck.keys() - fenced)]
-    parts += [f"the requested fence of {name} did not complete" for name in sorted(requested - fenced)]
-    outcome = "was unreachable and came back" if ended else "failed and was not fenced"
-    parts += [f"{name} {outcome}" for name in sorted(lost - fenced - how.keys())]
+    pending = set() if ended else lost if is_recent else {name for outage in seen for name in outage.pending}
+
+    def result(name: str) -> str:
+        return "has not completed yet" if name in pending else "did not complete"
+
+    parts += [f"the fence of {name} {result(name)}; {stuck[name]}" for name in sorted(stuck.keys() - fenced)]
+    parts += [f"the requested fence of {name} {result(name)}" for name in sorted(requested - fenced)]
+    for name in sorted(lost - fenced - how.keys()):
+        unfenced = f"failed, and its fence {result(name)}" if name in pending else "failed and was not fenced"
+        parts.append(f"{name} {'was unreachable and came back' if ended else unfenced}")
     parts = parts or sorted({f"{outage.node} {outage.isolation}" for outage in seen if outage.isolation})
     return "; ".join(parts) or f"I/O was stopped: {seen[0].cause}"
 

@@ -1,8 +1,8 @@
 """Reads log entries from the journal and from files.
 
 Three programs contribute. ocfs2_controld logs the recovery, in its JSON or its human format. corosync logs when it
-lost the token, which dates the failure. The kernel logs when the DLM's lock recovery is done. A line may come bare,
-behind a prefix, or as a record of `journalctl -o json`.
+lost the token, which dates the failure, and when it was paused. The kernel logs when the DLM's lock recovery is done. A
+line may come bare, behind a prefix, or as a record of `journalctl -o json`.
 """
 
 import gzip
@@ -26,14 +26,12 @@ from libo2cb.programs import find_program
 DAEMON: Final = "ocfs2_controld"
 TOKEN_LOST: Final = "token_lost"  # noqa: S105 (corosync's token)
 LOCKS_RECOVERED: Final = "locks_recovered"
-JOURNAL_MATCHES: Final = (
-    *(f"_SYSTEMD_UNIT={DAEMON}.service", "+"),
-    *("_SYSTEMD_UNIT=corosync.service", "+"),
-    "_TRANSPORT=kernel",
-)
+PAUSED: Final = "paused"
+_OF_THE_DAEMON: Final = (f"_SYSTEMD_UNIT={DAEMON}.service",)
+_OF_OTHERS: Final = ("_SYSTEMD_UNIT=corosync.service", "+", "_TRANSPORT=kernel")
 MAX_LINE_BYTES: Final = 1 << 20
 
-_RELEVANT: Final = re.compile(rb"ocfs2_controld|token timed out|dlm_recover")
+_RELEVANT: Final = re.compile(rb"ocfs2_controld|token timed out|dlm_recover|was not scheduled|pause detected")
 _TIME: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)"
 _SYSLOG: Final = re.compile(rf"(?P<time>{_TIME}|\d{{10}}\.\d+) (?P<host>\S*[^\s:]) [^\s:]+: (?P<message>.*)")
 _OF_KERNEL: Final = re.compile(r"\bkernel(?::| - -) ")
@@ -44,6 +42,7 @@ _HUMAN: Final = re.compile(rf"(?P<time>{_TIME}) \w+ +(?P<node>\S+) {DAEMON} (?P<
 _QUOTED: Final = r'"(?:[^"\\]|\\.)*+"'
 _FIELD: Final = re.compile(rf' (\w+)=({_QUOTED}|\[(?:{_QUOTED}|[^"\]])*+\]|\S*)')
 _TOKEN: Final = re.compile(r"A processor failed, forming new configuration: token timed out \((\d{1,9})ms\)")
+_PAUSE: Final = re.compile(r"(?:main process was not scheduled(?: \(@\d+\))?|Process pause detected) for (\d{1,9})")
 _RECOVERED: Final = re.compile(rf"(?:\[ *[\d.]+\] )?{DLM}dlm_recover \d+ generation \d+ done")
 
 
@@ -58,7 +57,7 @@ class Entry:
     Attributes:
         time: seconds since the epoch.
         node: the node that wrote it.
-        event: a value of libo2cb.events.Event, TOKEN_LOST or LOCKS_RECOVERED.
+        event: a value of libo2cb.events.Event, TOKEN_LOST, PAUSED or LOCKS_RECOVERED.
         fields: each as text, the way the human format spells it: "yes" and "no", and lists separated by spaces.
     """
 
@@ -83,7 +82,8 @@ def read(paths: Sequence[Path], events: frozenset[str], since: float | None = No
     Args:
         paths: files, directories to search, or "-" for stdin. With none, this machine's journal is read.
         events: the events to keep.
-        since: lets journalctl skip what is older.
+        since: lets journalctl skip the older lines of corosync and the kernel. Older lines of the daemon say which
+            volumes were in use.
 
     Raises:
         LogError: a log cannot be read, or none has a line of ocfs2_controld.
@@ -161,6 +161,8 @@ def _entry(time: float | None, message: str) -> Entry | None:
         return Entry(_timestamp(ours["time"]), "" if ours["node"] == "-" else ours["node"], ours["event"], fields)
     if time is not None and (token := _TOKEN.search(message)):
         return Entry(time, "", TOKEN_LOST, {"seconds": str(int(token[1]) / 1000)})
+    if time is not None and (pause := _PAUSE.search(message)):
+        return Entry(time, "", PAUSED, {"seconds": str(int(pause[1]) / 1000)})
     return _kernel_entry(time, message)
 
 
@@ -217,6 +219,11 @@ def _lines(file: IO[bytes] | gzip.GzipFile) -> Iterator[bytes]:
 
 
 def _journal(since: float | None, *options: str) -> Iterator[bytes]:
+    yield from _journalctl(*options, *_OF_THE_DAEMON)
+    yield from _journalctl(*options, *([] if since is None else [f"--since=@{max(since, 0):.0f}"]), *_OF_OTHERS)
+
+
+def _journalctl(*options: str) -> Iterator[bytes]:
     command = [
         find_program("journalctl") or "journalctl",
         "--output=json",
@@ -224,10 +231,8 @@ def _journal(since: float | None, *options: str) -> Iterator[bytes]:
         "--output-fields=MESSAGE,_HOSTNAME,_TRANSPORT",
         *options,
     ]
-    if since is not None:
-        command.append(f"--since=@{max(since, 0):.0f}")
     try:
-        process = subprocess.Popen([*command, *JOURNAL_MATCHES], stdout=subprocess.PIPE)  # noqa: S603 (no shell)
+        process = subprocess.Popen(command, stdout=subprocess.PIPE)  # noqa: S603 (no shell)
     except FileNotFoundError:
         raise LogError("journalctl is not installed: name the log files instead") from None
     with process:

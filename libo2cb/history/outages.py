@@ -26,7 +26,7 @@ EVENTS: Final = _OPENING | {
     *(Event.STARTING, Event.ADOPTED, Event.ENGINE_UP, Event.ENGINE_DOWN, Event.MEMBERS, Event.CONFIGURED, Event.AWAY),
     *(Event.CHANGE_COMPLETE, Event.LINKED, Event.FENCE_FAILED, Event.LIFE_FENCED, Event.ACKNOWLEDGED),
     *(Event.GROUP_STARTED, Event.GROUP_FINISHED, Event.GROUP_RAN_ON, Event.REGION_REMOVED),
-    *(TOKEN_LOST, LOCKS_RECOVERED, JOURNAL_REPLAYED, Event.FENCE_STUCK),
+    *(TOKEN_LOST, LOCKS_RECOVERED, JOURNAL_REPLAYED, Event.FENCE_STUCK, Event.WAITING),
 }
 """All that is needed of a log."""
 
@@ -56,6 +56,7 @@ class Outage:
         attempts: how often this node started a fence.
         errors: why attempts failed, each reason once.
         stuck: the nodes that were to be fenced because they hung the others, each with the cause.
+        pending: the nodes whose fence was running or awaited at the last entry; empty if this node has gone down since.
     """
 
     node: str
@@ -78,6 +79,7 @@ class Outage:
     attempts: int = 0
     errors: dict[str, None] = field(default_factory=dict)
     stuck: dict[str, str] = field(default_factory=dict)
+    pending: set[str] = field(default_factory=set)
 
 
 def outages(node: str, entries: Iterable[Entry]) -> list[Outage]:
@@ -98,6 +100,7 @@ class _Reader:
         self._unfenced: set[str] = set()
         self._names: dict[str, str] = {}
         self._isolation = ""
+        self._is_alone = False
         self._away: dict[str, float] = {}
         self._token: Entry | None = None
         self._left: float | None = None
@@ -106,23 +109,36 @@ class _Reader:
 
     def feed(self, entry: Entry) -> None:
         self._note_names(entry)
-        self._note_context(entry)
+        if entry.event in {Event.LIFE_LOST, Event.LIFE_FENCED} and self._names.get(_nodeid(entry)) == self._node:
+            return  # after its boot, a node hears of the fence of its previous one
         self._note_kernel(entry)
         if self._restarted and entry.event == Event.ADOPTED and entry.get("fs") in self._stopped:
             # The kernel still has the lockspace, so only the daemon was restarted, and not the node.
             self._open, self._restarted = self.found[-1], False
+        if self._restarted and entry.event == Event.MEMBERS:
+            self._went_down(self.found[-1])
+        self._note_context(entry)
         if self._open is None and entry.event in _OPENING:
             self._begin(entry.time)
         if (outage := self._open) is None:
             return
         if entry.event == Event.STARTING:
             self._open, self._restarted = None, True
+        elif entry.event == Event.WAITING:
+            outage.pending |= {name for name in outage.lost if entry.get("what") == f"fencing of {name}"}
         elif self._note_lockspace(outage, entry) or self._note_fencing(outage, entry) or self._note_members(entry):
             outage.last = entry.time
             outage.isolation = outage.isolation or self._isolation
             self._date(outage)
             if not self._stopped and (outage.lockspaces or not self._unfenced) and entry.event != Event.PUT_OUT:
                 outage.ended, self._open = True, None
+
+    def _went_down(self, outage: Outage) -> None:
+        """The node has booted since this outage. With two_node it had quorum, but may be the one that failed."""
+        self._restarted = False
+        outage.pending.clear()
+        if self._is_alone and not outage.fenced:
+            outage.isolation = outage.isolation or "was cut off, and went down"
 
     def _begin(self, time: float) -> None:
         self._open, self._restarted = Outage(self._node, time, time), False
@@ -158,6 +174,7 @@ class _Reader:
                 self._isolation = "lost corosync"
             case Event.MEMBERS:
                 self._isolation = "" if entry.get("quorate") == "yes" else "lost quorum"
+                self._is_alone = len(entry.get("members").split()) == 1 or (self._is_alone and bool(self._open))
                 self._left = entry.time if entry.get("left") else self._left
             case Event.FENCE_STUCK:
                 self._stuck[entry.get("life")] = entry
@@ -211,7 +228,9 @@ class _Reader:
         match entry.event:
             case Event.LIFE_LOST | Event.FENCE_BEGUN:
                 outage.lost.add(name)
-                outage.attempts += entry.event == Event.FENCE_BEGUN
+                if entry.event == Event.FENCE_BEGUN:
+                    outage.attempts += 1
+                    outage.pending.add(name)
                 if (away := self._away.pop(nodeid, None)) is not None:
                     outage.failed = away
                 # The fence is logged first if an operator asked for it, or if the node has already rebooted.
@@ -223,7 +242,7 @@ class _Reader:
                 outage.requested.add(name)
                 self._unfenced.add(nodeid)
             case Event.FENCE_FAILED:
-                outage.errors[entry.get("cause")] = None
+                outage.errors[entry.get("cause").removeprefix("not fenced: ")] = None  # a later attempt may succeed
                 if self._stuck.pop(life, None) is not None or name in outage.requested:  # it is not retried
                     self._unfenced.discard(nodeid)
             case Event.ACKNOWLEDGED:

@@ -13,6 +13,9 @@ every node has started it.
 The fence includes delays, retries and the wait for an operator. The phase
 "waiting" is a stop that ends without a fence, or with this node's own.
 
+Why a node went down shows only in its own log: it lost its links, was paused,
+lost its disks, or ended without a word. That needs a persistent journal.
+
 Problems of the kernel and other stops of 5 s or more are listed too. The
 failure of a node with nothing mounted is not. log.level must be info or debug,
 and the lines of corosync and the kernel need an ISO 8601 or Unix time.

@@ -103,6 +103,9 @@ class Node:
     def crash(self) -> None:
         self._cluster.power_off(self._number)
 
+    def wait_until_off(self) -> None:
+        self._cluster.until(f"{self.name} is off", lambda: self._number not in self._cluster.on)
+
     def forget_console(self) -> None:
         """Exclude its latest boot from the checks of the kernel's log."""
         self._cluster.lives.remove(life := self._cluster.guests[self._number])
@@ -112,7 +115,7 @@ class Node:
         """Have systemd reboot it, and return the console's output until it was off."""
         before = len(self.console)
         ask_systemd(self._cluster.guests[self._number], "reboot")
-        self._cluster.until(f"{self.name} is off", lambda: self._number not in self._cluster.on)
+        self.wait_until_off()
         output = self.console[before:]
         assert "reboot: Restarting system" in output, f"{self.name} was reset"
         self.boot()

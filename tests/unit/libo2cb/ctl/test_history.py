@@ -143,6 +143,7 @@ def test_the_text_has_a_row_per_node(tmp_path, capsys):
         "  19.5 s in total; affected: vm",
         "  n1 ran the fence (2 attempts)",
         '  a fence attempt on n1 failed: no route to "bmc3"',
+        "  only n3 can tell why: run ocfs2_ctl history there",
         "  NODE  DETECTION  STOP   FENCE   NODE REMOVAL  LOCK RECOVERY  JOURNAL REPLAY",
         "  n1    6.60 s     10 ms  10.0 s  100 ms        500 ms         2.00 s",
     ]
@@ -268,6 +269,114 @@ def test_a_requested_fence_is_an_incident(history):
 
     failed, _ = history(records=[*asked, record(1, "fence_failed", life="3/a"), *loses_n3(900), *recovers(901)])
     assert (failed["summary"], failed["seconds"]) == ("the requested fence of n3 did not complete", 1)
+
+
+def mounted(at=-5000):
+    return [
+        record(at, "starting", "n3"),
+        record(at + 1, "members", "n3", quorate=True, members=[1, 2, 3]),
+        record(at + 2, "region_made", "n3", fs="vm"),
+    ]
+
+
+def cut_off(at, *, quorate=False):
+    return [
+        record(at, "group_stopped", "n3", fs="vm", cause="n1 has left the cluster"),
+        record(at, "members", "n3", quorate=quorate, members=[3], left=[1, 2]),
+    ]
+
+
+def disk(at, event="kernel_problem"):
+    return record(at, event, "n3", kind="disk_failed", fs="vm", cause="vm: sda cannot be read; do: repair it")
+
+
+def notes_of(found):
+    return [note for incident in found for note in incident["notes"] if note.startswith(("cause", "only"))]
+
+
+LINKS = "cause: n3 lost its links to the other nodes"
+SILENT = "cause: n3 ended without a word after "
+ONE_OF_TWO = [
+    *cut_off(0, quorate=True),
+    record(0, "life_lost", "n3", fs="vm", life="1/a", cause="n1"),
+    record(1, "fence_begun", "n3", life="1/a"),
+]
+PEERS_SHUT_DOWN = record(-20, "members", "n3", quorate=False, members=[3], left=[1, 2])
+DAEMON_RESTART = [record(-90, "starting", "n3"), record(-90, "adopted", "n3", fs="vm"), mounted(-90)[1]]
+
+
+@pytest.mark.parametrize("merged", [False, True], ids=["its own log", "with a survivor's"])
+@pytest.mark.parametrize(
+    ("last_lines", "cause"),
+    [
+        (cut_off(0), LINKS),
+        (ONE_OF_TWO, LINKS),
+        ([*cut_off(0), record(900, "put_out", "n3", cause="recovered by n1")], LINKS),
+        ([disk(-8)], "cause: n3 lost its disks (vm: sda cannot be read)"),
+        ([*cut_off(0), disk(2)], f"{LINKS} and lost its disks (vm: sda cannot be read)"),
+        ([], SILENT),
+        (DAEMON_RESTART, SILENT),
+        ([disk(-80), disk(-70, "kernel_problem_ended")], SILENT),
+        ([*cut_off(-80), record(-70, "group_finished", "n3", fs="vm")], SILENT),
+        ([PEERS_SHUT_DOWN], SILENT),
+    ],
+    ids=["links", "two_node", "late reset", "disks", "both", "crash", "update", "disk back", "healed", "left alone"],
+)
+def test_a_nodes_own_log_says_why_it_went_down(history, last_lines, cause, merged):
+    survivor = [*loses_n3(0), *recovers(8)] if merged else []
+    found = history(records=[*mounted(), *last_lines, *survivor, *mounted(1000)])
+    [note] = notes_of(found)
+    assert note.startswith(cause)
+    assert not any("n1 failed" in incident["summary"] for incident in found)
+    if merged:
+        assert [it["summary"] for it in found if note in it["notes"]] == ["n3 failed and was fenced"]
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "[MAIN  ] Corosync main process was not scheduled (@1772330400000) for 21034.7012 ms (threshold is 2400 ms).",
+        "[MAIN  ] Corosync main process was not scheduled for 21034.7012 ms (threshold is 2400.0000 ms).",
+        "[TOTEM ] Process pause detected for 21034 ms, flushing membership messages.",
+    ],
+)
+@pytest.mark.parametrize(("at", "cause"), [(-1, "cause: n3 was paused for 21.0 s"), (-600, LINKS)])
+def test_a_pause_is_the_cause_if_it_came_just_before(history, tmp_path, message, at, cause):
+    (tmp_path / "syslog").write_text(f"{stamp(at)} n3 corosync[7]:   {message}\n")
+    [note] = notes_of(history(tmp_path / "syslog", records=[*mounted(), *cut_off(0), *mounted(100)]))
+    assert note.startswith(cause)
+
+
+def test_an_orderly_reboot_and_an_update_have_no_cause(history):
+    unmount = record(0, "region_removed", "n3", fs="vm")
+    assert history(records=[*mounted(), *DAEMON_RESTART, unmount, *mounted(100)]) == []
+
+
+def test_the_news_of_its_former_boots_fence_is_no_second_failure(history):
+    news = [record(102, event, "n3", fs="vm", life="3/a", cause="n3") for event in ("life_lost", "life_fenced")]
+    [incident] = history(records=[*mounted(), *cut_off(0), *mounted(100), *news])
+    assert notes_of([incident]) == [LINKS]
+
+
+def test_a_survivor_says_where_to_look(history):
+    assert notes_of(history(records=[*loses_n3(0), *recovers(8)])) == [
+        "only n3 can tell why: run ocfs2_ctl history there"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("line", "now"),
+    [
+        (record(1, "fence_begun", life="3/a"), 9000),
+        (record(5, "waiting", what="fencing of n3"), 9000),
+        (record(0.1, "change_complete", members=["1/a", "2/a"]), 2),
+    ],
+    ids=["this node fences", "another one does", "it is about to begin"],
+)
+def test_a_fence_that_is_running_has_not_failed(history, monkeypatch, line, now):
+    monkeypatch.setattr(time, "time", lambda: BEGIN + now)
+    [incident] = history(records=[*loses_n3(0), line])
+    assert incident["summary"] == "n3 failed, and its fence has not completed yet"
 
 
 def test_a_reboot_ends_an_incident(history):
