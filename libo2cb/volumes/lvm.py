@@ -1,5 +1,6 @@
 """What LVM knows of a volume group's logical volumes, and what they hold. Nothing here takes a volume's lock."""
 
+import asyncio
 import json
 import mmap
 import os
@@ -7,11 +8,15 @@ import re
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
+from libo2cb.kernel import silent_disks
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.programs import run_program
+from libo2cb.status.human import listed
+from libo2cb.threads import in_thread
 from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab
 from libo2cb.volumes.index import Volume, type_of
@@ -153,10 +158,25 @@ def lock_modes() -> dict[str, str]:
 def _report(command: str, columns: str, *more: str) -> list[dict[str, str]]:
     form = ("--reportformat=json", "--units=b", "--nosuffix", f"--options={columns}", _ALL_COLUMNS)
     try:
-        report = json.loads(run("lvm", command, "--nolocking", "--shared", *form, *more))["report"]
+        report = json.loads(_scan("lvm", command, "--nolocking", "--shared", *form, *more))["report"]
     except (ValueError, KeyError):
         raise Failure(f"the output of {command} is not understood: check the section report of lvm.conf") from None
     return [row for part in report for rows in part.values() for row in rows]
+
+
+def _scan(*command: str) -> str:
+    """Run a program that reads all disks. Beside one that is known to be silent, it is left behind if it hangs."""
+    if not (silent := silent_disks.known()):
+        return run(*command)
+
+    async def limited() -> str:
+        async with asyncio.timeout(silent_disks.SCAN_SECONDS):
+            return await in_thread(partial(run, *command))
+
+    try:
+        return asyncio.run(limited())
+    except TimeoutError:
+        raise Failure(f"LVM hangs on {listed(silent)}, which does not answer: {silent_disks.REMEDY}") from None
 
 
 def _volume(rows: Sequence[Mapping[str, str]], starts: Mapping[str, int]) -> LogicalVolume:

@@ -4,16 +4,27 @@ import asyncio
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import cached_property
+from functools import cache, cached_property
 
 from libo2cb.check import volumes
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup.changes import Command, CommandFailed
 from libo2cb.errors import O2cbError
+from libo2cb.kernel import silent_disks
 from libo2cb.status.human import listed
-from libo2cb.tools.common import Failure
+from libo2cb.tools.common import Failure, print_stderr
 from libo2cb.volumes import fstab, lvm
 from libo2cb.volumes.index import Volume, tag_of, tags_of
 from libo2cb.volumes.lvm import Content, LogicalVolume
+
+
+@cache
+def name_silent_disks() -> list[str]:
+    """Find the devices that do not answer, and tell the operator, once. Call this before LVM reads all disks."""
+    silent = silent_disks.among(volumes.block_devices())
+    for path in silent:
+        print_stderr(COMMAND, f"{path} does not answer, and is left out: {silent_disks.REMEDY}")
+    return silent
 
 
 class Storage:
@@ -22,6 +33,7 @@ class Storage:
     @cached_property
     def logical_volumes(self) -> Sequence[LogicalVolume]:
         """Those of the shared volume groups."""
+        name_silent_disks()
         with suppress(Failure):  # a plain disk needs no LVM, whether that is missing or in trouble
             return [each for each in lvm.logical_volumes() if each.in_shared_group]
         return ()
@@ -29,6 +41,7 @@ class Storage:
     @cached_property
     def volumes(self) -> dict[str, Volume]:
         """The OCFS2 and GFS2 volumes, by one path of each device. Those on inactive logical volumes are included."""
+        name_silent_disks()
         seen = asyncio.run(volumes.read_all(volumes.block_devices()))
         found = {path: it for path, it in seen.items() if isinstance(it, Volume)}
         for each in (each for each in self.logical_volumes if not each.active):

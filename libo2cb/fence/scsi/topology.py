@@ -9,7 +9,7 @@ from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.scsi import outstanding
 from libo2cb.fence.scsi.tables import BUILT_IN
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, silent_disks
 
 _VGS_OUTPUT_BYTES: Final = 1 << 20
 
@@ -85,6 +85,8 @@ def lvm_reservations(disks: Collection[str], timeout: float) -> Iterator[tuple[s
 def _volumes(vgs: Sequence[str], timeout: float, columns: str) -> list[tuple[bool, str, str]]:
     """For each physical volume: whether its group is shared, these columns, and its device."""
     options = ("--noheadings", "--nolocking", "--shared", "--separator", ":", "--options", f"vg_attr,{columns},pv_name")
+    if silent_disks.known():
+        timeout = min(timeout, silent_disks.SCAN_SECONDS)
     # vgs reads all disks, so its own name stands for the path.
     result = outstanding.execute(vgs[0], "vgs", (*vgs, *options), timeout, kept=_VGS_OUTPUT_BYTES)
     if not result.ok:
