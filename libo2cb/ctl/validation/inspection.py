@@ -32,9 +32,11 @@ def inspect() -> Iterator[CheckLine]:
     engine, members = asked
     node = next((each.name for each in engine.nodes if each.number == engine.local), f"nodeid {engine.local}")
     yield from asyncio.run(probe_network(engine, members.members, config.cluster.port))
+    # This comes first, because it begins with small reads. After a large one that hangs, those would hang too.
+    has_disks = not (in_sandbox(config) or config.node.diskless)
+    latency = asyncio.run(measure_latency(config, node)) if has_disks else []
     yield from summarize(node, list(check.lines(None)), config)
-    if not (in_sandbox(config) or config.node.diskless):
-        yield from asyncio.run(measure_latency(config, node))
+    yield from latency
 
 
 def summarize(node: str, checked: Sequence[CheckLine], config: Config) -> Iterator[CheckLine]:

@@ -1,4 +1,4 @@
-"""Measures how long this node's shared disks take for a read, and compares that with the time-outs."""
+"""Tests a large read on each path to this node's shared disks, and compares the time of a read with the time-outs."""
 
 import asyncio
 import mmap
@@ -16,7 +16,7 @@ from libo2cb.config import Config, ConfigError
 from libo2cb.fence import sbd
 from libo2cb.fence.scsi.disk import agents_of, disks_of, named_disks
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel import block, silent_disks
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.human import counted, listed
 from libo2cb.threads import in_thread
@@ -28,6 +28,10 @@ SLOW_SHARE: Final = 0.1
 """A read at rest that takes more of a time-out than this leaves too little for a loaded array."""
 _BLOCK_BYTES: Final = 4096
 _PATIENCE_SECONDS: Final = 20.0
+_CHECK_MTU: Final = (
+    "a switch port may drop large frames: give this node and the array the same MTU, and each port between them at"
+    " least that plus the Ethernet header; `ping -M do -s 8972 PORTAL` tests an MTU of 9000"
+)
 
 
 async def measure_latency(config: Config, node: str) -> list[CheckLine]:
@@ -36,7 +40,13 @@ async def measure_latency(config: Config, node: str) -> list[CheckLine]:
     disks = [disk for device, disk in by_device.items() if device]
     if not disks:
         return [note("latency", f"{node} has neither a fence disk nor a volume yet", "run this again when it has one")]
-    limits, times, lines = dict(_time_outs(config, node)), {}, []
+    # The paths of a disk go through different switch ports, and multipath may use only one.
+    paths = {path: disk for disk in disks for path in block.live_paths(disk)}
+    small = await in_thread(partial(silent_disks.try_reads, paths, _BLOCK_BYTES))
+    large = await in_thread(partial(silent_disks.try_reads, [path for path in small if small[path]]))
+    if lines := list(judge_paths(node, paths, small, large)):
+        return lines  # a read that hangs holds up the other disks of its connection too
+    limits, times = dict(_time_outs(config, node)), {}
     for disk in disks:
         try:
             async with asyncio.timeout(_PATIENCE_SECONDS):
@@ -45,6 +55,32 @@ async def measure_latency(config: Config, node: str) -> list[CheckLine]:
             why = f"no answer within {_PATIENCE_SECONDS:g} s" if error.errno is None else os_error_text(error)
             lines.append(failed("latency", f"{node} cannot read {disk}: {why}", "repair its paths to that disk"))
     return [*lines, *([judge(node, times, limits)] if times else [])]
+
+
+def judge_paths(
+    node: str, paths: Mapping[str, str], small: Mapping[str, bool | None], large: Mapping[str, bool | None]
+) -> Iterator[CheckLine]:
+    """Fail for each path on which a read hangs, or only a small one works. A path on standby refuses even that.
+
+    Args:
+        paths: the disk of each.
+        small: the results of `silent_disks.try_reads` with one block.
+        large: likewise with several frames, for the paths that have passed.
+    """
+    for path, disk in paths.items():
+        way = disk if path == disk else f"{disk} through {path}"
+        do = _CHECK_MTU if _is_over_ip(path) else "repair that path"
+        if path in large and not large[path]:
+            size = silent_disks.LARGE_READ >> 10
+            yield failed("latency", f"{node} can read {_BLOCK_BYTES >> 10} KiB from {way}, but not {size} KiB", do)
+        elif path in small and small[path] is None:
+            yield failed("latency", f"{node} cannot read {way}: no answer within {silent_disks.READ_SECONDS:g} s", do)
+
+
+def _is_over_ip(path: str) -> bool:
+    """Whether this is a disk of iSCSI or NVMe, for which an MTU can matter."""
+    device = block.in_sysfs(path)
+    return device is not None and any(part.startswith(("session", "nvme")) for part in device.parts)
 
 
 def _disks(config: Config, node: str) -> Iterator[str]:

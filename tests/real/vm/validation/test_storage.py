@@ -1,9 +1,11 @@
 """`ocfs2_ctl validate` on LIO and tgt: storage that fences, and storage that does not."""
 
 import hashlib
+import subprocess
 
 import pytest
 
+from tests.real.vm.lab import network, uml
 from tests.real.vm.lab.parts import Disks
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import stock
@@ -69,6 +71,27 @@ def test_a_wrong_clock_and_a_dead_path_are_named():
         assert "the clock of n2 is " in clock
         assert "on n1: the path /dev/sd" in path
         assert ["could not be tried" in line for line in result.having("skipped")] == [True]
+
+
+def test_a_port_that_drops_jumbo_frames_on_the_second_path_is_named(monkeypatch):
+    card, port = uml._card, network.Switch.port
+
+    def set_mtu(switch, name, mtu):
+        subprocess.run((*switch.enter, "ip", "link", "set", name, "mtu", str(mtu)), check=True)
+        return name
+
+    monkeypatch.setattr(uml, "_card", lambda *words: f"{card(*words)},mtu=9000")
+    monkeypatch.setattr(network.Switch, "port", lambda switch, *where: set_mtu(switch, port(switch, *where), 9000))
+    with cluster_on(Storage(paths=2), nodes=2) as cluster:
+        settled(cluster)
+        # The lab's switch passes a packet of any size if it is still to be segmented.
+        for guest in (cluster.guests[2], cluster.target.guest):
+            guest.run("ip link set eth2 gso_max_segs 1").check()
+        set_mtu(cluster.lab.network, port(cluster.lab.network, 2, 2), 8982)
+        [line] = (it for it in validate(cluster, 1).lines if (it["grade"], it["topic"]) == ("wrong", "latency"))
+        assert line["what"].startswith("n2 can read 4 KiB from")
+        assert "MTU" in line["do"]
+        cluster.each(cluster.power_off, cluster.on)
 
 
 def test_a_path_on_standby_is_named_and_left_out_but_one_that_is_unavailable_is_not():

@@ -1,5 +1,6 @@
 """The lines for clocks, network, latency and the check, from given measurements."""
 
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -105,3 +106,23 @@ def test_a_node_that_does_not_answer_its_inspection_fails(monkeypatch):
     )
     *_, line = suite.run(daemons, SimpleNamespace(progress=print))
     assert (line.grade, line.what) == (Grade.WRONG, "n1 has not answered")
+
+
+@pytest.mark.parametrize("transport", ["host2/session1/target2:0:0", "host2/rport-2:0-1/target2:0:0"])
+@pytest.mark.parametrize(
+    ("small", "large", "what"),
+    [
+        (True, {"/dev/sdb": None}, "n1 can read 4 KiB from /dev/mapper/vm through /dev/sdb, but not 128 KiB"),
+        (True, {"/dev/sdb": False}, "n1 can read 4 KiB from /dev/mapper/vm through /dev/sdb, but not 128 KiB"),
+        (None, {}, "n1 cannot read /dev/mapper/vm through /dev/sdb: no answer within 20 s"),
+        (False, {}, None),
+        (True, {"/dev/sdb": True}, None),
+    ],
+    ids=["hangs", "is given up", "frames of 1500 bytes only", "standby", "works"],
+)
+def test_each_path_must_pass_large_frames(monkeypatch, transport, small, large, what):
+    monkeypatch.setattr(latency.block, "in_sysfs", lambda _: Path("/sys/devices", transport, "block/sdb"))
+    paths = dict.fromkeys(("/dev/sda", "/dev/sdb"), "/dev/mapper/vm")
+    lines = list(latency.judge_paths("n1", paths, {"/dev/sda": True, "/dev/sdb": small}, {"/dev/sda": True, **large}))
+    expected = [(Grade.WRONG, what, "session" in transport)] if what else []
+    assert [(line.grade, line.what, "MTU" in line.do) for line in lines] == expected
