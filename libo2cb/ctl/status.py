@@ -115,12 +115,20 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         mounts = table.mounted()
         if not config.fencing.cache_survives:
             facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
+        if config.engine.kind == "corosync" and _is_masked("corosync.service"):
+            facts = replace(facts, masked=("corosync",))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), mounts)
             facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
+            facts = replace(facts, masked=(*facts.masked, *(it.mount_point for it, _ in expected if it.masked)))
             tried = {mount.mount_point: mount.why for mount in pending.load()}
             return replace(facts, pending_mounts=tuple((it, tried[it]) for it in facts.unmounted if it in tried))
     return facts
+
+
+def _is_masked(unit: str) -> bool:
+    """Whether `systemctl mask` has linked a unit to /dev/null, for good or until the next boot."""
+    return any((table.UNITS_ROOT / top / "systemd/system" / unit).is_char_device() for top in ("etc", "run"))
 
 
 def _with_services(facts: Facts) -> Facts:
@@ -194,6 +202,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "degraded": bool(reasons),
             "degraded_reasons": reasons,
             "unmounted": facts.unmounted,
+            "masked": facts.masked,
             "kept_volumes": [{"fs": fs, "why": why, "do": do} for fs, why, do in facts.kept_volumes],
             "pending_mounts": dict(facts.pending_mounts),
             "pending_services": facts.pending_services,

@@ -61,6 +61,7 @@ def test_json_output_has_the_same_verdict(node: Node, capsys: pytest.CaptureFixt
         "changed_keys",
         "unmounted",
         "kept_volumes",
+        "masked",
         "mount_notes",
         "lock_waits",
         "unread_lock_tables",
