@@ -114,6 +114,9 @@ class Event(StrEnum):
     DAMAGE_ENDED = "damage_ended"  # fs, peer, cause
     KERNEL_PROBLEM = "kernel_problem"  # kind, fs, peer, cause: I/O cannot proceed; the kinds are in protocol/health.py
     KERNEL_PROBLEM_ENDED = "kernel_problem_ended"  # kind, fs, peer, cause
+    CACHE_DROP_BEGUN = "cache_drop_begun"  # fs, peer, pages, cause: to shorten the lock recovery on that peer
+    CACHE_DROPPED = "cache_dropped"  # fs, peer, pages, seconds
+    CACHE_DROP_FAILED = "cache_drop_failed"  # fs, peer, pages, cause
     JOURNAL_REPLAY_BEGUN = "journal_replay_begun"  # fs, name: of the failed node; a quick replay has no such line
     JOURNAL_REPLAYED = "journal_replayed"  # fs, name, journal, seconds: by this node or by another
 

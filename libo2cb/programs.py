@@ -1,14 +1,16 @@
-"""Finds system tools, and runs one to its end.
+"""Finds system tools, and runs one to its end or in the background.
 
 Fence agents and other commands from the configuration go through `libo2cb.fence.runner` instead, which limits their
 output and kills their whole process group.
 """
 
 import errno
+import fcntl
 import os
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Final, NamedTuple
 
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
@@ -69,3 +71,31 @@ def run_program(
     except FileNotFoundError:
         raise NotInstalled(errno.ENOENT, f"{command[0]} is not installed", command[0]) from None
     return Finished(done.returncode, os.fsdecode(done.stdout), os.fsdecode(done.stderr))
+
+
+def start_alone(command: Sequence[str], output: Path) -> subprocess.Popen[bytes] | None:
+    """Start a program that may hang for good, unless an earlier one still has the same output file. Blocks.
+
+    The child keeps a lock on that file, so such programs do not pile up, even across restarts of the caller.
+
+    Returns:
+        The child, for which the caller has to wait; None if an earlier one is still running.
+
+    Raises:
+        OSError: the file cannot be opened, or the program cannot be started.
+    """
+    with os.fdopen(os.open(output, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return None
+        return subprocess.Popen(  # noqa: S603 (no shell)
+            # The end of a shutdown waits minutes for a process that it cannot kill, unless its name begins with "@".
+            (f"@{command[0]}", *command[1:]),
+            executable=command[0],
+            stdin=subprocess.DEVNULL,
+            stdout=file,
+            stderr=subprocess.DEVNULL,
+            cwd="/",
+            env=with_system_path(),
+        )

@@ -162,3 +162,12 @@ def _name_of_disk(leaf: Path) -> str:
     holders = (each.resolve() for each in leaf.glob("holders/*"))
     nodes = [device_node(each.name) for each in (*filter(is_multipath, holders), leaf)]
     return next((path for node in nodes if (path := stable_path(node)) != node), nodes[-1])
+
+
+def ocfs2_journals(proc: Path) -> set[str]:
+    """Return the names of the devices on which OCFS2 has a journal open.
+
+    A mount opens it before the replay, and an unmount closes it after the last orphan. Sysfs lists no volume then.
+    """
+    journals = {journal.name.rpartition("-")[0] for journal in (proc / "fs/jbd2").glob("*")}  # DEVICE-INODE
+    return journals - {device.name for device in (proc / "fs/ext4").glob("*")}

@@ -14,7 +14,9 @@ from libo2cb.status.reason import action
 
 LONG_SECONDS: Final = 60.0
 MAX_ROWS: Final = 100
-_EXPLAINING: Final = frozenset({"disk_failed", "journal_aborted", "journal_replay", "recovery_last_step", "withdrawn"})
+_EXPLAINING: Final = frozenset(
+    {"disk_failed", "journal_aborted", "journal_replay", "recovery_last_step", "replay_running", "withdrawn"}
+)
 """Like a frozen volume, these say better why its locks wait."""
 _BLOCKED: Final = "ps -eLo stat,pid,wchan:32,comm | grep ^D"
 

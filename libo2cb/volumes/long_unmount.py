@@ -4,6 +4,8 @@ The scripts unmount and lvm-group run this in the background, with their own pid
 their units are short, so that a frozen volume delays a shutdown only a little. But the unmount of a volume with a
 million cached files takes many minutes, and the node is fenced if corosync stops before its end.
 
+A journal replay on any node counts as progress too, because mounts and unmounts of its volume wait for it.
+
 Whenever this sees progress, it extends the unit's time limit, and sends the script SIGUSR1. When the time is up, it
 sends SIGUSR2. It ends with the script.
 """
@@ -21,7 +23,9 @@ from libo2cb.kernel.processes import Process, program_name
 from libo2cb.kernel.unmounts import advancing_unmounts
 from libo2cb.status.human import clean
 from libo2cb.tools import common
+from libo2cb.volumes.boot import ask_daemon
 from libo2cb.volumes.shutdown import COMMAND, is_shutting_down
+from protocol.health import Kind
 
 WAIT_SECONDS: Final = 19 * 60
 LAST_SECONDS: Final = 60
@@ -53,20 +57,30 @@ def watch(script: Process) -> None:
         if uptime() >= deadline:
             script.kill(signal.SIGUSR2)
             return
-        if not (tasks := advancing_unmounts()):
+        if not (what := _progress()):
             continue
         seconds = min(STOP_SECONDS, deadline + LAST_SECONDS - uptime())
         notify(f"EXTEND_TIMEOUT_USEC={max(int(seconds * 1e6), 1)}")
         script.kill(signal.SIGUSR1)
         if not is_announced:
-            _announce(tasks[0], deadline)
+            _announce(what, deadline)
             is_announced = True
 
 
-def _announce(task: int, deadline: int) -> None:
+def _progress() -> str:
+    """Watch for a few seconds, and return what is going forward; empty if nothing is."""
+    if tasks := advancing_unmounts():
+        return f"the unmount by {program_name(tasks[0])} (pid {tasks[0]}) is making progress"
+    report = ask_daemon()
+    if report is None:
+        return ""
+    problems = report.kernel_problems
+    return next((problem.what for problem in problems if problem.kind == Kind.REPLAY_RUNNING), "")
+
+
+def _announce(what: str, deadline: int) -> None:
     """Tell the administrator and, in a shutdown, our other units."""
     minutes = round((deadline - uptime()) / 60)
-    what = f"the unmount by {program_name(task)} (pid {task}) is making progress"
     common.print_stderr(COMMAND, clean(f"{what}; waiting for up to {minutes} minutes"))
     if is_shutting_down():
         with suppress(OSError), DEADLINE.open("x") as file:  # the first one counts

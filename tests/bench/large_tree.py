@@ -1,13 +1,14 @@
 """The row "return" of stock.py: a node that has read a large tree dies, and mounts again as soon as it has booted.
 
-It runs in User-Mode Linux 6.12, which computes at the host's speed. The kernel's search takes nearly all of the time,
-so the slow system calls of those guests do not matter here.
+It runs in User-Mode Linux 6.12, which computes at the host's speed, but has slow system calls and only one processor.
+With more processors it runs in QEMU.
 """
 
 import time
 
 from tests.failures.large_tree import FILES
 from tests.real.vm.lab import many_files
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import STABLE
 
@@ -15,12 +16,14 @@ _MOUNT = "mount -t ocfs2 /dev/vda /mnt/0"
 _HOUR = 3600
 
 
-def measure(control: str) -> dict[str, list[float]]:
+def measure(control: str, files: int = FILES, processors: int = 1) -> dict[str, list[float]]:
     """One sample of each figure. n1 masters the tree's locks, n2 writes, and n3 dies."""
-    with stock(Rig(nodes=3, megabytes=600, suite=STABLE, control=control, init=many_files.Roomy())) as cluster:
+    fields = {"nodes": 3, "megabytes": 400 + files // 200, "suite": STABLE, "control": control}
+    fields |= {"processors": processors, "init": many_files.Roomy()}
+    with stock(Rig(**fields) if processors == 1 else emulated("several processors", **fields)) as cluster:
         for number in cluster.on:
             cluster.mount(number).check()
-        many_files.share_tree(cluster, 1, 3, "/mnt/0/tree", FILES)
+        many_files.share_tree(cluster, 1, 3, "/mnt/0/tree", files)
         writer = many_files.Writer(cluster, 2, "/mnt/0/log")
         before = len(many_files.recoveries(cluster, 1))
         cluster.power_off(3)

@@ -76,6 +76,8 @@ class Plan:
     counted: bool = False
     nodes: int = 2
     files: int = 0
+    tree: int = large_tree.FILES
+    processors: int = 1
     suite: str = ""
     beside: Sequence[str] = ()
 
@@ -253,7 +255,7 @@ def _all_samples(plan: Plan) -> Iterator[tuple[str, Samples]]:
         yield from _in_emulated_guests(plan)
     if "return" in plan.rows and not plan.counted:
         for control in (OURS, THEIRS) * max(1, plan.runs // 5):
-            yield control, large_tree.measure(control)
+            yield control, large_tree.measure(control, plan.tree, plan.processors)
 
 
 def measure(plan: Plan) -> dict[str, Any]:
@@ -276,6 +278,8 @@ def main() -> None:
     parser.add_argument("--counted", action="store_true", help="an instruction takes 1 ns: see counted.py")
     parser.add_argument("--nodes", type=int, default=2, choices=range(2, 9))
     parser.add_argument("--files", type=int, default=0, help="whose locks each node but the last holds meanwhile")
+    parser.add_argument("--tree", type=int, default=large_tree.FILES, help="the files of the row return")
+    parser.add_argument("--processors", type=int, default=1, help="of each guest in the row return")
     parser.add_argument("--suite", default="", help="the release of Debian whose kernel the guests boot")
     parser.add_argument("--beside", action="append", default=[], metavar="COMMIT", help="also measure this release")
     plan = Plan(**vars(parser.parse_args()))

@@ -1,4 +1,4 @@
-"""A round in which the last step of the DLM's recovery takes about a minute, and the failed node returns during it."""
+"""A round in which the caches are dropped to end a long lock recovery, while the failed node returns."""
 
 from typing import Final
 
@@ -30,5 +30,3 @@ def quick_reboot_after_a_backup(context: RoundContext) -> None:
     boot.up.result()
     step = max(many_files.recoveries(cluster, master.number)[before:], default=0)
     cluster.notes.append(f"the recovery took {step:.0f} s on n{master.number}")
-    # The next rounds must not meet this tree's locks.
-    cluster.run(master.number, "sync; echo 2 >/proc/sys/vm/drop_caches").check()

@@ -1,13 +1,25 @@
-"""Whether fs/dlm's recovery threads are at work. That is the only sign of a recovery's last step besides the log."""
+"""Watches and slows fs/dlm's recovery threads. Their work is the only sign of the last step besides the log."""
 
+import os
+import subprocess
+from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from libo2cb.files import read_or_empty
 from libo2cb.kernel import procfs
+from libo2cb.programs import with_system_path
 
 _NAME: Final = b"dlm_recoverd"
 _KTHREADD: Final = 2
+_SCHED_DEADLINE: Final = 6
+_SLOW: Final = """
+trap '' HUP INT QUIT TERM USR1
+chrt --deadline --sched-runtime 10000000 --sched-period 20000000 --pid 0 "$1" || exit
+read -r _
+chrt --other --pid 0 "$1"
+"""
+"""Only this policy makes a thread pause although a processor is idle. The times are nanoseconds."""
 
 
 def is_computing(proc: Path = Path("/proc")) -> bool:
@@ -31,6 +43,35 @@ def states(proc: Path = Path("/proc")) -> dict[int, str]:
         if head.partition(b" (")[2] == _NAME and int(tail.split()[1]) == _KTHREADD:
             found[int(pid)] = chr(tail[0])
     return found
+
+
+def slow_until_closed(pid: int, pipe: BinaryIO) -> str:
+    """Hold a thread to half a processor until the other end of a pipe is closed. Blocks until then, and closes `pipe`.
+
+    A child process does it, so the thread also gets its policy back if the caller is killed.
+
+    Returns:
+        Why the thread could not be slowed; empty if it was.
+    """
+    with pipe:
+        if os.sched_getscheduler(pid) != os.SCHED_OTHER:
+            return "it does not have the default scheduling policy"
+        done = subprocess.run(  # noqa: S603 (the script is constant)
+            ("/bin/sh", "-c", _SLOW, "sh", str(pid)),
+            stdin=pipe,
+            capture_output=True,
+            check=False,
+            env=with_system_path(),
+        )
+    return os.fsdecode(done.stderr).strip()
+
+
+def restore_all(proc: Path = Path("/proc")) -> None:
+    """Give each recovery thread that is still slowed its default policy back."""
+    for pid in states(proc):
+        with suppress(ProcessLookupError):
+            if os.sched_getscheduler(pid) == _SCHED_DEADLINE:
+                os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
 
 
 def _kernel_threads(proc: Path) -> list[str]:

@@ -1,8 +1,8 @@
 """Watches the kernel, so that status does not say OK while I/O cannot proceed.
 
 The controller knows who should be in each lockspace. Whether disks answer, the DLM's connections work and recovery
-finishes, only the kernel knows. This plugin reports that, and it acts in one place only: it tests the DLM's port
-before a join.
+finishes, only the kernel knows. This plugin reports that, and it acts in two places only: it tests the DLM's port
+before a join, and it shortens the last step of a long lock recovery.
 
     sample.py    what the kernel's files say, and their parsers (pure)
     ocfs2_log.py what the kernel's log says of OCFS2 volumes (pure)
@@ -11,6 +11,7 @@ before a join.
     holds.py     how a lockspace is shown that some node keeps stopped
     problems.py  which observations are problems (pure)
     recoveries.py  whether a lock recovery is at work or hangs (pure)
+    last_step.py when to drop the caches and slow the kernel's search (pure)
     cuts.py      which peers have just come back from a cut of the network (pure)
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)
@@ -19,6 +20,7 @@ before a join.
     disks.py     probes the disks, through the process probe_helper.py
     ports.py     probes the DLM's port
     joins.py     tests that port before a join
+    relief.py    drops the caches, and slows that search
     monitor.py   schedules samples and probes
     plugin.py    shares the problems with the other nodes, and reports them
 
@@ -35,6 +37,7 @@ It shares these problems on a CPG group of its own. problems.py says how long ea
     reconnecting      in place of a dead connection or a stuck recovery, while a cut that has ended explains it
     mount_stuck       a filesystem has its lockspace, and its mount or unmount does not finish
     left_frozen       this node has frozen a GFS2 volume, and does not thaw it
+    replay_running    a journal replay, or the deletion of orphans before an unmount, takes long
     replay_failed     OCFS2 keeps logging that its replay of a journal has failed
     replay_stuck      a journal replay does not finish
     slot_lost         the daemon keeps a GFS2 volume stopped

@@ -133,6 +133,10 @@ class Monitor:
         """Whether this node and a peer probe each other regularly, because they share a running lockspace."""
         return peer in self._probing
 
+    def searching(self) -> list[int]:
+        """The pids of the kernel's recovery threads that were computing at the last sample."""
+        return [pid for pid, thread in self._sample.recovery_threads.items() if thread.runnable]
+
     async def _give_way(self) -> None:
         """Let a mount or a recovery finish first: a sample would compete with it for the interpreter lock."""
         limit = time.monotonic() + MAX_DELAY

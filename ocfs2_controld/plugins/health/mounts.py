@@ -67,6 +67,12 @@ class MountFinder:
             self._devices[unknown[0]] = spare.pop()
         return self._devices, frozenset(changing)
 
+    def mounting(self) -> set[str]:
+        """Return the device numbers of the OCFS2 volumes that have a journal, and no known lockspace yet."""
+        names = block.ocfs2_journals(self._root / "proc")
+        devices = {block.attribute(self._root / "sys/class/block" / name, "dev") for name in names}
+        return devices - {"", *self._devices.values(), *self._ocfs2_in_service()}
+
     def _mount_table(self) -> dict[str, str]:
         """The device at each mount point of OCFS2 and GFS2. It rarely changes, so it is rarely parsed."""
         if (text := self._mountinfo.read_bytes()) != self._text:

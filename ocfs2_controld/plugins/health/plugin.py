@@ -21,11 +21,13 @@ from ocfs2_controld.plugins.health import holds
 from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.health.joins import JoinTester, is_current
 from ocfs2_controld.plugins.health.kernel import KernelReader
+from ocfs2_controld.plugins.health.last_step import last_steps
 from ocfs2_controld.plugins.health.messages import describe
 from ocfs2_controld.plugins.health.monitor import Monitor
 from ocfs2_controld.plugins.health.ports import PortTester
 from ocfs2_controld.plugins.health.problems import Observation, Reach
 from ocfs2_controld.plugins.health.recoveries import ClusterView
+from ocfs2_controld.plugins.health.relief import Relief
 from ocfs2_controld.plugins.health.replays import Replay
 from ocfs2_controld.status.reasons import title
 from protocol import health
@@ -38,7 +40,7 @@ _OF_THE_VOLUME: Final = frozenset(
     {Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY, Kind.RECOVERY_LAST_STEP}
 )
 """The kinds of problems that also concern a node which has yet to mount the volume."""
-_PASSING: Final = frozenset({Kind.RECONNECTING, Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP})
+_PASSING: Final = frozenset({Kind.RECONNECTING, Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP, Kind.REPLAY_RUNNING})
 """The kinds that are logged only as warnings, because nothing has failed."""
 
 
@@ -53,8 +55,9 @@ class KernelHealth(Plugin):
         self._channel = context.channel(health.CHANNEL)
         self._ports = PortTester(self._send)
         self._joins = JoinTester(self._ports, self._send, lambda: self._state, self._reaches_us)
-        self._monitor = Monitor(context, self._reader, self._ports, self._judged)
+        self._monitor = Monitor(context, self._reader, self._ports, self._sampled)
         self._monitor.view = self._view
+        self._relief = Relief(context, self._reader.root)
         self._seen: tuple[object, ...] = ()
         self._daemons: set[int] = set()
         self._own: tuple[float, tuple[Problem, ...]] = (0.0, ())
@@ -96,7 +99,8 @@ class KernelHealth(Plugin):
         shown = tuple(self._shown(replay, now) for replay in (*replays.running, *reversed(replays.finished)))
         problems, held = tuple(self._problems()), self._held(self._own[1])
         groups = tuple(holds.as_stopped(group, problems) if group.fs in held else group for group in report.groups)
-        return report.model_copy(update={"kernel_problems": problems, "journal_replays": shown, "groups": groups})
+        added = {"kernel_problems": problems, "journal_replays": shown, "cache_drop": self._relief.last_drop()}
+        return report.model_copy(update={**added, "groups": groups})
 
     def waive(self, lockspace: str) -> None:
         """End this node's finding writes_refused for a volume, with the next sample."""
@@ -133,7 +137,13 @@ class KernelHealth(Plugin):
 
     async def _run(self) -> None:
         await self._channel.start(self.context.guard(self._receive))
+        await self._relief.start()
         await self._monitor.run()
+
+    def _sampled(self, problems: tuple[Problem, ...], replayed: list[Replay]) -> None:
+        self._judged(problems, replayed)
+        ours = {name for name, local in self._state.locals.items() if local.region}
+        self._relief.update(self._state, last_steps(self.situation().problems, ours), self._monitor.searching())
 
     # Other nodes.
 
@@ -261,7 +271,7 @@ class KernelHealth(Plugin):
         for node in sorted(self._remote):
             for problem in situation.problems[node]:
                 shared = any(node in state.local(name).links for name in problem.lockspaces)
-                is_explained = holds.follows_from(problem, held) or situation.follows_from_last_step(problem)
+                is_explained = holds.follows_from(problem, held) or situation.follows_from_long_work(problem)
                 if (shared or problem.kind in _OF_THE_VOLUME) and not is_explained:
                     yield self._described(node, problem, situation)
 

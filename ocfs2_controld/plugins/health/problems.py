@@ -6,15 +6,15 @@ A problem is something that keeps the holder from ever giving it back, or the re
 
 import os
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from enum import Enum
 from typing import Final
 
 from ocfs2_controld.plugins.health.recoveries import ClusterView, RecoveryTracker, breaks_network
-from ocfs2_controld.plugins.health.sample import MIN_RETRANSMITS, ReplayFailure, Sample
+from ocfs2_controld.plugins.health.sample import MIN_RETRANSMITS, Filesystem, ReplayFailure, Sample
 from protocol.frozen import EMPTY, frozen
-from protocol.health import BEHIND_A_CUT, OF_GFS2, WORKING, Kind, Problem
+from protocol.health import BEHIND_A_CUT, DISK_FAULTS, OF_GFS2, WORKING, Kind, Problem
 
 STALL_SECONDS: Final = 8.0
 READ_SECONDS: Final = 6.0
@@ -42,9 +42,14 @@ REPLAY_SECONDS: Final = 300.0
 No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked.
 """
 MOUNT_SECONDS: Final = 60.0
-"""For how long a mount or an unmount may hold its lockspace without completing a write."""
+"""For how long a mount or an unmount may hold its lockspace without any I/O on its disk."""
+LONG_REPLAY_SECONDS: Final = MOUNT_SECONDS / 2
+"""The time after which a node reports its replay. The others have to know of it before they blame their own mounts."""
+PROBE_SECTORS: Final = 16
+"""The most that our test reads add to a disk's counter between two samples."""
 FREEZE_SECONDS: Final = 60.0
 """For how long a snapshot may keep GFS2 frozen."""
+_REPLAYS: Final = (Kind.REPLAY_RUNNING, Kind.REPLAY_STUCK, Kind.REPLAY_FAILED)
 _ALONE: Final = ClusterView()
 
 
@@ -147,6 +152,7 @@ class ProblemFinder:
         self._replay_errors: dict[str, _ReplayErrors] = {}
         self._refused_replays: dict[str, tuple[int, float | None]] = {}  # the count, and when it last rose
         self._recoveries = RecoveryTracker()
+        self._reads: dict[str, tuple[int, float | None]] = {}  # the sectors, and when the filesystem last read some
 
     def judge(
         self,
@@ -170,9 +176,11 @@ class ProblemFinder:
         found: dict[Hashable, Problem] = {}
         started = {name: space.peers for name, space in lockspaces.items() if space.start is not None}
         self._recoveries.update(step, started, sample, view)
+        self._follow_reads(now, started, sample)
         suspicions = (*_of_filesystems(sample, disks), *_of_network(lockspaces, sample, ports))
         suspicions += (*_of_recovery(lockspaces, sample), *self._of_last_steps(sample))
-        suspicions += (*self._of_replays(now, lockspaces, sample), *_of_mounts(lockspaces, sample))
+        suspicions += (*self._of_replays(now, lockspaces, sample), *self._of_mounts(started, sample))
+        suspicions += (*self._of_long_replays(now, started, sample),)
         for each in suspicions:
             if self._waits_for_recovery(each.problem, sample, view):
                 continue
@@ -197,13 +205,46 @@ class ProblemFinder:
             yield _Suspicion(problem, 0.0 if earlier else LAST_STEP_SECONDS)
 
     def _waits_for_recovery(self, problem: Problem, sample: Sample, view: ClusterView) -> bool:
-        """Whether this is a replay or a mount that cannot go on before lock recovery has ended on all nodes."""
+        """Whether this is a replay or a mount that waits for lock recovery, or a mount that waits for a replay."""
         name = problem.lockspaces[0]
         if problem.kind not in {Kind.REPLAY_STUCK, Kind.MOUNT_STUCK}:
             return False
         if name in self._recoveries.in_last_step or view.reports(name, Kind.RECOVERY_LAST_STEP):
             return True
+        if problem.kind is Kind.MOUNT_STUCK:
+            replays_here = name in sample.filesystems and sample.filesystems[name].recovering
+            if replays_here or any(view.reports(name, kind) for kind in _REPLAYS):
+                return True
         return name in sample.recoveries and not sample.recoveries[name].done
+
+    def _follow_reads(self, now: float, started: Iterable[str], sample: Sample) -> None:
+        before, self._reads = self._reads, {}
+        for name in started:
+            sectors = sum(disk.sectors_read for disk in sample.disks_of(name))
+            earlier, last_read = before.get(name, (0, None))
+            self._reads[name] = sectors, now if earlier and sectors - earlier > PROBE_SECTORS else last_read
+
+    def _of_mounts(self, started: Collection[str], sample: Sample) -> Iterator[_Suspicion]:
+        """Suspect each mount or unmount that is under way of being stuck.
+
+        Stopped lockspaces are left out, because the state machine gives the reason for their wait.
+        """
+        for name in sorted(sample.changing):
+            if name in started:
+                progress = sum(disk.writes_done for disk in sample.disks_of(name)), self._reads[name][1]
+                yield _Suspicion(Problem(Kind.MOUNT_STUCK, (name,)), MOUNT_SECONDS, progress)
+
+    def _of_long_replays(self, now: float, started: Iterable[str], sample: Sample) -> Iterator[_Suspicion]:
+        """Yield a suspicion for each volume that this node is cleaning up after a failure.
+
+        Only OCFS2 logs a replay for another node. Otherwise the sign is that a volume which is out of service, or
+        blocked, goes on reading: a mount replays journals, and an unmount deletes orphans.
+        """
+        for name in sorted(started):
+            filesystem, last_read = sample.filesystems.get(name, Filesystem("")), self._reads[name][1]
+            reads = last_read is not None and now - last_read < LONG_REPLAY_SECONDS / 2
+            if filesystem.recovering or (reads and (filesystem.blocked or name in sample.changing)):
+                yield _Suspicion(Problem(Kind.REPLAY_RUNNING, (name,)), LONG_REPLAY_SECONDS)
 
     def _unfinished_recovery(
         self, stuck: Problem, lockspaces: Mapping[str, Lockspace], sample: Sample, others: Iterable[Problem]
@@ -314,18 +355,6 @@ def _of_recovery(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterato
             yield _Suspicion(Problem(Kind.RECOVERY_STUCK, (name,), peer), STALL_SECONDS, space.start)
 
 
-def _of_mounts(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
-    """Suspect each mount or unmount that is under way of being stuck.
-
-    Stopped lockspaces are left out, because the state machine gives the reason for their wait.
-    """
-    for name in sorted(sample.changing):
-        if name in lockspaces and lockspaces[name].start is not None:
-            filesystem = sample.filesystems.get(name)
-            disk = sample.disks.get(filesystem.device) if filesystem else None
-            yield _Suspicion(Problem(Kind.MOUNT_STUCK, (name,)), MOUNT_SECONDS, disk and disk.writes_done)
-
-
 def _after_a_cut(
     suspicion: _Suspicion, lockspaces: Mapping[str, Lockspace], sample: Sample, returned: frozenset[int]
 ) -> _Suspicion | None:
@@ -351,7 +380,9 @@ def _after_a_cut(
 
 
 def _is_explained(problem: Problem, others: Iterable[Problem]) -> bool:
-    """Whether this is a stuck mount whose volume has another problem, which says better why it is stuck."""
-    if problem.kind is not Kind.MOUNT_STUCK:
+    """Whether this is a stuck mount or a long replay whose volume has another problem, which says better why."""
+    if problem.kind is Kind.REPLAY_RUNNING:
+        others = (other for other in others if other.kind in {*_REPLAYS, *DISK_FAULTS})
+    elif problem.kind is not Kind.MOUNT_STUCK:
         return False
     return any(problem.lockspaces[0] in other.lockspaces and not other.idle for other in others)

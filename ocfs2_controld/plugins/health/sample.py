@@ -110,6 +110,7 @@ class Disk:
         sectors_written: without discards.
         read_ms: the total time of the reads that have ended.
         write_ms: likewise of writes, discards and flushes.
+        sectors_read: with those of the test reads.
     """
 
     name: str
@@ -119,6 +120,7 @@ class Disk:
     sectors_written: int = 0
     read_ms: int = 0
     write_ms: int = 0
+    sectors_read: int = 0
 
 
 @frozen
@@ -161,6 +163,7 @@ class Sample:
         flowing: the addresses to which the DLM has connections, none of which waits in vain for an acknowledgement.
         sending: those to which it is sending much data.
         recovery_threads: by pid. They are read only during a recovery.
+        unmatched: the disks of the OCFS2 mounts that are under way. Nothing shows which lockspace each belongs to.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY
@@ -178,6 +181,14 @@ class Sample:
     flowing: frozenset[str] = frozenset()
     sending: frozenset[str] = frozenset()
     recovery_threads: Mapping[int, RecoveryThread] = EMPTY
+    unmatched: tuple[Disk, ...] = ()
+
+    def disks_of(self, lockspace: str) -> tuple[Disk, ...]:
+        """Return the disk of a filesystem. During a mount of OCFS2, return all that may be it."""
+        if lockspace not in self.filesystems:
+            return self.unmatched
+        disk = self.disks.get(self.filesystems[lockspace].device)
+        return (disk,) if disk else ()
 
 
 def parse_recovery(status: str, nodeid: str, last_step_before: float = 0.0) -> LockRecovery:

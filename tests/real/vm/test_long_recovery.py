@@ -1,9 +1,11 @@
-"""Status tells a long lock recovery from one that hangs, and names its last step on every node."""
+"""Status tells long work from a hang: a lock recovery and its last step, a journal replay, and orphans."""
 
 import json
+import shlex
+import sys
 
 from tests.real.vm.lab.corosync import OCFS2
-from tests.real.vm.lab.many_files import Roomy, create_command, walk_command
+from tests.real.vm.lab.many_files import Roomy, create_command, keep_open_command, walk_command
 from tests.real.vm.lab.rig import Rig
 from tests.support.stock_guests import typed
 
@@ -59,6 +61,7 @@ def test_long_work_is_named_and_neither_a_node_nor_corosync_is_blamed(boot):
     assert longest > 60, "a recovery that hangs would not have been reported yet either"
     cluster.run(3, f"tc qdisc del dev eth0 root; {walk_command(TREE)}", 900).check()
 
+    cluster.run(1, keep_open_command(TREE), 900).check()
     cluster.power_off(3)
     for node in cluster.on:
         step = shown(cluster, node, "recovery_last_step")
@@ -79,3 +82,33 @@ def test_long_work_is_named_and_neither_a_node_nor_corosync_is_blamed(boot):
     assert "[recovery_last_step]" in status.splitlines()[0]
     assert "membership_hung" not in status
     cluster.each(cluster.power_off, cluster.on)
+
+
+ORPHANS = """
+import os, resource, signal
+resource.setrlimit(resource.RLIMIT_NOFILE, (5000, 5000))
+for number in range(4000):
+    os.open(name := f"/mnt/0/{number}", os.O_CREAT | os.O_WRONLY)
+    os.unlink(name)
+os.system("sync -f /mnt/0; echo held")
+signal.pause()
+"""
+WATCH = "from libo2cb.kernel.unmounts import advancing_unmounts as look; assert look() or look()"
+
+
+def test_an_unmount_behind_a_failed_nodes_orphans_is_progress(boot):
+    cluster = boot(Rig(nodes=2, packages=("dmsetup", "libdevmapper1.02.1")))
+    for node, milliseconds in ((1, 40), (2, 0)):
+        table = f"0 {256 * 2048} delay /dev/vda 0 {milliseconds} /dev/vda 0 0"
+        cluster.run(node, f"modprobe dm-delay; dmsetup create slow --table '{table}'; dmsetup mknodes").check()
+        cluster.run(node, "mount -t ocfs2 /dev/mapper/slow /mnt/0").check()
+    holder = cluster.begin(2, shlex.join((sys.executable, "-ISc", ORPHANS)), "holder")
+    cluster.until("n2 holds the files", lambda: holder.exists() and "held" in holder.read_text())
+    cluster.power_off(2)
+    cluster.replayed(2)
+    cluster.until("n1 has noticed the end", lambda: cluster.lines(1, OCFS2, "journal_replayed"))
+    cluster.begin(1, "umount /mnt/0", "umount")
+    cluster.until("the unmount has lasted over a minute", lambda: shown(cluster, 1, "replay_running")["seconds"] > 70)
+    assert "mount_stuck" not in findings(cluster, 1)
+    typed(cluster, 1, shlex.join((sys.executable, "-c", WATCH)))
+    cluster.power_off(1)

@@ -1,4 +1,7 @@
-"""On machines with the package, a node loses power after a backup, and boots long before the kernels have recovered."""
+"""On machines with the package, a node loses power after a backup, and boots long before the kernels have recovered.
+
+The master has the files open, so the drop of its caches does not end the recovery.
+"""
 
 import time
 
@@ -21,6 +24,7 @@ def test_the_others_go_on_and_its_volume_returns_without_an_operator(monkeypatch
     with maintained(3, 1) as cluster:
         master, other, victim = cluster.nodes
         master.run(many_files.create_command(f"{POINT}/tree", FILES, "/usr/bin/python3"), HOUR).check()
+        master.run(many_files.keep_open_command(f"{POINT}/tree", "/usr/bin/python3"), HOUR).check()
         # The writers share their files. One that waits for a lock of the victim would wait until the kernel's search
         # reaches that lock, whatever any daemon does. limits.md says so.
         cluster.give_up(victim)

@@ -30,6 +30,14 @@ while not time.sleep(0.1):
     os.unlink(name)
     print(time.time(), flush=True)
 """
+_KEEP_OPEN: Final = """
+import glob, os, resource, signal, sys
+resource.setrlimit(resource.RLIMIT_NOFILE, (1 << 20, 1 << 20))
+for name in glob.glob(f"{sys.argv[1]}/*/*"):
+    os.open(name, os.O_RDONLY)
+if not os.fork():
+    signal.pause()
+"""
 _SLOW: Final = 1800
 """Seconds for a command on a whole tree."""
 
@@ -50,6 +58,11 @@ def create_command(folder: str, files: int, python: str = sys.executable) -> str
 def walk_command(folder: str) -> str:
     """Look at every file, as a backup does. Several programs share the work, since each waits for the network."""
     return f"ls -d {folder}/* | xargs -P 8 -n 2 du -s >/dev/null"
+
+
+def keep_open_command(folder: str, python: str = sys.executable) -> str:
+    """Leave a process with all files open. No drop of the caches frees their locks, so the step stays long."""
+    return f"setsid -w {shlex.join((python, '-ISc', _KEEP_OPEN, folder))} </dev/null >/dev/null 2>&1"
 
 
 def share_tree(cluster, master: int, reader: int, folder: str, files: int) -> None:

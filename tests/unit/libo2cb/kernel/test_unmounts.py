@@ -40,14 +40,23 @@ def test_only_an_unmount_of_a_cluster_volume_that_goes_forward_counts(task, sect
     assert makes_progress(task, sectors) == is_progress
 
 
+@pytest.mark.parametrize("waits_in", ["ocfs2_recovery_exit [ocfs2]", "__flush_workqueue "])
+def test_an_unmount_behind_orphans_goes_forward_while_its_disk_is_read(waits_in):
+    task = Activity(0, False, stack(waits_in, "ocfs2_dismount_volume [ocfs2]", *UNMOUNT))
+    assert makes_progress(task, 0, sectors_read=600)
+    assert not makes_progress(task, 2, sectors_read=24), "test reads and a heartbeat"
+    assert not makes_progress(Activity(0, False, OCFS2), 0, sectors_read=600)
+
+
+@pytest.mark.parametrize("listed_as", ["ocfs2/{}/filecheck", "fs/jbd2/{}-57/info"])
 @pytest.mark.parametrize(("busy", "advancing"), [("sda", []), ("sdb", [7])], ids=["still mounted", "departing"])
-def test_only_writes_to_a_volume_that_is_being_unmounted_count(tmp_path, monkeypatch, busy, advancing):
+def test_only_writes_to_a_volume_that_is_being_unmounted_count(tmp_path, monkeypatch, busy, advancing, listed_as):
     def write(name, text):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
 
     for disk, number in (("sda", "8:0"), ("sdb", "8:16")):
-        write(f"ocfs2/{disk}/filecheck", "")
+        write(listed_as.format(disk), "")
         write(f"block/{disk}/dev", number)
         write(f"block/{disk}/stat", "0 0 0 0 0 0 0")
     write("mountinfo", "40 1 8:0 / /vm rw - ocfs2 /dev/sda rw\n")

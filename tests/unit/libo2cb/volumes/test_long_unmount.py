@@ -4,7 +4,9 @@ import signal
 
 import pytest
 
+from libo2cb.status.schema import KernelProblem
 from libo2cb.volumes import long_unmount
+from tests.unit import samples
 
 MINUTE = 60
 
@@ -44,6 +46,7 @@ def node(monkeypatch, tmp_path):
     monkeypatch.setattr(long_unmount, "DEADLINE", tmp_path / "deadline")
     monkeypatch.setattr(long_unmount, "uptime", lambda: made.now)
     monkeypatch.setattr(long_unmount, "advancing_unmounts", made.sample)
+    monkeypatch.setattr(long_unmount, "ask_daemon", samples.ocfs2)
     monkeypatch.setattr(long_unmount, "notify", made.notify)
     monkeypatch.setattr(long_unmount, "is_shutting_down", lambda: made.is_shutting_down)
     return made
@@ -52,6 +55,17 @@ def node(monkeypatch, tmp_path):
 def test_a_frozen_volume_gets_no_further_time(node):
     assert node.stop_a_unit(progress=0) == 5 * MINUTE
     assert (node.signals, long_unmount.shared_deadline()) == ([], None)
+
+
+@pytest.mark.parametrize(("kind", "minutes"), [("replay_running", 13), ("replay_stuck", 5)])
+def test_a_replay_on_any_node_is_progress(node, monkeypatch, kind, minutes):
+    replay = KernelProblem(kind=kind, node="n2", seconds=40, what="vm: n2 is still replaying", why="")
+
+    def report():
+        return samples.ocfs2(kernel_problems=(replay,) if node.now <= 8 * MINUTE else ())
+
+    monkeypatch.setattr(long_unmount, "ask_daemon", report)
+    assert node.stop_a_unit(progress=0) == minutes * MINUTE
 
 
 def test_the_limit_begins_anew_with_each_progress(node, capsys):

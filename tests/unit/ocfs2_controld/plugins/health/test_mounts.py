@@ -7,8 +7,9 @@ import pytest
 
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, ProblemFinder
+from ocfs2_controld.plugins.health.recoveries import ClusterView
 from ocfs2_controld.plugins.health.sample import Disk, Filesystem, Sample
-from protocol.health import Kind
+from protocol.health import Kind, Problem
 
 VM, OTHER = "A" * 32, "B" * 32
 MOUNTED = "40 20 8:16 / /vm rw - ocfs2 /dev/sdb rw\n"
@@ -104,3 +105,57 @@ def test_it_is_a_problem_after_a_minute_without_progress():
 def test_a_stopped_lockspace_and_a_lost_disk_are_the_better_explanations():
     assert problems(600, start=None) == []
     assert problems(600, disks={"8:16": DiskProbe(error="Input/output error")}) == [Kind.DISK_FAILED]
+
+
+def reading(sectors_a_second, *, mounting=False):
+    def sample(now):
+        disk = Disk("sdb", "sdb", sectors_read=100 + sectors_a_second * now)
+        if mounting:
+            return Sample(changing=frozenset({VM}), unmatched=(disk,))
+        return replace(UNMOUNTING, disks={"8:16": disk})
+
+    return sample
+
+
+@pytest.mark.parametrize("mounting", [False, True], ids=["orphans", "its own journal"])
+def test_reads_are_progress_but_our_test_reads_are_not(mounting):
+    assert problems(900, reading(64, mounting=mounting)) == [Kind.REPLAY_RUNNING]
+    assert problems(20, reading(64, mounting=mounting)) == []
+    for seconds in range(60, 1000, 50):
+        assert problems(seconds, reading(4, mounting=mounting)) == [Kind.MOUNT_STUCK]
+
+
+def test_the_time_of_a_mount_counts_from_its_last_read():
+    assert problems(170, lambda now: reading(64)(min(now, 100))) == [Kind.MOUNT_STUCK]
+
+
+@pytest.mark.parametrize("kind", [Kind.REPLAY_RUNNING, Kind.REPLAY_STUCK, Kind.REPLAY_FAILED])
+def test_a_mount_behind_another_nodes_replay_is_not_stuck(kind):
+    assert problems(600, view=ClusterView(remote=(Problem(kind, (VM,)),))) == []
+    assert problems(600, view=ClusterView(remote=(Problem(kind, (OTHER,)),))) == [Kind.MOUNT_STUCK]
+
+
+def test_an_unmount_behind_this_nodes_replay_is_not_stuck():
+    replaying = replace(UNMOUNTING, filesystems={VM: Filesystem("8:16", recovering=(2,))})
+    assert problems(200, lambda _: replaying) == [Kind.REPLAY_RUNNING]
+
+
+def test_gfs2_replays_on_the_node_that_reads_while_it_is_blocked():
+    def blocked(rate):
+        gfs2 = {VM: Filesystem("8:16", gfs2=True, blocked=True)}
+        return lambda now: replace(reading(rate)(now), filesystems=gfs2, changing=frozenset())
+
+    assert (problems(100, blocked(64)), problems(100, blocked(0))) == ([Kind.REPLAY_RUNNING], [])
+
+
+def test_the_disk_of_a_mount_is_found_by_its_journal(node):
+    for name, device in (("sda2", "8:2"), ("dm-3", "253:3")):
+        node.write(f"proc/fs/jbd2/{name}-8/info")
+        node.write(f"sys/class/block/{name}/dev", device)
+        node.write(f"sys/devices/{name}/stat", "0 0 77 0 0 0 0 0 0 0 0")
+        node.write(f"sys/devices/{name}/inflight", "0 0")
+        node.write(f"sys/devices/{name}/dm/name", "vm")
+        (node.root / "sys/dev/block").mkdir(parents=True, exist_ok=True)
+        (node.root / "sys/dev/block" / device).symlink_to(f"../../devices/{name}")
+    node.write("proc/fs/ext4/sda2/options")
+    assert [(disk.name, disk.sectors_read) for disk in node.reader.read([VM], {}).disks_of(VM)] == [("dm-3", 77)]

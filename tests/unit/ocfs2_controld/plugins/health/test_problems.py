@@ -244,7 +244,8 @@ def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by
     assert reason.why
     assert reason.code == kind.value
     assert bool(reason.do) == (kind not in {Kind.NODE_SILENT, Kind.RECONNECTING})
-    assert reason.needs_operator == (bool(reason.do) and kind not in {Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP})
+    long_work = {Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP, Kind.REPLAY_RUNNING}
+    assert reason.needs_operator == (bool(reason.do) and kind not in long_work)
 
 
 def test_a_silent_node_that_corosync_never_removes_needs_an_operator():
@@ -283,7 +284,8 @@ def test_a_replay_is_a_problem_while_it_keeps_failing(captured, tmp_path, *, beg
 
 def test_a_replay_that_never_ends_is_a_problem_on_ocfs2_and_gfs2(captured):
     lockspaces, sample = captured("replaying")
-    assert after(200, lockspaces, sample) == set()
+    assert after(20, lockspaces, sample) == set()
+    assert after(200, lockspaces, sample) == {(Kind.REPLAY_RUNNING, 0)}
     for name, filesystem in sample.filesystems.items():
         if filesystem.recovering or filesystem.blocked:
             assert after(400, lockspaces, replace(sample, filesystems={name: filesystem})) == {(Kind.REPLAY_STUCK, 0)}
