@@ -1,7 +1,12 @@
-"""Seeded runs in which the last step of a recovery takes up to 20 minutes, while nodes boot, mount and are updated."""
+"""Seeded runs in which the last step of a recovery takes time, while nodes boot, mount and are updated.
+
+The drop of the caches ends most steps within seconds. One takes up to 20 minutes only if the locks stay: the files are
+open, or the drop hangs.
+"""
 
 import random
 
+from ocfs2_controld.plugins.health.last_step import DROP_AFTER_SECONDS
 from tests.cluster.checked import O2CB, OCFS2
 from tests.cluster.dlm.removals import RemovalCluster
 from tests.simulation.dlm import DlmFaults, DlmRun
@@ -9,6 +14,7 @@ from tests.simulation.episodes import WALKS
 from tests.simulation.scheduler import MOST
 
 LENGTHS = (0.0, 0.0, 3.0, 45.0, 200.0, 1200.0)
+DROP_SECONDS = (1.0, 5.0, 15.0)
 HARMLESS = {
     *("mount", "join", "power on", "start", "kill", "update", "signal", "read all", "stranger", "garbage"),
     *("fence", "fence fails", "fence never"),
@@ -43,11 +49,21 @@ class RemovalRun(DlmRun):
     """All nodes have a service manager, without which the restart of a daemon stops its lockspaces."""
 
     kind, faults_kind = RemovalCluster, RemovalFaults
+    locks_stay = 0.15
+    """The share of the steps that no drop ends."""
 
     def __init__(self, seed, **options):
         super().__init__(seed, **options)
         lengths = random.Random(f"steps of {seed}")  # noqa: S311 (reproducible, also with decisions omitted)
-        self.cluster.step_seconds = lambda _number: lengths.choice(LENGTHS)
+        drops = random.Random(f"drops of {seed}")  # noqa: S311 (likewise)
+
+        def step_seconds(_number):
+            search = lengths.choice(LENGTHS)
+            if drops.random() < self.locks_stay:
+                return search
+            return min(search, DROP_AFTER_SECONDS + drops.choice(DROP_SECONDS))
+
+        self.cluster.step_seconds = step_seconds
         self.cluster.unparked = frozenset()
         self.episodes += [RemovalRun.return_during_the_step] * len(self.episodes)
 
@@ -98,3 +114,9 @@ class RemovalRun(DlmRun):
             if not before < w.now < end:
                 break
         self.walk(MOST)
+
+
+class OpenFilesRun(RemovalRun):
+    """No drop ends a step."""
+
+    locks_stay = 1.0

@@ -11,7 +11,7 @@ from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.one_victim import with_one_victim
 from tests.simulation.reconnect import ReconnectRun
-from tests.simulation.removals import RemovalRun
+from tests.simulation.removals import OpenFilesRun
 from tests.simulation.replays import ReplayRun
 from tests.simulation.scheduler import Run
 from tests.simulation.validation import ValidationRun
@@ -60,14 +60,16 @@ from tests.simulation.validation import ValidationRun
         pytest.param(ReconnectRun, 953000082, id="corosync restarts on the quorate one of two partitioned nodes"),
         pytest.param(with_one_victim(ReplayRun), 181460035, id="a second MOUNT waits behind one that is logged"),
         pytest.param(with_one_victim(O2cbRun), 191557875, id="the winning table has missed the join of a linked node"),
-        pytest.param(with_one_victim(RemovalRun), 954000103, id="MOUNTs for one volume queue up and time out in turn"),
-        pytest.param(with_one_victim(RemovalRun), 954000114, id="a stalled node is lost while the victim is paused"),
+        pytest.param(
+            with_one_victim(OpenFilesRun), 954000103, id="MOUNTs for one volume queue up and time out in turn"
+        ),
+        pytest.param(with_one_victim(OpenFilesRun), 954000114, id="a stalled node is lost while the victim is paused"),
         pytest.param(ReplayRun, 961000050, id="a mount is repeated, and a new ring discards the first one's Withdraw"),
         pytest.param(with_one_victim(ReplayRun), 137328074, id="a node returns before a successor reads of the quorum"),
         pytest.param(with_one_victim(O2cbRun), 137327853, id="a lockspace ends without a uevent, and its node fails"),
         pytest.param(AdministrationRun, 137328109, id="only the machine that has reused a node id reaches the device"),
-        pytest.param(with_one_victim(RemovalRun), 137327940, id="only two expelled, stalled nodes reach the device"),
-        pytest.param(with_one_victim(RemovalRun), 209250795, id="an empty table ties with one rebuilt from a kernel"),
+        pytest.param(with_one_victim(OpenFilesRun), 137327940, id="only two expelled, stalled nodes reach the device"),
+        pytest.param(with_one_victim(OpenFilesRun), 209250795, id="an empty table ties with one rebuilt from a kernel"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

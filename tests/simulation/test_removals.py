@@ -4,7 +4,8 @@ import pytest
 
 from tests.search.mutate import apply_mutations
 from tests.simulation.many import everywhere, failures
-from tests.simulation.removals import RemovalRun
+from tests.simulation.one_victim import with_one_victim
+from tests.simulation.removals import OpenFilesRun, RemovalRun
 from tests.simulation.shrink import failure_of
 
 
@@ -16,6 +17,17 @@ def test_no_mount_and_no_update_stops_a_busy_kernel(seed):
 def test_without_the_hold_a_mount_does(monkeypatch):
     apply_mutations(monkeypatch, ["join-during-a-removal"])
     assert any("in the last step" in str(failure_of(RemovalRun(seed))) for seed in range(50))
+
+
+def test_reason_9_excuses_a_node_only_if_its_locks_stay():
+    def stalled(locks_stay):
+        run = with_one_victim(OpenFilesRun)(954000114)
+        run.locks_stay = locks_stay
+        run.go()
+        return run.cluster.stalled
+
+    assert stalled(1.0)
+    assert not stalled(0.0)
 
 
 @pytest.mark.apart

@@ -1,7 +1,8 @@
 """The simulated cluster in which the last step of a lock recovery takes time, if it has removed a member.
 
 The lockspace runs meanwhile. But a STOP returns only at the end of the step, and blocks the daemon until then. Such a
-STOP fails the run, unless something else has happened besides the departure that caused the step.
+STOP fails the run, unless something else has happened besides the departure that caused the step. It
+excuses the loss of its node only once it has waited for the grace time.
 """
 
 from libo2cb.kernel.dlm.port import Waits
@@ -24,7 +25,7 @@ class RemovalCluster(DlmCheckedCluster):
         removed: (A, lockspace, B): A has unlinked B, and no recovery has run to its end since.
         step_ends: by node and lockspace, when the running step ends.
         troubles: how many unmounts and faults there have been since the cluster was last calm. A running step is one.
-        blocked: the boots whose daemon has had to wait for a step.
+        stalled: the boots whose daemon has waited for steps for the grace time on end.
     """
 
     _now = 0.0
@@ -35,7 +36,8 @@ class RemovalCluster(DlmCheckedCluster):
         self.removed = set()
         self.step_ends = {}
         self.troubles = 0
-        self.blocked = set()
+        self.stalled = set()
+        self._blocked_since = {}
 
     # The kernel.
 
@@ -110,7 +112,6 @@ class RemovalCluster(DlmCheckedCluster):
             return False
         if self.troubles < 2:
             raise InvariantViolation(f"invariant 24: n{node.number} stops {short(call.fs)} in the last step")
-        self.blocked.add(node.life)
         return True
 
     def _waits(self, node, action):
@@ -121,7 +122,7 @@ class RemovalCluster(DlmCheckedCluster):
         return [choice for choice in super().choices() if choice not in blocked]
 
     def is_stalled(self, node):
-        return node.life in self.blocked
+        return node.life in self.stalled
 
     # Time.
 
@@ -139,9 +140,15 @@ class RemovalCluster(DlmCheckedCluster):
     @now.setter
     def now(self, later):
         if later > self._now:
+            self._note_stalls(later)
             self._note_passed_time()
             self._now = later
             self._end_steps()
+
+    def _note_stalls(self, later):
+        blocked = (node.life for node in self.nodes.values() if self._is_blocked(node))
+        self._blocked_since = {life: self._blocked_since.get(life, self._now) for life in blocked}
+        self.stalled |= {life for life, since in self._blocked_since.items() if later >= since + self.grace}
 
     def _note_passed_time(self):
         for number, node in self.nodes.items():
