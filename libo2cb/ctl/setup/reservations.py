@@ -10,11 +10,13 @@ from typing import Final, TypeAlias
 
 from libo2cb.check import panic
 from libo2cb.check.array_wait import cached_array_disks
+from libo2cb.check.volumes import shared_volume_groups
 from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
+from libo2cb.ctl.setup.locate import name_silent_disks
 from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
@@ -26,7 +28,7 @@ from libo2cb.fence.scsi.multipath import units
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
 from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
-from libo2cb.kernel import block, disk_names
+from libo2cb.kernel import block, disk_names, silent_disks
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
@@ -362,11 +364,16 @@ def _shared_volumes(timeout: float, engine: EngineUp | None) -> Iterator[str]:
     for source in dict.fromkeys(entry.source for entry in entries if entry.is_cluster_volume):
         if _is_clustered(path := os.path.realpath(device_path(source))):
             yield path
-    with suppress(DeviceError):  # there may be no LVM
+    silent = name_silent_disks()
+    try:
         if engine:
             yield from topology.shared_volumes_of(engine.cluster, timeout)
         else:
             yield from topology.shared_volumes(("vgs",), timeout)
+    except DeviceError:  # there may be no LVM
+        if silent and shared_volume_groups():
+            why = f"LVM cannot list the disks of its shared volume groups while {silent[0]} does not answer"
+            raise Failure(f"{why}: {silent_disks.REMEDY}") from None
 
 
 def _is_clustered(path: str) -> bool:
