@@ -39,8 +39,10 @@ READ_ONLY_SECONDS: Final = 8.0
 REPLAY_SECONDS: Final = 300.0
 """The time after which a replay counts as stuck.
 
-No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked.
+GFS2 does not repeat a replay that has failed, and keeps its locks blocked.
 """
+READING_REPLAY_SECONDS: Final = 3600.0
+"""The same while the disk is being read. The reads may be those of other work, so they cannot count for ever."""
 MOUNT_SECONDS: Final = 60.0
 """For how long a mount or an unmount may hold its lockspace without any I/O on its disk."""
 LONG_REPLAY_SECONDS: Final = MOUNT_SECONDS / 2
@@ -224,6 +226,10 @@ class ProblemFinder:
             earlier, last_read = before.get(name, (0, None))
             self._reads[name] = sectors, now if earlier and sectors - earlier > PROBE_SECTORS else last_read
 
+    def _is_reading(self, now: float, name: str) -> bool:
+        last_read = self._reads[name][1]
+        return last_read is not None and now - last_read < LONG_REPLAY_SECONDS / 2
+
     def _of_mounts(self, started: Collection[str], sample: Sample) -> Iterator[_Suspicion]:
         """Suspect each mount or unmount that is under way of being stuck.
 
@@ -241,8 +247,7 @@ class ProblemFinder:
         blocked, goes on reading: a mount replays journals, and an unmount deletes orphans.
         """
         for name in sorted(started):
-            filesystem, last_read = sample.filesystems.get(name, Filesystem("")), self._reads[name][1]
-            reads = last_read is not None and now - last_read < LONG_REPLAY_SECONDS / 2
+            filesystem, reads = sample.filesystems.get(name, Filesystem("")), self._is_reading(now, name)
             if filesystem.recovering or (reads and (filesystem.blocked or name in sample.changing)):
                 yield _Suspicion(Problem(Kind.REPLAY_RUNNING, (name,)), LONG_REPLAY_SECONDS)
 
@@ -285,7 +290,8 @@ class ProblemFinder:
                     continue
             start = lockspaces[name].start if name in lockspaces else None
             if start is not None and (filesystem.recovering or filesystem.blocked) and not filesystem.withdrawn:
-                yield _Suspicion(base, REPLAY_SECONDS, (start, filesystem.recovering))
+                limit = READING_REPLAY_SECONDS if self._is_reading(now, name) else REPLAY_SECONDS
+                yield _Suspicion(base, limit, (start, filesystem.recovering))
 
     def _refusing_replays(self, now: float, sample: Sample) -> Iterator[str]:
         """The blocked GFS2 volumes that have just left a dirty journal again, because they only read."""

@@ -146,6 +146,8 @@ def test_gfs2_replays_on_the_node_that_reads_while_it_is_blocked():
         return lambda now: replace(reading(rate)(now), filesystems=gfs2, changing=frozenset())
 
     assert (problems(100, blocked(64)), problems(100, blocked(0))) == ([Kind.REPLAY_RUNNING], [])
+    assert problems(900, blocked(64)) == [Kind.REPLAY_RUNNING]
+    assert problems(400, blocked(0)) == problems(3700, blocked(64)) == [Kind.REPLAY_STUCK]
 
 
 def test_the_disk_of_a_mount_is_found_by_its_journal(node):
