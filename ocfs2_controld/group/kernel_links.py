@@ -58,6 +58,11 @@ def has_recovered(member: Statement, other: Statement, fs: str) -> bool:
     return leaves_out(member, other, fs) and not is_overruled
 
 
+def devices_decide(one: Statement, other: Statement, fs: str) -> bool:
+    """Whether each of two nodes counts as recovered by the other, and both are about to ask their fence devices."""
+    return one.unsure and other.unsure and has_recovered(one, other, fs) and has_recovered(other, one, fs)
+
+
 def _waits_for_link(joiner: Statement, member: Statement, fs: str) -> bool:
     """Whether a node has made the START of its join, and this member has stopped for it but has not linked it yet.
 
@@ -65,13 +70,14 @@ def _waits_for_link(joiner: Statement, member: Statement, fs: str) -> bool:
     lock before A's has started too, so C has written nothing, and may stay.
 
     A member that has recovered the node has made a later START. If a lost handover hides that, the node stays only if
-    it would know of its own fence.
+    it would know of its own fence. It would if its daemon and its ring are still those of that START.
     """
     if member.claims[fs].running or not _may_be_joining(joiner, member, fs):
         return False
     ours, theirs = member.claims[fs].started, joiner.claims[fs].started
     if NO_START in (ours, theirs):
-        return not joiner.opaque
+        has_stayed = not joiner.claims[fs].links and theirs.ring == joiner.view.ring
+        return has_stayed or not joiner.opaque
     return ours.ring <= theirs.ring  # a restarted daemon reports only the ring of its last START
 
 

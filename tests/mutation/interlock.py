@@ -4,6 +4,7 @@ from tests.mutation.edit import Mutation
 
 _RULES, _LEDGER = "ocfs2_controld/drivers/dlm/interlock.py", "ocfs2_controld/drivers/dlm/ledger.py"
 _LINKS, _MERGE = "ocfs2_controld/group/kernel_links.py", "ocfs2_controld/group/reconcile_group.py"
+_DRIVER = "ocfs2_controld/drivers/dlm/driver.py"
 _MEMBERSHIP = "ocfs2_controld/group/membership.py"
 
 OF_INTERLOCK: tuple[Mutation, ...] = tuple(
@@ -14,13 +15,15 @@ OF_INTERLOCK: tuple[Mutation, ...] = tuple(
         ("any-start-is-made", "invariant 11", _RULES, "if ledger.may_have(state, node, fs)}", "if False}"),
         ("a-members-links-prove-nothing", "invariant 24", _RULES, "if is_trusted and ", "if False and "),
         ("a-refusal-asks-for-no-fence", "invariant 27", _RULES, "if s.send(Unproven(fs, life)):", "if False:"),
-        ("the-ledger-misses-a-join", "invariant 11", _LEDGER, "if g.joiner is not None and ", "if False and "),
+        ("the-ledger-misses-a-join", "invariant 11", _LEDGER, "    if g.joiner is not None and ", "    if False and "),
         ("the-ledger-misses-a-leave", "invariant 24", _LEDGER, "Leave | Withdraw) and ", "Withdraw) and "),
         ("the-ledger-misses-a-fence", "invariant 24", _LEDGER, "if isinstance(message, Fenced):", "if False:"),
         ("the-ledger-has-no-witnesses", "invariant 24", _LEDGER, "= _witnessed(statements) if", "= {} if"),
         ("a-released-entry-stays", "invariant 19", _LEDGER, "known.dropped | {failed}", "known.dropped"),
         ("a-waiting-joiner-is-recovered", "invariant 24", _LINKS, " and not _waits_for_link(other, member, fs)", ""),
         ("an-earlier-start-overrules", "invariant 24", _LINKS, " and not is_overruled", ""),
+        ("the-devices-are-not-awaited", "invariant 24", _RULES, "if state.fencing.self_check.awaited and", "if 0 and"),
+        ("their-answer-is-ignored", "invariant 27", _DRIVER, "if type(message) is NotFenced and", "if False and"),
         ("an-old-table-condemns", "invariant 24", _MERGE, " or _is_unrecovered(x, members, fs, known)", ""),
         ("low-expected-votes-are-natural", "invariant 23", _MEMBERSHIP, " or is_set_low)", ")"),
         ("a-restart-forces-quorum", "invariant 27", _MEMBERSHIP, " and handover.had_quorum(s.state)", " and False"),

@@ -20,7 +20,7 @@ def test_many_seeds_violate_no_invariant(seeds):
 @pytest.fixture
 def resets_are_allowed(monkeypatch):
     """A wrong merge may cost any node."""
-    monkeypatch.setattr(Forgetful, "_may_be_fenced_unawares", lambda *_: True)
+    monkeypatch.setattr(Forgetful, "_has_reason_6", lambda *_: True)
 
 
 @pytest.mark.usefixtures("resets_are_allowed")

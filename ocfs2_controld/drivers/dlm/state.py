@@ -166,7 +166,7 @@ class DlmState:
         screens_joins: the plugin that refuses harmful mounts is running.
         local_entry: this node as the kernel had it when the daemon started; None if it had no entry.
         moves: corosync has restarted with another id or address for this node (local_entry.py).
-        contested: the lockspaces of which the interlock is expelling a member.
+        contested: the lockspaces in which the interlock has found a recovered member.
         refused_calls: the kernel calls that it has refused last, oldest first.
     """
 

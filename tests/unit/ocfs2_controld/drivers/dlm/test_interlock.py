@@ -106,6 +106,24 @@ def test_a_fenced_node_is_not_taken_back_after_all_records_are_lost(version, upd
     assert not any(3 in node.linked(F) for node in it.cluster.nodes.values() if node.power)
 
 
+N1_MOUNTS_AND_FORGETS = (
+    "join n1 F; kill n1 ocfs2; kill n2 ocfs2; hold n3 ocfs2.channel; heal; start n1 ocfs2; start n2 ocfs2;"
+    " release n3 ocfs2.channel; wait 1"
+)
+
+
+def test_of_two_sole_members_their_devices_decide_which_one_resets():
+    it = play("set ports", NO_RECORDS, "running 3 F n3; cut n1 n2 | n3; fenced n3", N1_MOUNTS_AND_FORGETS)
+    assert powered(it) == [1, 2]
+
+
+def test_both_reset_if_their_devices_know_of_no_fence():
+    """An operator has wrongly declared n3 off."""
+    story = "set fencing manual; running 3 F n3; cut n1 n2 | n3; lie n1 n3"
+    it = play("set ports", NO_RECORDS, story, N1_MOUNTS_AND_FORGETS)
+    assert powered(it) == [2]
+
+
 @pytest.mark.parametrize("records", ["wait 0", NO_RECORDS], ids=["handover", "no handover"])
 @pytest.mark.parametrize("nodes", [("n1",), ("n1", "n2"), ("n2", "n1")], ids=" ".join)
 def test_a_joiner_survives_restarts_at_any_point_of_its_join(records, nodes):
@@ -120,6 +138,14 @@ def test_a_joiner_survives_restarts_at_any_point_of_its_join(records, nodes):
         assert (powered(it), refusals(it)) == ([1, 2, 3], set()), steps
         assert running(it) == [1, 2] if has_started else 1 in running(it)
     assert has_waited_for_its_link
+
+
+def test_a_joiner_survives_its_members_lost_handover_with_a_fence_script_too():
+    it = play(SCRIPT, "running 3 F n1", NO_RECORDS, "hold n1 ocfs2.channel; join n2 F")
+    it.play("step n1 ocfs2.channel until n2 ocfs2: start F")
+    assert 2 not in it.cluster.nodes[1].linked(F)
+    it.play("kill n1 ocfs2; release n1 ocfs2.channel; start n1 ocfs2; wait 1")
+    assert (running(it), refusals(it)) == ([1, 2], set())
 
 
 # Rule 3.
