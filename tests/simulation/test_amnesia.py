@@ -8,7 +8,7 @@ from tests.simulation.amnesia import AmnesiaRun, Forgetful
 from tests.simulation.many import everywhere
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.one_victim import with_one_victim
-from tests.simulation.removals import RemovalRun
+from tests.simulation.removals import OpenFilesRun
 from tests.simulation.shrink import failure_of
 
 
@@ -53,7 +53,7 @@ def test_it_does_without_each_rule_of_the_interlock(monkeypatch, wrong, rule):
     ("rules", "kind", "seed"),
     [
         (["a-linked-node-counts-as-recovered", "an-old-table-condemns"], O2cbRun, 191557875),
-        (["a-returning-bystander-overrules-a-rebuilt-table"], RemovalRun, 209250795),
+        (["a-returning-bystander-overrules-a-rebuilt-table"], OpenFilesRun, 209250795),
     ],
 )
 def test_the_interlock_stands_in_for_a_rule_of_the_merge(monkeypatch, rules, kind, seed):

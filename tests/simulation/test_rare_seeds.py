@@ -70,8 +70,6 @@ from tests.simulation.validation import ValidationRun
         pytest.param(AdministrationRun, 137328109, id="only the machine that has reused a node id reaches the device"),
         pytest.param(with_one_victim(OpenFilesRun), 137327940, id="only two expelled, stalled nodes reach the device"),
         pytest.param(with_one_victim(OpenFilesRun), 209250795, id="an empty table ties with one rebuilt from a kernel"),
-        pytest.param(with_one_victim(RemovalRun), 137327940, id="only two expelled, stalled nodes reach the device"),
-        pytest.param(with_one_victim(RemovalRun), 209250795, id="an empty table ties with one rebuilt from a kernel"),
         pytest.param(AmnesiaRun, 124000910, id="only their devices can tell which of two sole members was fenced"),
         pytest.param(AmnesiaRun, 124002621, id="a table rebuilt without a handover loses to an outdated one"),
         pytest.param(AmnesiaRun, 124003565, id="the winning table is a bystander's, rebuilt without a handover"),
