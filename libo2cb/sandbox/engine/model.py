@@ -13,7 +13,8 @@ are totally ordered within a ring.
 Delivery is *agreed*, as in corosync: a sender may receive its own message before any other node has it. So when a ring
 breaks up, the nodes that stay together may never get a departed node's last messages, provided that none of them has
 read those or any later one (`unreceived`). The sender keeps its own copy. Later messages from other departed nodes are
-then lost too, because no survivor can fill the gap before them.
+then lost too, because no survivor can fill the gap before them. The exit of a process is part of that order, so no
+message before it is lost.
 
 All operations modify the object in place. An invalid operation raises ModelError and changes nothing.
 """

@@ -166,7 +166,7 @@ class Switchboard:
         holes = [
             q.place
             for k in keys
-            for q in self.ports[k].queue
+            for q in _after_last_exit(self.ports[k].queue, together)
             if from_departed(q) and isinstance(q.event, Delivered) and q.event.sender.node in unreceived
         ]
         if not holes:
@@ -199,3 +199,16 @@ class Switchboard:
         if key not in self.ports:
             raise ModelError(f"no {key.listener} has {key.stream} on node {key.node}")
         return self.ports[key]
+
+
+def _after_last_exit(queue: tuple[QueuedEvent, ...], together: list[int]) -> tuple[QueuedEvent, ...]:
+    """Return the events that follow the last exit of a departed node's process. Only those can be lost.
+
+    That node's corosync multicasts the exit like a message, so whoever gets it has all that came before.
+    """
+    for at in reversed(range(len(queue))):
+        event = queue[at].event
+        left = event.left if isinstance(event, ChannelMembers) else ()
+        if any(member.node not in together and why is not Reason.NODEDOWN for member, why in left):
+            return queue[at + 1 :]
+    return queue

@@ -302,6 +302,14 @@ def test_last_message_of_a_dead_node_reaches_all_survivors_or_none(received: boo
         assert (Delivered(member(3), b"last") in channel(model, n)) is received
 
 
+def test_the_exit_of_a_process_does_not_overtake_its_last_message() -> None:
+    model = cluster()
+    model.send(3, OCFS2, b"last")
+    model.process_died(3, OCFS2)
+    model.crash(3, unreceived={3})
+    assert Delivered(member(3), b"last") in channel(model, 1)
+
+
 def test_message_read_by_one_survivor_reaches_all() -> None:
     model = cluster()
     model.send(3, OCFS2, b"first")
