@@ -60,7 +60,10 @@ def test_status_follows_healthy_stopped_and_unreachable_states(up: Up) -> None:
     assert 0 < totals.last_recovery_seconds < totals.stopped_seconds, "n2's mount stopped it too"
     incident = incidents(logs.read([n1.home.log], EVENTS))[-1]
     assert (incident.summary, incident.ended) == ("n2 failed and was fenced", True)
-    assert incident.notes == ("an operator confirmed on n1 that n2 was off",)
+    assert incident.notes == (
+        "an operator confirmed on n1 that n2 was off",
+        "only n2 can tell why: run ocfs2_ctl history there",
+    )
     assert [phase.step for phase in incident.lanes[0].phases] == ["stop", "fence", "node removal", "lock recovery"]
 
     for daemon in DAEMONS:
