@@ -33,6 +33,7 @@ from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 from libo2cb.volumes import pending, table, write_cache
 from libo2cb.volumes.lockless import lockless_mounts
+from libo2cb.volumes.mount_units import unit_name
 
 
 def run(options: argparse.Namespace) -> int:
@@ -120,7 +121,8 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), mounts)
             facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
-            facts = replace(facts, masked=(*facts.masked, *(it.mount_point for it, _ in expected if it.masked)))
+            masked = (unit_name(entry.mount_point) for entry, _ in expected if entry.masked)
+            facts = replace(facts, masked=(*facts.masked, *masked))
             tried = {mount.mount_point: mount.why for mount in pending.load()}
             return replace(facts, pending_mounts=tuple((it, tried[it]) for it in facts.unmounted if it in tried))
     return facts

@@ -82,7 +82,7 @@ class Facts:
         mount_notes: what an operator should know of this node's mounts, a sentence each.
         lock_tables: each lockspace that was searched for waits, and why not to the end; empty if it was.
         lock_waits: those that were found.
-        masked: corosync and the mount points of cluster volumes, as far as their units are masked.
+        masked: corosync and the mount units of cluster volumes, as far as they are masked.
     """
 
     o2cb: O2cbReport | None = None

@@ -16,6 +16,7 @@ from libo2cb.volumes.fstab import (
     FstabLine,
     Mistake,
 )
+from libo2cb.volumes.mount_units import unit_name
 from libo2cb.volumes.profile import advised_options
 
 _DAEMON_UNITS: Final = frozenset({"o2cb_controld.service", "ocfs2_controld.service"})
@@ -38,7 +39,7 @@ def syntax_mistakes(line: FstabLine) -> Iterator[Mistake]:
     if not line.mount_point.startswith("/"):
         yield f"the mount point {line.mount_point} is not an absolute path", "correct the second field"
     if line.masked and not line.noauto:
-        yield "its mount unit is masked", f"systemctl unmask {shlex.quote(line.mount_point)}"
+        yield "its mount unit is masked", f"systemctl unmask {shlex.quote(unit_name(line.mount_point))}"
     if not all(map(str.isdecimal, line.numbers[:2])):
         yield "the fields after the options are not numbers", "remove all spaces from the options, and end with 0 0"
     elif line.fstype in CLUSTER_TYPES and any(map(int, line.numbers[1:2])):

@@ -30,8 +30,11 @@ def test_a_masked_node_stays_out_until_it_is_unmasked():
             assert f"MASKED  {unit}:" in status
             return re.search(r"to bring this node back: (.*), and reboot", status)[1]
 
-        for unit in ("corosync", "/srv/vm"):  # the second is the way on Proxmox VE
-            for command in (f"systemctl stop {unit}", f"systemctl mask {unit}"):
+        for stopped, unit in (
+            ("corosync", "corosync"),
+            ("/srv/vm", "srv-vm.mount"),
+        ):  # the second is the way on Proxmox VE
+            for command in (f"systemctl stop {stopped}", f"systemctl mask {unit}"):
                 assert f"`{command}`" in " ".join(MANUAL.read_text().split())
                 typed(cluster, 2, command)
             stays_out(unit)

@@ -13,7 +13,7 @@ from libo2cb.volumes import table
     [
         ("etc/systemd/system/corosync.service", ("corosync",)),
         ("run/systemd/system/corosync.service", ("corosync",)),
-        ("etc/systemd/system/srv-vm.mount", ("/srv/vm",)),
+        ("etc/systemd/system/srv-vm.mount", ("srv-vm.mount",)),
         ("etc/systemd/system/srv-local.mount", ()),
     ],
 )
