@@ -92,14 +92,14 @@ def wheels(suite: str) -> Path:
 
 
 @functools.cache
-def built(suite: str) -> Path:
-    """The package built from the current source."""
-    files = [file for name in FILES for file in sorted((SOURCE / name, *(SOURCE / name).rglob("*")))]
+def built(suite: str, source: Path = SOURCE) -> Path:
+    """The package built from the current source, or from another tree."""
+    files = [file for name in FILES for file in sorted((source / name, *(source / name).rglob("*")))]
     files = [file for file in files if file.is_file() and "__pycache__" not in file.parts]
 
     def make(new: Path) -> None:
         with fresh(suite, BUILDER) as builder:
-            cache.run("cp", "-r", *FILES, str(builder.files), cwd=SOURCE)
+            cache.run("cp", "-r", *FILES, str(builder.files), cwd=source)
             shutil.copytree(wheels(suite), builder.files / "wheels")
             install, build = typed("build")
             builder.run(f"apt-get update; {install}").check()
