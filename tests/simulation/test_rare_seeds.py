@@ -11,7 +11,7 @@ from tests.simulation.gfs2 import Gfs2Run
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.one_victim import with_one_victim
 from tests.simulation.reconnect import ReconnectRun
-from tests.simulation.removals import OpenFilesRun
+from tests.simulation.removals import OpenFilesRun, RemovalRun
 from tests.simulation.replays import ReplayRun
 from tests.simulation.scheduler import Run
 from tests.simulation.validation import ValidationRun
@@ -73,6 +73,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(AmnesiaRun, 124000910, id="only their devices can tell which of two sole members was fenced"),
         pytest.param(AmnesiaRun, 124002621, id="a table rebuilt without a handover loses to an outdated one"),
         pytest.param(AmnesiaRun, 124003565, id="the winning table is a bystander's, rebuilt without a handover"),
+        pytest.param(with_one_victim(RemovalRun), 235, id="a daemon is expelled before it knows its node id"),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):
