@@ -1,8 +1,8 @@
 """The simulated cluster in which the last step of a lock recovery takes time, if it has removed a member.
 
 The lockspace runs meanwhile. But a STOP returns only at the end of the step, and blocks the daemon until then. Such a
-STOP fails the run, unless something else has happened besides the departure that caused the step. It
-excuses the loss of its node only once it has waited for the grace time.
+STOP fails the run, unless something else has happened besides the departure that caused the step. It excuses the loss
+of its node only once it has waited for the grace time.
 """
 
 from libo2cb.kernel.dlm.port import Waits
@@ -25,6 +25,7 @@ class RemovalCluster(DlmCheckedCluster):
         removed: (A, lockspace, B): A has unlinked B, and no recovery has run to its end since.
         step_ends: by node and lockspace, when the running step ends.
         troubles: how many unmounts and faults there have been since the cluster was last calm. A running step is one.
+        blocked: the boots whose daemon has had to wait for a step.
         stalled: the boots whose daemon has waited for steps for the grace time on end.
     """
 
@@ -36,6 +37,7 @@ class RemovalCluster(DlmCheckedCluster):
         self.removed = set()
         self.step_ends = {}
         self.troubles = 0
+        self.blocked = set()
         self.stalled = set()
         self._blocked_since = {}
 
@@ -112,6 +114,7 @@ class RemovalCluster(DlmCheckedCluster):
             return False
         if self.troubles < 2:
             raise InvariantViolation(f"invariant 24: n{node.number} stops {short(call.fs)} in the last step")
+        self.blocked.add(node.life)
         return True
 
     def _waits(self, node, action):
