@@ -13,11 +13,12 @@ import pytest
 from libo2cb.kernel import tcp
 
 CLONE_NEWNET = 0x40000000
-# Whatever is sent to these networks is lost.
+# Whatever is sent to these networks is lost. The kernel adds its own local route for an IPv6 address only later.
 NETWORK = """
 link set lo up
 address add 192.0.2.1/32 dev lo
 address add 2001:db8::1/128 dev lo nodad
+route add local 2001:db8::1 dev lo
 link add lost up type veth peer name other
 link set lost arp off
 link set other up
