@@ -90,6 +90,7 @@ KEYS = {
     "fencing.command": (["/bin/true"], "classic"),
     "fencing.device": ([{"agent": "fence_ipmilan"}], "classic"),
     **{f"fencing.{key}": (7, "classic") for key in ("timeout", "retry", "retry_max", "test_every")},
+    "fencing.cache_survives": (True, "classic"),
     "fencing.survivor": ("n1", "classic o2cb"),
     "fencing.delay": (7, "classic o2cb"),
     "log.format": ("json", ""),
