@@ -73,6 +73,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(AmnesiaRun, 124000910, id="only their devices can tell which of two sole members was fenced"),
         pytest.param(AmnesiaRun, 124002621, id="a table rebuilt without a handover loses to an outdated one"),
         pytest.param(AmnesiaRun, 124003565, id="the winning table is a bystander's, rebuilt without a handover"),
+        pytest.param(AmnesiaRun, 124307403, id="a script fences a node, and nobody with a record of that meets it"),
         pytest.param(with_one_victim(RemovalRun), 235, id="a daemon is expelled before it knows its node id"),
     ],
 )
