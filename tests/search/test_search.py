@@ -186,7 +186,7 @@ FOUND, FRESH, RESTART, ALONE = (
         (["a-successor-assumes-no-replay"], "dlm-replay-killed", "invariant 19"),
         (["a-gap-hides-a-replay"], "dlm-replay-overflow", "invariant 19"),
         (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "invariant 3"),
-        (["the-unseen-are-reset"], "dlm-all-killed", "invariant 5"),
+        (["the-unseen-are-reset", "an-old-table-condemns"], "dlm-all-killed", "invariant 5"),
         ([RESTART, ALONE], "group4-halves", "invariant 3"),
         pytest.param(["mount-succeeds-for-a-stale-start"], "group3-unanswered", "invariant 10", marks=pytest.mark.long),
     ],
