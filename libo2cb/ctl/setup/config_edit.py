@@ -51,10 +51,7 @@ def with_device(text: str, device: Table, replaces: Callable[[Table], bool], set
         lines = _edit(parts, superseded, changed) + [line for each in added for line in _device(each)]
     else:
         lines = _with_new_fencing(parts, wanted)
-    result = "\n".join(lines) + "\n"
-    if tomllib.loads(result) != data | {"fencing": wanted}:
-        raise Failure(f"cannot edit [fencing] in this file; add by hand: {' '.join(_device(device)).strip()}")
-    return result
+    return _verified(lines, data | {"fencing": wanted}, by_hand=" ".join(_device(device)).strip())
 
 
 def with_fencing_key(text: str, name: str, value: object) -> str:
@@ -71,9 +68,14 @@ def with_fencing_key(text: str, name: str, value: object) -> str:
         lines = _edit(parts, [(*_FENCING, name)], {name: value})
     else:
         lines = _with_new_fencing(parts, wanted)
+    return _verified(lines, data | {"fencing": wanted}, by_hand=toml_pairs({name: value})[0])
+
+
+def _verified(lines: list[str], expected: Table, *, by_hand: str) -> str:
+    """The text of these lines. Raises Failure unless it means exactly what the edit of [fencing] was to achieve."""
     result = "\n".join(lines) + "\n"
-    if tomllib.loads(result) != data | {"fencing": wanted}:
-        raise Failure(f"cannot edit [fencing] in this file; add by hand: {toml_pairs({name: value})[0]}")
+    if tomllib.loads(result) != expected:
+        raise Failure(f"cannot edit [fencing] in this file; add by hand: {by_hand}")
     return result
 
 
