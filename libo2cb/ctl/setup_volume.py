@@ -198,7 +198,7 @@ def _cache_answer(options: argparse.Namespace, config: Config, request: volume.R
     """Whether the disk's write cache survives a crash; None if that is not known, or changes nothing."""
     entries = [it for it in (*table.read_table(), *table.mounted().values()) if it.is_cluster_volume]
     own = [entry for entry in entries if entry.mount_point == str(request.mount_point)]
-    is_writable = not own or any({"ro", "spectator"}.isdisjoint(entry.options) for entry in own)
+    is_writable = not own or any(not entry.is_read_only for entry in own)
     resets = is_writable and bool(cached_array_disks(request.disk.sysfs))
     if not fstype or not (resets or (fstype == "gfs2" and volatile_cache(request.disk.sysfs))):
         return None
