@@ -21,7 +21,7 @@ _DEFAULTS: Final = {"engine": {"kind": "corosync"}, "kernel": {"driver": "dlm"}}
 
 
 def publish(config: Config, path: Path) -> None:
-    """Leave the copy of the file that `config` was read from. A full run directory is no reason to fail."""
+    """Leave the copy of the file that `config` was read from. A full run directory is not an error."""
     with suppress(OSError):
         # The many files of sandboxes are open to all.
         if config.engine.kind != "sandbox" or not path.stat().st_mode & stat.S_IROTH:

@@ -84,7 +84,7 @@ class UnitOrder:
             self._add_file(path.name, path)
 
     def _add_file(self, unit: str, file: Path) -> None:
-        with suppress(OSError):  # it is no link
+        with suppress(OSError):  # not a symbolic link
             target = file.readlink()
             if target.suffix == PurePosixPath(unit).suffix:  # an alias
                 self._order([unit, target.name], [unit, target.name])

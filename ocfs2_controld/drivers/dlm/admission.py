@@ -70,7 +70,7 @@ def _obstacle(state: State, fs: str, service: str) -> str:
     if local.mount_points or any(it.service not in _TOOLS for it in clients):
         return "this node has the volume mounted; unmount it on all nodes, or use ocfs2_ctl grow"
     # The mount table lacks a container's mount, and one that was unmounted lazily. The other tools notice those
-    # themselves. The lockspace of a tool that was killed is no obstacle: the next run removes it.
+    # themselves. The lockspace of a tool that was killed does not count: the next run removes it.
     is_of_tool = fs == dlm_state(state).tool_lockspace and not local.path
     if service == _TUNEFS and local.usage in {Usage.JOINING, Usage.USED} and not is_of_tool:
         return "this node still uses the volume; end the container or program that keeps it"
