@@ -21,9 +21,9 @@ from tests.real.vm.images.volatile_disk import BLOCK, SLOW, VolatileDisk
 
 DISK_BYTES: Final = 512 << 20
 _POINT: Final = Path("/mnt/durability")
-_FILE: Final = _POINT / "file"
-_CLUSTER: Final = 64 << 10
-_FIRST, _SECOND = _CLUSTER, _CLUSTER + 8 * BLOCK
+FILE: Final = _POINT / "file"
+CLUSTER: Final = 64 << 10
+_FIRST, _SECOND = CLUSTER, CLUSTER + 8 * BLOCK
 _PUNCH_HOLE, _BLKFLSBUF, _MS_RDONLY = 3, 0x1261, 1
 _IDLE_POLLS: Final = 10
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -34,20 +34,20 @@ def _require(result: int) -> None:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
-def _prepare(place: str) -> None:
+def prepare(place: str) -> None:
     """Make a durable file whose second cluster is such a place."""
-    with _FILE.open("w+b", buffering=0) as file:
-        file.write(b"o" * _CLUSTER * (3 if place in {"written", "discarded", "shared"} else 1))
+    with FILE.open("w+b", buffering=0) as file:
+        file.write(b"o" * CLUSTER * (3 if place in {"written", "discarded", "shared"} else 1))
         os.fsync(file)
         if place == "hole":
-            file.truncate(3 * _CLUSTER)
+            file.truncate(3 * CLUSTER)
         elif place == "preallocated":
-            os.posix_fallocate(file.fileno(), _CLUSTER, 2 * _CLUSTER)
+            os.posix_fallocate(file.fileno(), CLUSTER, 2 * CLUSTER)
         elif place == "discarded":
-            _require(_LIBC.fallocate(file.fileno(), _PUNCH_HOLE, ctypes.c_long(_CLUSTER), ctypes.c_long(_CLUSTER)))
+            _require(_LIBC.fallocate(file.fileno(), _PUNCH_HOLE, ctypes.c_long(CLUSTER), ctypes.c_long(CLUSTER)))
         elif place == "shared":  # as far as the volume can share extents
-            subprocess.run(("cp", "--reflink=auto", _FILE, _POINT / "copy"), check=True)
-        os.utime(_FILE, (0, 0))  # or the result would depend on whether the clock ticks before the write
+            subprocess.run(("cp", "--reflink=auto", FILE, _POINT / "copy"), check=True)
+        os.utime(FILE, (0, 0))  # or the result would depend on whether the clock ticks before the write
         _require(_LIBC.syncfs(file.fileno()))
 
 
@@ -61,7 +61,7 @@ class Trials:
         _POINT.mkdir(parents=True, exist_ok=True)
         subprocess.run((*mkfs, self._disk.path), check=True, stdout=subprocess.DEVNULL)
         with self._mounted(self._disk.stable | self._disk.cache):
-            _FILE.touch()  # OCFS2 writes megabytes for its first inode
+            FILE.touch()  # OCFS2 writes megabytes for its first inode
         self._empty = self._disk.stable | self._disk.cache
 
     def keeps(self, how: str, promise: str, place: str) -> bool:
@@ -70,10 +70,10 @@ class Trials:
         with self._mounted(self._empty), ExitStack() as running:
 
             def start(at: int) -> subprocess.Popen:
-                command = (self._writer, _FILE, str(at), texts[at], how, promise)
+                command = (self._writer, FILE, str(at), texts[at], how, promise)
                 return running.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
 
-            _prepare(place)
+            prepare(place)
             disk.stable.update(disk.cache)
             disk.reorders, first = True, None
             if how.startswith("two"):
@@ -88,14 +88,18 @@ class Trials:
             disk.reorders = False
         return all(self._has(blocks, {at: texts[at] for at in places}) for blocks, places in moments)
 
-    def _at_acknowledgement(self, writer: subprocess.Popen) -> dict[int, bytes]:
-        """The stable blocks. A filesystem may make this writer wait for the slow write, which is then let go."""
+    def _release_when_idle(self, process: subprocess.Popen) -> None:
+        """Wait for its output or its end. The slow write is let go if nothing else happens any more."""
         idle, requests = 0, 0
-        while not select.select([writer.stdout], [], [], 0.01)[0]:
+        while not select.select([process.stdout], [], [], 0.01)[0]:
             alone = Path("/proc/loadavg").read_text().split()[3].startswith("1/")
             idle, requests = idle + alone if requests == self._disk.requests else 0, self._disk.requests
             if idle >= _IDLE_POLLS:
                 self._disk.holds = False
+
+    def _at_acknowledgement(self, writer: subprocess.Popen) -> dict[int, bytes]:
+        """The stable blocks. A filesystem may make this writer wait for the slow write, which is then let go."""
+        self._release_when_idle(writer)
         blocks = dict(self._disk.stable)
         assert writer.stdout.readline(), f"{writer.args} has failed"
         return blocks
@@ -103,7 +107,7 @@ class Trials:
     def _has(self, blocks: dict[int, bytes], texts: dict[int, bytes]) -> bool:
         # GFS2 does not wait for the last write of a replay, so a writable mount can fail: test_gfs2_replay.py.
         with self._mounted(blocks, _MS_RDONLY):
-            data = _FILE.read_bytes()
+            data = FILE.read_bytes()
             while self._disk.is_busy():
                 time.sleep(0.01)
         return all(data[at : at + BLOCK] == text.ljust(BLOCK, b"\0") for at, text in texts.items())

@@ -7,6 +7,7 @@
 #include <err.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/aio_abi.h>
 #include <linux/io_uring.h>
 #include <stdlib.h>
 #include <string.h>
@@ -44,6 +45,20 @@ static int uring(struct io_uring_sqe request)
 	return result;
 }
 
+/* Runs one write with Linux's older interface for asynchronous I/O, and returns its result. */
+static long aio(int file, off_t at)
+{
+	struct iocb put = {
+		.aio_lio_opcode = IOCB_CMD_PWRITE, .aio_fildes = file, .aio_offset = at, .aio_buf = (size_t)block, .aio_nbytes = BLOCK
+	}, *list = &put;
+	struct io_event done;
+	aio_context_t context = 0;
+	REQUIRE(syscall(SYS_io_setup, 1, &context) == 0);
+	REQUIRE(syscall(SYS_io_submit, context, 1, &list) == 1);
+	REQUIRE(syscall(SYS_io_getevents, context, 1, 1, &done, NULL) == 1);
+	return done.res;
+}
+
 int main(int argc, char **argv)
 {
 	REQUIRE(argc == 6);
@@ -69,6 +84,8 @@ int main(int argc, char **argv)
 		struct iovec data = {block, BLOCK};
 		if (strstr(how, "mmap"))
 			memcpy(map(file, at), block, BLOCK);
+		else if (strstr(how, "aio"))
+			REQUIRE(aio(file, at) == BLOCK);
 		else
 			REQUIRE(pwritev2(file, &data, 1, at, flags) == BLOCK);
 		if (PROMISE("fsync"))

@@ -58,3 +58,10 @@ def failover(*packages: str) -> Iterator[Failover]:
 def entries(output: Path, word: str) -> set[str]:
     """The rest of each line that begins with this word."""
     return {line.removeprefix(word).strip() for line in whole_lines(output) if line.startswith(word)}
+
+
+def mariadb_server(folder: str, *settings: str) -> str:
+    """The command for Debian 13's MariaDB, with its defaults except for these settings."""
+    tree = cache.with_dependencies("trixie", "mariadb-server", "mariadb-client")
+    server = f"{cache.command_in(tree, '../sbin/mariadbd')} --no-defaults --user=root --basedir={tree}/usr"
+    return server + "".join(f" --{it}" for it in ("skip-networking", f"datadir={folder}", *settings))

@@ -21,6 +21,7 @@ _CHECK_HAS_FAILED: Final = 2
 def set_up_volume(cluster: StockCluster, node: int, device: str, point: str, *flags: str) -> str:
     """Return what the command has said. The volume is mounted with the options of its new line in fstab."""
     flags = (*flags, "--wait-for-array")  # the lab's disks report a write cache, but lose nothing
+    flags += ("--without-safe-writes",)  # a test that wants the module loads it afterwards
     script = f"set -e; modprobe gfs2; [ -d {_FOLDER} ] || : >/etc/fstab; mkdir -p {_FOLDER}\n"
     for name, body in _STAND_INS.items():
         text = shlex.quote(f"#!/bin/sh\n{body}")

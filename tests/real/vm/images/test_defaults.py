@@ -38,7 +38,7 @@ def volume(nodes, megabytes=600, rig=Rig, suite=uml.STABLE):
 @pytest.mark.long
 def test_a_new_volume_keeps_a_growing_image_even_with_direct_writes_and_flushes_its_disk():
     with volume(1) as (cluster, said):
-        assert "cache=writeback" in said
+        assert "images.md" in said
         image = Image.new("/srv/vm/image", "qcow2", 128, DIRECT)
         image.write(cluster.guests[1], 1500)
         assert image.damage(cluster.guests[1]) == []

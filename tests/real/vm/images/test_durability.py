@@ -15,7 +15,7 @@ import pytest
 
 from libo2cb.volumes import profile
 from tests.real.vm.images.durability import DISK_BYTES
-from tests.real.vm.lab import cache, uml
+from tests.real.vm.lab import cache, safe_writes, uml
 from tests.real.vm.lab.stock import Rig, stock
 
 pytestmark = pytest.mark.slow
@@ -78,10 +78,12 @@ KNOWN_LOSSES = {
 }
 
 
-def lost_rows(suite, filesystem, chosen):
+def lost_rows(suite, filesystem, chosen, *, with_module=False):
     writer = cache.program(Path(__file__).with_name("durable_write.c"))
     job = {"writer": str(writer), "rows": sorted(chosen)} | filesystem
     with stock(Rig(1, 0, 0, kind="uml", suite=suite, control="nobody", packages=("gfs2-utils",))) as cluster:
+        if with_module:
+            safe_writes.load(cluster, 1)
         (cluster.guests[1].out / "job").write_text(json.dumps(job))
         program = f"{shlex.quote(sys.executable)} -m tests.real.vm.images.durability"
         said = cluster.run(1, f"modprobe -a nbd gfs2; uname -r; {program} </out/job", 120 + 10 * len(chosen)).check()
@@ -109,3 +111,10 @@ def test_exactly_the_known_writes_are_lost(suite, name):
         lost |= lost_rows(suite, FILESYSTEMS[name], known - lost)
     assert not lost - known, f"further losses: {sorted(lost - known)}"
     assert not known - lost, f"this kernel keeps: {sorted(known - lost)}"
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("name", [name for name in FILESYSTEMS if name.startswith("ocfs2")])
+@pytest.mark.parametrize("suite", ["bookworm", uml.STABLE, uml.FASTEST])
+def test_nothing_is_lost_with_the_module(suite, name):
+    assert lost_rows(suite, FILESYSTEMS[name], rows(), with_module=True) == set()

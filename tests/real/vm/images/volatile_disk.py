@@ -44,6 +44,7 @@ class VolatileDisk:
         stable: the blocks that a power loss would leave, by number.
         cache: the others.
         reorders: whether the newest write completes first.
+        slow: the text that makes a write slow.
         held: set when a slow write has arrived.
         requests: how many have arrived.
     """
@@ -53,6 +54,7 @@ class VolatileDisk:
         self.stable: dict[int, bytes] = {}
         self.cache: dict[int, bytes] = {}
         self.reorders, self.holds, self.held, self.requests = False, False, threading.Event(), 0
+        self.slow = SLOW
         self._pending: list[_Write] = []
         self._socket, theirs = socket.socketpair()
         self.path = "/dev/nbd0"
@@ -70,6 +72,10 @@ class VolatileDisk:
         """Whether the kernel has a request in flight, even one that it has not sent yet."""
         return Path("/sys/block/nbd0/stat").read_text().split()[_IN_FLIGHT] != "0"
 
+    def has_slow_write(self) -> bool:
+        """Whether one has arrived, and is not complete."""
+        return any(self.slow in it.data for it in self._pending)
+
     def _serve(self) -> None:
         # On the guest's one processor, the filesystem then sends all that it can before anything completes.
         os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
@@ -83,7 +89,7 @@ class VolatileDisk:
                 self._complete(ready[-1])
 
     def _ready(self) -> list[_Write]:
-        return [it for it in self._pending if not (self.holds and SLOW in it.data)]
+        return [it for it in self._pending if not (self.holds and self.slow in it.data)]
 
     def _receive(self) -> None:
         flags, kind, handle, offset, length = _REQUEST.unpack(self._socket.recv(_REQUEST.size, socket.MSG_WAITALL))
@@ -91,7 +97,7 @@ class VolatileDisk:
         if kind == _WRITE:
             data = self._socket.recv(length, socket.MSG_WAITALL)
             self._pending.append(_Write(handle, offset // BLOCK, data, bool(flags & 1)))
-            if SLOW in data:
+            if self.slow in data:
                 self.held.set()
         elif kind == _FLUSH:
             for write in () if self._flush_overtakes else reversed(self._ready()):
