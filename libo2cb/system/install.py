@@ -8,9 +8,12 @@ from importlib.metadata import distribution
 from pathlib import Path
 from typing import Final
 
+from libo2cb.daemon.cli import VERSION
 from libo2cb.files import store
 
 HERE: Final = Path(__file__).parent
+_MODULE_SOURCE: Final = f"/usr/src/ocfs2-safe-writes-{VERSION}/{{name}}"
+"""DKMS looks only there."""
 FILES: Final = (
     ("../daemon/units", "*.service", "{units}/{name}", 0o644),
     ("units", "**/*", "{units}/{name}", 0o644),
@@ -19,6 +22,9 @@ FILES: Final = (
     ("config", "controld.toml", "/etc/ocfs2/{name}", 0o600),
     ("config", "needrestart.conf", "/etc/needrestart/conf.d/ocfs2-controld.conf", 0o644),
     ("config", "modules.conf", "{prefix}/lib/modules-load.d/ocfs2-controld.conf", 0o644),
+    ("config", "safe-writes.conf", "{prefix}/lib/modules-load.d/ocfs2-safe-writes.conf", 0o644),
+    ("config", "dkms.conf", _MODULE_SOURCE, 0o644),
+    ("safe_writes", "*", _MODULE_SOURCE, 0o644),
     ("config", "udev.rules", "{udev}/60-ocfs2-controld.rules", 0o644),
     ("monitoring", "*", "{prefix}/share/doc/ocfs2-controld/examples/{name}", 0o644),
     ("proxmox", "*.pm", "/usr/share/perl5/PVE/Storage/Custom/{name}", 0o644),  # Proxmox VE looks only there
@@ -30,7 +36,7 @@ COMMANDS: Final = {
     "ocfs2_ctl": ("sbin/ocfs2_ctl", "show, check and control a node of an OCFS2 cluster"),
     "mount.ocfs2": ("sbin/ocfs2_mount", "mount an OCFS2 volume, and say what the mount waits for"),
     "umount.ocfs2": ("sbin/ocfs2_umount", "unmount an OCFS2 volume"),
-    "ocfs2_grow": ("sbin/ocfs2_grow", "grow a shared logical volume and the OCFS2 volume on it"),
+    "ocfs2_grow": ("sbin/ocfs2_grow", "grow a volume on a LUN or on a shared logical volume"),
     "o2cb_sandbox": ("bin/o2cb_sandbox", "run a whole cluster on this machine, without root"),
 }
 """For each command of the wheel: its path below the prefix, and its line for apropos(1).
@@ -79,7 +85,7 @@ def install(root: Path, layout: Layout) -> Iterator[Path]:
                 continue
             file = root / destination.format(name=source.relative_to(HERE / directory), **asdict(layout)).lstrip("/")
             if not (destination.startswith("/etc/") and (file.exists() or file.is_symlink())):
-                yield _write(file, layout.relocate(source.read_text("utf-8")), mode)
+                yield _write(file, layout.relocate(source.read_text("utf-8")).replace("@VERSION@", VERSION), mode)
     # It can hold a secret, and so can its backups. An earlier installation has left them open.
     for file in (root / "etc/ocfs2").glob("controld.toml*"):
         with suppress(FileNotFoundError):  # a link

@@ -28,6 +28,7 @@ def test_an_installation_from_the_wheel_has_every_program_that_a_unit_or_script_
     units = {file.relative_to(HERE / "units") for file in (HERE / "units").rglob("*")}
     units |= {Path("o2cb_controld.service"), Path("ocfs2_controld.service")}
     assert {file.relative_to(root / "units") for file in (root / "units").rglob("*")} == units
+    assert f"PACKAGE_VERSION={VERSION}\n" in (root / f"usr/src/ocfs2-safe-writes-{VERSION}/dkms.conf").read_text()
     text = "".join(file.read_text() for file in root.rglob("*") if file.is_file())
     assert re.findall(r"/usr/\S*(?:ocfs2|o2cb)\S*", text.replace(sys.executable, "")) == []
     programs = set(re.findall(r"opt/x/(?:libexec|sbin)/[\w/-]+", text))
