@@ -30,6 +30,13 @@ def publish(config: Config, path: Path) -> None:
             store(_copy_of(path), json.dumps(tables | {"fencing": fencing}))
 
 
+def publish_safe_writes(path: Path, *, value: bool | None) -> None:
+    """Bring kernel.safe_writes up to date in the copy, if there is one. It changes without a restart of the daemons."""
+    if published := read_json(_copy_of(path), Config.model_validate):
+        kernel = published.kernel.model_copy(update={"safe_writes": value})
+        publish(published.model_copy(update={"kernel": kernel}), path)
+
+
 def is_closed(path: Path) -> bool:
     """Whether this user may not read the file."""
     return not os.access(path, os.R_OK, effective_ids=True)

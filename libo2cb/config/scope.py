@@ -25,7 +25,7 @@ def why_unused(config: Config, key: str) -> str:
     if key == "timeouts.stuck" and config.node.diskless:
         return "on a node without a shared disk"
     in_sandbox = driver.simulated or (driver.lockspaces and config.kernel.root is not None)
-    if key in {*_OF_THE_DLM_ON_DISKS, "kernel.dirty_limit_mib"} and in_sandbox:
+    if key in {*_OF_THE_DLM_ON_DISKS, "kernel.dirty_limit_mib", "kernel.safe_writes"} and in_sandbox:
         return "in a sandbox, which has no disks"
     if key == "cluster.detour" and engine != "corosync":
         return f"with the engine {engine}, which has no second link"

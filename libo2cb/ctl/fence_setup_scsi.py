@@ -7,7 +7,6 @@ from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
-from libo2cb.check.volumes import shared_volume_groups
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import cache_question, changes, conditions, scsi
@@ -20,7 +19,6 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.human import clean
 from libo2cb.tools import common
-from libo2cb.volumes import table
 
 Planner: TypeAlias = Callable[[Config, Path, Sequence[str], EngineUp | None, CacheQuestion], Plan]
 
@@ -37,9 +35,7 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
 
 def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: list[changes.Change]) -> int:
     config, engine = conditions.for_reservations(options.config)
-    entries = (*table.read_table(), *table.mounted().values())
-    is_new = not (any(entry.is_cluster_volume for entry in entries) or shared_volume_groups())
-    ask = partial(cache_question.answer, options, is_new=is_new)
+    ask = partial(cache_question.answer, options, is_new=cache_question.is_new_node())
     try:
         plan = planner(config, find_config(options.config), options.devices, engine, ask)
     except DeviceError as trouble:

@@ -11,12 +11,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check import barriers, direct_writes, errors_panic
+from libo2cb.check import barriers, errors_panic
 from libo2cb.check.array_wait import cached_array_disks
 from libo2cb.check.keys import foreign_reservation
 from libo2cb.check.peers import peer_settings
 from libo2cb.check.volumes import shared_volume_groups, too_few_slots
-from libo2cb.config import Config, find_config
+from libo2cb.config import Config, find_config, public
+from libo2cb.config.text import plain
 from libo2cb.ctl.check import check
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import (
@@ -30,8 +31,10 @@ from libo2cb.ctl.setup import (
     other_users,
     outcome,
     proxmox,
+    safe_writes,
     volume,
 )
+from libo2cb.ctl.setup.config_edit import with_fencing_key, with_key
 from libo2cb.ctl.setup.disk import Disk, NotBlank
 from libo2cb.ctl.setup.summary import summarized
 from libo2cb.drivers import traits
@@ -42,6 +45,7 @@ from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
 from libo2cb.fence.scsi.advice import refusal
 from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.kernel.safe_writes import WAIVER_FLAG
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.programs import run_program
 from libo2cb.status.facts import Facts
@@ -161,8 +165,12 @@ def _set_up(
     request = replace(request, cache_survives=survives)
     with _unless_overtaken(config, disk, found):
         plan, wanted, entry, adopts = volume.plan(request, node, found)
-    if survives not in {None, config.fencing.cache_survives}:
-        plan.insert(0, cache_question.record(find_config(options.config), bool(survives)))
+    needs_module = config.kernel.safe_writes
+    if type_of(wanted.volume) == "ocfs2":
+        waived = options.without_safe_writes
+        needs_module = safe_writes.decide(needs_module, waived=waived, is_writable=not entry.is_read_only)
+    if survives not in {None, config.fencing.cache_survives} or needs_module != config.kernel.safe_writes:
+        plan.insert(0, _record(find_config(options.config), survives=survives, needs_module=needs_module))
     of_options = []
     if type_of(wanted.volume) == "gfs2":
         of_options = [*errors_panic.remarks(config.fencing, entry), *([barriers.WHY] if wanted.drops_barriers else [])]
@@ -186,12 +194,28 @@ def _set_up(
             check(options.config, as_json=False)
             _stop_if_too_few_slots(failure.command, wanted.volume, disk, engine)
             raise
+    public.publish_safe_writes(find_config(options.config), value=needs_module)
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
     if made:
-        common.print_result("\n".join(("", *map(clean, _next_steps(config, report, request, wanted)))))
+        steps = _next_steps(config, report, request, wanted, waived=options.without_safe_writes)
+        common.print_result("\n".join(("", *map(clean, steps))))
     return code
+
+
+def _record(path: Path, *, survives: bool | None, needs_module: bool | None) -> changes.Change:
+    """Plan the change of controld.toml that records both answers. Neither needs a restart of the daemons."""
+
+    def edit(old: str) -> str:
+        new = plain(old)
+        if survives is not None:
+            new = with_fencing_key(new, "cache_survives", survives)
+        if needs_module is not None:
+            new = with_key(new, "kernel", "safe_writes", needs_module)
+        return new.replace("\n", "\r\n" if "\r\n" in old else "\n")
+
+    return changes.edit_file(path, edit)
 
 
 def _cache_answer(options: argparse.Namespace, config: Config, request: volume.Request, fstype: str) -> bool | None:
@@ -203,7 +227,8 @@ def _cache_answer(options: argparse.Namespace, config: Config, request: volume.R
     if not fstype or not (resets or (fstype == "gfs2" and volatile_cache(request.disk.sysfs))):
         return None
     recorded = config.fencing.cache_survives
-    return cache_question.answer(options, recorded, [request.disk.path], is_new=not entries, resets=resets)
+    is_new = cache_question.is_new_node(request.disk.logical_volume[0])
+    return cache_question.answer(options, recorded, [request.disk.path], is_new=is_new, resets=resets)
 
 
 def _stop_if_too_few_slots(mount: changes.Command, found: Volume, disk: Disk, engine: EngineUp) -> None:
@@ -318,9 +343,12 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
     return remarks
 
 
-def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted) -> list[str]:
+def _next_steps(
+    config: Config, report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted, *, waived: bool
+) -> list[str]:
     command = (COMMAND, "setup", "volume", *([errors_panic.FLAG] if request.panics else []))
     command += cache_question.flags(request.cache_survives)
+    command += (WAIVER_FLAG,) if waived else ()
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
     steps = [f"On every other node:   {again}"]
     if (kind := engine_kind(config.engine.kind)).classic_volumes:
@@ -334,6 +362,4 @@ def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request, wa
         steps.append(f"Test it by fencing an idle node, which then has to reboot:    {COMMAND} fence now NODE")
     if proxmox.is_installed():
         steps.append(f"Then on one node:      {proxmox.add_storage(request.mount_point)}")
-    if type_of(wanted.volume) == "ocfs2":
-        steps.append(f"Warning: {direct_writes.RISK}. So {direct_writes.REMEDY}")
     return steps

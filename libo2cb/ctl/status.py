@@ -21,6 +21,7 @@ from libo2cb.daemon import running_config, running_stack
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
+from libo2cb.kernel import safe_writes
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status import screens
@@ -114,6 +115,8 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         facts = with_keepers(facts) if facts.dlm else facts
         facts = _with_services(replace(facts, lockless_mounts=tuple(lockless_mounts())))
         mounts = table.mounted()
+        if config.kernel.safe_writes and not config.node.diskless:
+            facts = replace(facts, module_obstacle=safe_writes.obstacle())
         if not config.fencing.cache_survives:
             facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
         if config.engine.kind == "corosync" and _is_masked("corosync.service"):

@@ -22,13 +22,17 @@ class Writer(NamedTuple):
     files: tuple[str, ...]
 
 
-def writers(fstype: str, flags: int = 0) -> Iterator[Writer]:
-    """The processes that have files on this type of filesystem open for writing with these flags, by pid."""
+def writers(fstype: str, flags: int = 0, *, only_unprotected: bool = False) -> Iterator[Writer]:
+    """The processes that have files on this type of filesystem open for writing with these flags, by pid.
+
+    Args:
+        only_unprotected: leave out the files that the module ocfs2_safe_writes protects.
+    """
     # Their ids are unique across namespaces. libvirt gives QEMU a mount namespace of its own.
     mounts = _mount_ids(os.getpid(), fstype)
     seen_views = {procfs.mount_view(os.getpid())}
     for pid in procfs.pids():
-        written = list(_written_files(pid, flags))
+        written = list(_written_files(pid, flags, only_unprotected=only_unprotected))
         if not written:
             continue
         if (view := procfs.mount_view(pid)) not in seen_views:
@@ -39,11 +43,13 @@ def writers(fstype: str, flags: int = 0) -> Iterator[Writer]:
             yield Writer(pid, program_name(pid), tuple(sorted(files)))
 
 
-def _written_files(pid: int, flags: int) -> Iterator[tuple[str, int]]:
+def _written_files(pid: int, flags: int, *, only_unprotected: bool) -> Iterator[tuple[str, int]]:
     """Yield the path and the mount id of each file that a process has open for writing, with these flags."""
     for file in procfs.open_files(pid):
         opening = procfs.opening(file.link) if file.has_path else None
-        if opening and opening.flags & flags == flags and opening.flags & os.O_ACCMODE != os.O_RDONLY:
+        if opening is None or (only_unprotected and opening.is_protected):
+            continue
+        if opening.flags & flags == flags and opening.flags & os.O_ACCMODE != os.O_RDONLY:
             yield file.name, opening.mount_id
 
 

@@ -1,6 +1,6 @@
 """The input of status: the daemons' reports, or why one is missing, and what the kernel shows without them. Pure.
 
-tools/common.py collects the facts, verdict.py judges them, and screens.py renders them.
+command/common.py collects the facts, verdict.py judges them, and screens.py renders them.
 """
 
 from dataclasses import field
@@ -83,6 +83,7 @@ class Facts:
         lock_tables: each lockspace that was searched for waits, and why not to the end; empty if it was.
         lock_waits: those that were found.
         masked: corosync and the mount units of cluster volumes, as far as they are masked.
+        module_obstacle: why the module ocfs2_safe_writes does not work although this node needs it, and the remedy.
     """
 
     o2cb: O2cbReport | None = None
@@ -104,6 +105,7 @@ class Facts:
     lock_waits: tuple[LockWait, ...] = ()
     kept_volumes: tuple[tuple[str, str, str], ...] = ()
     masked: tuple[str, ...] = ()
+    module_obstacle: tuple[str, str] | None = None
 
     @property
     def unmounted(self) -> list[str]:

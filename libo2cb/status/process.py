@@ -1,8 +1,9 @@
-"""The part of a report that names the running daemon, the same for both."""
+"""The parts of a report that both daemons build alike: the name of the running daemon, and a wait."""
 
 from typing import TypedDict
 
-from libo2cb.status.schema import utc_text
+from libo2cb.status.reason import Reason
+from libo2cb.status.schema import Wait, utc_text
 from protocol.frozen import frozen
 
 
@@ -48,3 +49,18 @@ class DaemonRun:
             "uptime": max(made - self.started, 0.0),
             "made": utc_text(made),
         }
+
+
+def reported_wait(what: str, seconds: float, reason: Reason, *, summary: str = "", fs: str = "", node: int = 0) -> Wait:
+    """Return the entry of a report for something that waits. The arguments are those of `Wait`."""
+    return Wait(
+        what=what,
+        seconds=seconds,
+        why=reason.why,
+        do=reason.do or None,
+        code=reason.code,
+        needs_operator=reason.needs_operator,
+        summary=summary or None,
+        fs=fs or None,
+        node=node or None,
+    )

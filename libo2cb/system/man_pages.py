@@ -16,7 +16,6 @@ from unittest.mock import patch
 import shtab
 from argparse_manpage.manpage import Manpage, get_reproducible_date
 
-from libo2cb.ctl import hb_ctl
 from libo2cb.ctl import parser as ctl
 from libo2cb.system import config_page
 from libo2cb.system.config_page import escaped
@@ -93,7 +92,7 @@ def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[s
         made.add_section("subcommands", "=", "\n".join(listed))
     made.add_section("examples", "=", f".nf\n{escaped(textwrap.dedent(examples))}\n.fi")
     if parser.prog == ctl.COMMAND:
-        made.add_section("flags of ocfs2_hb_ctl", "=", forms(hb_ctl.usage(ctl.COMMAND)))
+        made.add_section("flags of ocfs2_hb_ctl", "=", escaped(f"They also work. {ctl.COMMAND} -I --help lists them."))
     yield made.prog, finished(made, f"sbin/{made.prog}", purpose)
 
 

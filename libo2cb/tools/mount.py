@@ -50,6 +50,7 @@ with permanent():
     from libo2cb.tools.mount_options import MountOptions
     from libo2cb.tools.no_answer import describe_failure
     from libo2cb.tools.waiting import WaitDisplay
+    from libo2cb.volumes import safe_writes
     from libo2cb.wording import errno_text
     from protocol.client import MOUNT_SERVICE
 
@@ -149,6 +150,8 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
     home = common.enter_home(config, COMMAND)
     device = os.path.abspath(options.device)  # noqa: PTH100 (keep the user's name; no symlink is resolved)
     directory = os.path.abspath(options.directory) if home else os.path.realpath(options.directory)  # noqa: PTH100
+    if home is None and (why := safe_writes.refusal(config, directory, how)):
+        raise Failure(why)
     if how.remount:
         if home is None and not options.fake:
             kernel_mount(device, directory, how)

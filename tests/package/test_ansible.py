@@ -475,6 +475,12 @@ def test_a_warning_that_names_the_flag_for_the_wait_names_the_variable_too():
     assert "ocfs2_wait_for_array: true" in note
 
 
+@pytest.mark.parametrize("needed", [False, True])
+def test_the_variable_for_the_module_either_installs_its_headers_or_waives_it(example, tmp_path, needed):
+    wanted = role.request(example | {"safe_writes": needed}, str(tmp_path))
+    assert (wanted["safe_writes"], "--without-safe-writes" in wanted["volumes"][0]["arguments"]) == (needed, not needed)
+
+
 @pytest.mark.parametrize("survives", [False, True])
 def test_the_variable_for_the_cache_reaches_the_setup_of_a_volume_only_as_a_yes(example, tmp_path, survives):
     (volume,) = role.request(example | {"wait_for_array": survives}, str(tmp_path))["volumes"]

@@ -2,6 +2,7 @@
 
 import shlex
 import subprocess
+import sys
 
 import pytest
 
@@ -44,3 +45,42 @@ def test_check_advises_systemctl_only_without_the_wrapper(monkeypatch, helper, a
     table = fstab.parse(f"/dev/a /srv/vm ocfs2 {fstab.FSTAB_OPTIONS}")
     lines = check_entries(table, VolumeIndex({}), "prod", (), driver="dlm", ocfs2_driver="dlm")
     assert any("manual mount" in line.what for line in lines) == advised
+
+
+NEEDS = 'engine.kind = "corosync"\nkernel = { driver = "dlm", safe_writes = true }'
+ON_O2CB = NEEDS.replace('.kind = "corosync"', ' = { kind = "o2cb", volume = "/control" }')
+
+
+@pytest.mark.parametrize(
+    ("config", "works", "given", "refusal"),
+    [
+        (NEEDS, "N", "/dev/a /b", "/b is not mounted writable, because the module ocfs2_safe_writes"),
+        (NEEDS, "", "/dev/a /b -n -o ro,noatime,rw -t ocfs2", "/b is not mounted writable"),
+        (NEEDS, "N", "/dev/a /b -o rw,remount", "/b is not mounted writable"),
+        (NEEDS, "N", "/dev/a /b -o ro -o errors=remount-ro", "/b is not mounted writable"),
+        (NEEDS.encode("utf-16"), "N", "/dev/a /b", "/b is not mounted writable"),
+        (f"{NEEDS}\nmistake", "N", "/dev/a /b", "controld.toml has safe_writes = true"),
+        (ON_O2CB, "N", "/dev/a /b", "/b is not mounted writable"),
+        (ON_O2CB, "N", "/dev/a /control", ""),
+        (NEEDS, "Y", "/dev/a /b", ""),
+        (NEEDS, "N", "/dev/a /b -o rw,ro,nofail", ""),
+        (f"{NEEDS}\nmistake", "N", "/dev/a /b -oremount,ro", ""),
+        (NEEDS.replace("true }", "false } # safe_writes = true"), "N", "/dev/a /b", ""),
+        (NEEDS.replace(", safe_writes = true", ""), "N", "/dev/a /b", ""),
+    ],
+)
+def test_a_writable_mount_is_refused_only_where_the_module_is_needed_and_does_not_work(
+    tmp_path, config, works, given, refusal
+):
+    (tmp_path / "sbin").mkdir()
+    script(tmp_path / "sbin/mount.ocfs2", "exit 7")
+    (tmp_path / "config").write_bytes(config.encode() if isinstance(config, str) else config)
+    if works:
+        (tmp_path / "working").write_text(f"{works}\n")
+    text = WRAPPER.read_text().replace("/usr/lib/ocfs2-tools.distrib", str(tmp_path))
+    text = text.replace("/sys/module/ocfs2_safe_writes/parameters", str(tmp_path)).replace("/sbin/modprobe", "false")
+    text = text.replace("/usr/lib/ocfs2-controld/bin/python3", sys.executable)
+    command = ("/bin/sh", "-c", text, "mount.ocfs2", *shlex.split(given))
+    environment = {"PATH": "/none", "OCFS2_CONTROLD_CONFIG": str(tmp_path / "config")}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, refusal in done.stderr) == (32 if refusal else 7, True), done.stderr

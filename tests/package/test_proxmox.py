@@ -388,3 +388,11 @@ def test_during_a_recovery_the_status_is_inactive_and_a_task_waits(host):
         n1.fenced("n2")
         assert result(task) == []
         assert host.call("status") == ACTIVE
+
+
+@pytest.mark.parametrize("volume", [IMAGE, RAW])
+def test_no_disk_on_ocfs2_gets_a_warning_while_the_module_works(host, volume):
+    host.guest(f"scsi0: vm:{volume},cache=none\n")
+    for answer, warnings in (("Y", 0), ("N", 1)):
+        (host.home / "working").write_text(f"{answer}\n")
+        assert len(host.call("start_guest", "task", volume=volume)) == warnings

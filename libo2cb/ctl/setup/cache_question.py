@@ -3,14 +3,24 @@
 import argparse
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 
-from libo2cb.config.text import plain
+from libo2cb.check.volumes import shared_volume_groups
 from libo2cb.ctl.setup import changes
-from libo2cb.ctl.setup.config_edit import with_fencing_key
 from libo2cb.status.human import clean, some
 from libo2cb.tools import common
+from libo2cb.volumes import table
 from libo2cb.volumes.write_cache import COST_OF_NO, NO_FLAG, YES_FLAG
+
+
+def is_new_node(own_group: str = "") -> bool:
+    """Whether this node uses no shared storage yet.
+
+    Args:
+        own_group: the volume group of the volume that is being set up. It has to be started before that setup.
+    """
+    entries = (*table.read_table(), *table.mounted().values())
+    other_groups = set(shared_volume_groups()) - {own_group, "global"}  # lvmlockd's global lock looks like a group
+    return not other_groups and not any(entry.is_cluster_volume for entry in entries)
 
 
 def answer(
@@ -22,7 +32,7 @@ def answer(
         options: a typed answer is stored there, so that a plan which is made anew does not ask again.
         recorded: its present value.
         disks: those that report a volatile cache, and for which the answer changes something.
-        is_new: this node has no volume yet. On any other, a script that is repeated must not begin to cause resets.
+        is_new: see `is_new_node`. On any other node, a script that is repeated must not begin to cause resets.
         resets: after a no, an outage of these disks resets this node. Otherwise only GFS2 needs the answer.
     """
     if not disks or (options.wait_for_array is None and recorded is not None):
@@ -51,16 +61,6 @@ def answer(
     except common.Failure:
         options.wait_for_array = False
     return bool(options.wait_for_array)
-
-
-def record(path: Path, survives: bool) -> changes.Change:
-    """Plan the change of a controld.toml that records an answer. The daemon reads that without a restart."""
-
-    def edit(old: str) -> str:
-        new = with_fencing_key(plain(old), "cache_survives", survives)
-        return new.replace("\n", "\r\n" if "\r\n" in old else "\n")
-
-    return changes.edit_file(path, edit)
 
 
 def flags(survives: bool | None) -> tuple[str, ...]:

@@ -17,7 +17,6 @@ MAX_LEVEL: Final = 9
 _ON_MANUAL_FENCING: Final = "# When a node is lost, its volumes wait until you have switched it off"
 """How a comment of the packaged file begins. A fence device makes it untrue."""
 _FENCING: Final = ("fencing",)
-_TIMEOUTS: Final = ("timeouts",)
 
 
 def with_device(text: str, device: Table, replaces: Callable[[Table], bool], settings: Table | None = None) -> str:
@@ -90,21 +89,27 @@ def _with_new_fencing(parts: list[tuple[Key, str]], wanted: Table) -> list[str]:
     return lines + [line for each in wanted.get("device", ()) for line in _device(each)]
 
 
-def with_timeout(text: str, name: str, seconds: int, comment: str) -> str:
-    """The text with a key that its table [timeouts] does not have yet.
+def with_key(text: str, table: str, name: str, value: object, comment: str = "") -> str:
+    """The text with this value for a key of another table than [fencing]. Unchanged if it has that already.
 
     Raises:
         Failure: the text cannot be edited.
     """
-    data, parts, new = tomllib.loads(text), list(_parts(text)), [f"# {comment}", f"{name} = {seconds}"]
-    old = data.get("timeouts", {})
-    if any(key == _TIMEOUTS and _is_header(part) for key, part in parts):
-        lines = [line for key, part in parts for line in (part, *(new if key == _TIMEOUTS else ()))]
+    data, parts = tomllib.loads(text), list(_parts(text))
+    old = data.get(table, {})
+    if old.get(name) == value:
+        return text
+    new = [*([f"# {comment}"] if comment else []), *toml_pairs({name: value})]
+    if any(key == (table,) and _is_header(part) for key, part in parts):
+        lines = []
+        for key, part in parts:
+            lines.append(f"# {part}" if key == (table, name) else part)
+            lines += new if key == (table,) else []
     else:  # there is no such table, or it is written with dotted keys or inline
-        lines = [*_edit(parts, [_TIMEOUTS], {}), "", "[timeouts]", *new, *toml_pairs(old)]
+        lines = [*_edit(parts, [(table,)], {}), "", f"[{table}]", *new, *toml_pairs({**old, name: None})]
     result = "\n".join(lines) + "\n"
-    if tomllib.loads(result) != data | {"timeouts": old | {name: seconds}}:
-        raise Failure(f"cannot edit [timeouts] in this file; add by hand: {new[-1]}")
+    if tomllib.loads(result) != data | {table: old | {name: value}}:
+        raise Failure(f"cannot edit [{table}] in this file; add by hand: {new[-1]}")
     return result
 
 

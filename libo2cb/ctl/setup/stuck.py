@@ -10,7 +10,7 @@ from libo2cb.config import Config
 from libo2cb.config.text import plain
 from libo2cb.ctl.setup import proxmox
 from libo2cb.ctl.setup.changes import Change, FileChange
-from libo2cb.ctl.setup.config_edit import with_timeout
+from libo2cb.ctl.setup.config_edit import with_key
 from libo2cb.drivers import traits
 from libo2cb.fence.stuck import fences_members
 
@@ -37,7 +37,7 @@ def with_reconnect(plan: Sequence[Change], config: Config, path: Path, *, two_no
 
 def _extended(plan: Sequence[Change], path: Path, key: str, seconds: int, comment: str) -> list[Change]:
     def extended(change: FileChange) -> FileChange:
-        text = with_timeout(plain(change.text), key, seconds, comment)
+        text = with_key(plain(change.text), "timeouts", key, seconds, comment)
         return replace(change, text=text.replace("\n", "\r\n" if "\r\n" in change.text else "\n"))
 
     return [extended(each) if isinstance(each, FileChange) and each.path == path else each for each in plan]

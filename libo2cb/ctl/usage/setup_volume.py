@@ -16,6 +16,11 @@ its dependencies on another cluster stack, on corosync and on the daemons. Its
 other options stay. An existing mount unit is enabled, but never rewritten. One
 that would not work, or would break another mount, is refused before the format.
 
+A writable OCFS2 volume is refused unless the module ocfs2_safe_writes works. The
+setup then sets kernel.safe_writes to true, so that later mounts need it too.
+--without-safe-writes sets it to false, which holds until a setup without that
+flag finds the module working.
+
 OCFS2 gets barrier=1, unless its line has barrier=0. GFS2 gets an option that
 turns barriers off, if the disk has no volatile write cache. A new line for GFS2
 also gets errors=panic, if reservations or switch ports fence this cluster.
@@ -68,6 +73,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--errors-panic",
         action="store_true",
         help="GFS2: add errors=panic to an existing line too, and with any kind of fence",
+    )
+    parser.add_argument(
+        "--without-safe-writes",
+        action="store_true",
+        help="OCFS2: mount on this node without the module ocfs2_safe_writes, although some programs then lose writes",
     )
     add_cache_answer(parser)
     add_confirmation(parser)

@@ -13,6 +13,8 @@ to the volume and falls silent, so that the others fence it. ITS GUESTS AND
 PROGRAMS END. A fence that does not work damages the volume, so it must be
 empty, and mounted on another node too. After the next boot, run validate
 without options: it checks the records, reports the fence, and cleans up.
+Where the module ocfs2_safe_writes works, the drill also writes direct and
+forced records, and so tests that module on this kernel.
 
 A test that could not be made is shown as skipped, and the last line then says
 that the validation is incomplete.

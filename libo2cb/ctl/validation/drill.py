@@ -26,10 +26,12 @@ from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import validated
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import safe_writes
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean, until
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
+from libo2cb.volumes import table
 from libo2cb.wording import os_error_text
 from protocol.validation import Account, Step
 
@@ -49,6 +51,8 @@ def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure
         _confirm(name)
         drill = _plan(config, daemons, point)  # anything may have been mounted or written while the question stood
     directory = validated.directory(config)
+    mount = table.mounted().get(point)
+    with_module = mount is not None and mount.fstype == "ocfs2" and safe_writes.works()
     signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # a suspended tracer would keep corosync stopped
     with ExitStack() as running:
         with ExitStack() as undo:
@@ -59,10 +63,10 @@ def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure
             undo.callback(running.close)
             output.progress(f"writing to {drill.scratch}")
             with _failing_as(f"{drill.scratch} cannot be written"):
-                records.prepare(drill)
+                records.prepare(drill, with_module=with_module)
                 _have_it_watched(daemons, drill)
                 notes.start_clock()
-                running.enter_context(records.writing(drill, notes))
+                running.enter_context(records.writing(drill, notes, with_module=with_module))
             with _failing_as("corosync cannot be stopped through ptrace"):
                 released = running.enter_context(silence.stopped(corosync_pid(), drill.seconds))
             undo.pop_all()

@@ -7,7 +7,8 @@ whatever it did at a later time than another node reports has really happened la
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from libo2cb.ctl.validation.journal import Entry, Journal, Kind
+from libo2cb.ctl.validation.journal import NEED_THE_MODULE, RECORDS, Entry, Journal, Kind
+from libo2cb.kernel import safe_writes
 from libo2cb.status.check_line import CheckLine, failed, passed, skipped
 from libo2cb.status.human import counted, listed, took
 from protocol.validation import Account
@@ -60,7 +61,7 @@ def _last_write(journal: Journal) -> float:
 def _fence(node: str, journal: Journal, fencer: str, account: Account, after: float) -> CheckLine:
     lost, at, last = account.lost or 0.0, account.fenced or 0.0, _last_sign(journal)
     claim = f'{fencer} has reported {node} as fenced ("{account.result}")'
-    if late := [entry for entry in journal.of(Kind.BLOCK, Kind.FILE) if entry.time > at]:
+    if late := [entry for entry in journal.of(*RECORDS) if entry.time > at]:
         what = f"{claim}, but {node} wrote {counted(len(late), 'record')} in the {took(late[-1].time - at)} after that"
         return failed(TOPIC, what, _DAMAGED)
     if last > at and not journal.drill.may_survive and not journal.of(Kind.ERROR):
@@ -101,10 +102,16 @@ def _no_fence(node: str, journal: Journal, seen: Mapping[str, Account]) -> Check
 
 
 def records_line(journal: Journal, lost: Sequence[Entry]) -> CheckLine:
-    """The line that says whether the volume still has every record whose fsync had returned."""
-    count, point = len(journal.of(Kind.BLOCK, Kind.FILE)), journal.drill.mount_point
+    """The line that says whether the volume still has every record that was acknowledged."""
+    count, point = len(journal.of(*RECORDS)), journal.drill.mount_point
+    what = f"{point} has lost {len(lost)} of {counted(count, 'acknowledged record')}"
+    if any(entry.kind not in NEED_THE_MODULE for entry in lost):
+        return failed(TOPIC, what, _DAMAGED)
     if lost:
-        return failed(TOPIC, f"{point} has lost {len(lost)} of {counted(count, 'acknowledged record')}", _DAMAGED)
+        why = f"all of them direct or forced writes, which {safe_writes.NAME} has not protected on the drill's kernel"
+        return failed(TOPIC, f"{what}, {why}", f"report that, and use the safe settings in {safe_writes.MANUAL}")
     if not count:
         return skipped(TOPIC, f"no record was written to {point}", AGAIN)
-    return passed(TOPIC, f"{point} has all of {counted(count, 'acknowledged record')}")
+    direct, forced = len(journal.of(Kind.DIRECT)), len(journal.of(Kind.FORCED))
+    among = f", among them {direct} direct and {forced} forced" if direct or forced else ""
+    return passed(TOPIC, f"{point} has all of {counted(count, 'acknowledged record')}{among}")

@@ -4,23 +4,28 @@ There are two kinds. New files test the replay of the journal. They are written 
 once the others have stopped the volume, a create waits for a lock while it holds the journal's transaction, and every
 fsync would wait behind it. A block of an existing file needs no new lock. So with those the node really writes until
 the fence stops it.
+
+Where the module ocfs2_safe_writes works, each block is followed by the two kinds that OCFS2 loses without it: a forced
+write, and a first direct write into a cluster. The direct one comes last, because a later commit would hide its loss.
 """
 
 import hashlib
+import mmap
 import os
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
-from libo2cb.ctl.validation.journal import Drill, Entry, Journal, Kind, Writer
+from libo2cb.ctl.validation.journal import NEED_THE_MODULE, RECORDS, Drill, Entry, Journal, Kind, Writer
 from libo2cb.files import sync
 
 RECORD_BYTES: Final = 4096
 FILES: Final = 20
 PAUSE_SECONDS: Final = 0.2
 _SPARE_SECONDS: Final = 60.0
-_BLOCKS: Final = "blocks"
+_FILES: Final = {Kind.BLOCK: "blocks", Kind.FORCED: "forced", Kind.DIRECT: "direct"}
+"""The files that hold many records. A record's number is its place there."""
 
 
 def _content(drill: Drill, kind: Kind, record: int) -> bytes:
@@ -31,19 +36,55 @@ def _capacity(drill: Drill) -> int:
     return int((drill.seconds + _SPARE_SECONDS) / PAUSE_SECONDS)
 
 
-def prepare(drill: Drill) -> None:
+def prepare(drill: Drill, *, with_module: bool = False) -> None:
     """Make the scratch directory, and allocate all blocks. Raises OSError."""
     drill.scratch.mkdir(mode=0o700)
-    with (drill.scratch / _BLOCKS).open("xb") as file:
-        for _ in range(_capacity(drill)):
-            file.write(bytes(RECORD_BYTES))
-    sync(drill.scratch / _BLOCKS, drill.scratch, drill.scratch.parent)
+    for kind in (Kind.BLOCK, Kind.FORCED) if with_module else (Kind.BLOCK,):
+        with (drill.scratch / _FILES[kind]).open("xb") as file:
+            for _ in range(_capacity(drill)):
+                file.write(bytes(RECORD_BYTES))
+    if with_module:
+        # Each record gets a cluster of its own, as far as half of the free space allows.
+        volume = os.statvfs(drill.scratch)
+        share = volume.f_bavail * volume.f_frsize // 2 // _capacity(drill)
+        stride = max(min(volume.f_bsize, share) // RECORD_BYTES, 1) * RECORD_BYTES
+        with (drill.scratch / _FILES[Kind.DIRECT]).open("xb") as file:
+            os.posix_fallocate(file.fileno(), 0, stride * _capacity(drill))
+    sync(*drill.scratch.iterdir(), drill.scratch, drill.scratch.parent)
 
 
 def _write(descriptor: int, content: bytes, offset: int) -> None:
     if os.pwrite(descriptor, content, offset) != len(content):
         raise OSError("a short write")
     os.fsync(descriptor)
+
+
+def _write_forced(descriptor: int, content: bytes, offset: int) -> None:
+    if os.pwritev(descriptor, [content], offset, os.RWF_DSYNC) != len(content):
+        raise OSError("a short write")
+
+
+def _write_direct(descriptor: int, content: bytes, offset: int) -> None:
+    with mmap.mmap(-1, len(content)) as aligned:
+        aligned.write(content)
+        if os.pwrite(descriptor, aligned, offset) != len(content):
+            raise OSError("a short write")
+    os.fdatasync(descriptor)
+
+
+def _appender(drill: Drill, journal: Writer, kind: Kind, files: ExitStack) -> Callable[[int], None]:
+    """Open the file of this kind, and return a function that writes its n-th record."""
+    descriptor = os.open(drill.scratch / _FILES[kind], os.O_WRONLY | (os.O_DIRECT if kind is Kind.DIRECT else 0))
+    files.callback(os.close, descriptor)
+    stride = os.fstat(descriptor).st_size // _capacity(drill) // RECORD_BYTES
+    write = {Kind.BLOCK: _write, Kind.FORCED: _write_forced, Kind.DIRECT: _write_direct}[kind]
+
+    def add(number: int) -> None:
+        begun, record = journal.now(), number * stride
+        write(descriptor, _content(drill, kind, record), record * RECORD_BYTES)
+        journal.note(kind, begun, record)
+
+    return add
 
 
 def _add_files(drill: Drill, journal: Writer) -> None:
@@ -56,7 +97,7 @@ def _add_files(drill: Drill, journal: Writer) -> None:
 
 
 @contextmanager
-def writing(drill: Drill, journal: Writer) -> Iterator[None]:
+def writing(drill: Drill, journal: Writer, *, with_module: bool = False) -> Iterator[None]:
     """Write the drill's files and its first block, and go on writing blocks for as long as the context lasts.
 
     A writer that hangs is not awaited.
@@ -66,15 +107,15 @@ def writing(drill: Drill, journal: Writer) -> Iterator[None]:
     """
     _add_files(drill, journal)
     stop = threading.Event()
-    blocks = (drill.scratch / _BLOCKS).open("r+b")
+    files, kinds = ExitStack(), (Kind.BLOCK, *(NEED_THE_MODULE if with_module else ()))
+    appenders = [_appender(drill, journal, kind, files) for kind in kinds]
 
-    def add_block(record: int) -> None:
-        begun = journal.now()
-        _write(blocks.fileno(), _content(drill, Kind.BLOCK, record), record * RECORD_BYTES)
-        journal.note(Kind.BLOCK, begun, record)
+    def add_block(number: int) -> None:
+        for add in appenders:
+            add(number)
 
     def keep_writing() -> None:
-        with suppress(OSError), blocks:
+        with suppress(OSError), files:
             for record in range(1, _capacity(drill)):
                 if stop.wait(PAUSE_SECONDS):
                     return
@@ -98,12 +139,12 @@ def writing(drill: Drill, journal: Writer) -> Iterator[None]:
 
 
 def lost(journal: Journal) -> list[Entry]:
-    """The records whose fsync had returned, and that the volume does not have."""
-    return [entry for entry in journal.of(Kind.BLOCK, Kind.FILE) if not _is_whole(journal.drill, entry)]
+    """The records that were acknowledged, and that the volume does not have."""
+    return [entry for entry in journal.of(*RECORDS) if not _is_whole(journal.drill, entry)]
 
 
 def _is_whole(drill: Drill, entry: Entry) -> bool:
-    name, offset = (_BLOCKS, entry.record * RECORD_BYTES) if entry.kind is Kind.BLOCK else (str(entry.record), 0)
+    name, offset = (_FILES[entry.kind], entry.record * RECORD_BYTES) if entry.kind in _FILES else (str(entry.record), 0)
     try:
         with (drill.scratch / name).open("rb") as file:
             file.seek(offset)

@@ -6,8 +6,8 @@ package PVE::Storage::Custom::OCFS2Plugin;
 #
 # It is the type "dir", except while the volume is frozen for a recovery. Any access to the volume then waits for a
 # cluster lock, and cannot be killed. So the status does not touch the volume itself, and a task waits for the recovery.
-# It also makes qcow2 with cache=writeback the default, and warns of the disks that can still lose writes. On GFS2 it
-# creates no guest disk.
+# It also makes qcow2 with cache=writeback the default. On a node without the module ocfs2_safe_writes, it warns of the
+# disks that can still lose writes. On GFS2 it creates no guest disk.
 
 use strict;
 use warnings;
@@ -40,6 +40,7 @@ our $ANSWER_SECONDS = 3;    # for the daemon, and for the volume
 our $TASK_SECONDS = 300;    # for a recovery
 our $RUN_DIRECTORY = '/run/ocfs2';
 our $NODES_DIRECTORY = '/etc/pve/nodes';
+our $MODULE_WORKS = '/sys/module/ocfs2_safe_writes/parameters/working';
 
 my $JSON = JSON::PP->new->ascii;
 
@@ -326,9 +327,15 @@ sub is_writable { return !any { /^(?:media=cdrom|ro=(?:1|on|yes|true))$/i } $_[0
 
 sub shell_word { return $_[0] =~ m{^[\w,.:=/@+-]+$}a ? $_[0] : "'" . ($_[0] =~ s/'/'\\''/gr) . "'" }
 
+sub module_works {
+    open my $file, '<', $MODULE_WORKS or return 0;
+    return (<$file> // '') =~ /^Y/;
+}
+
 # The warning for a writable disk on OCFS2, if it needs one.
 sub disk_warning {
     my ($storeid, $scfg, $volname, $vmid, $key, $options) = @_;
+    return if module_works();
     my %disk = ((map { /^([^=]+)=(.*)/ } @$options), file => "$storeid:$volname");
     my $is_tpm = $key =~ /^tpmstate/;
     my $convert = "Shut the VM down, and convert it: qm disk move $vmid $key $storeid --format";

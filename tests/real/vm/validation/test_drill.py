@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from tests.failures.plan import LIAR, Plan
+from tests.real.vm.lab import safe_writes
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage, cluster_on
@@ -55,6 +56,7 @@ def passes(cluster, number, method):
     assert b"fence_begun" not in (victim.guest.out / f"{OCFS2}.jsonl").read_bytes()
     assert cluster.run(number, f"ls -A {POINT} | grep -v lost+found; ls {JOURNAL} 2>/dev/null").out == ""
     assert len(cluster.boots) == cluster.plan.nodes + 1
+    return records
 
 
 @pytest.mark.long
@@ -80,6 +82,13 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
         assert (result.exit, len(result.having("fine", "storage")), len(result.having("fine", "network"))) == (0, 2, 2)
         mount(cluster)
         passes(cluster, 1, "cut off from the storage")
+
+
+@pytest.mark.apart
+def test_with_the_module_the_drill_also_keeps_direct_and_forced_records():
+    with empty_cluster(Plan(0, FASTEST, 2, "power", ("ocfs2",))) as cluster:
+        safe_writes.load(cluster, 1)
+        assert re.search(r"among them [1-9]\d+ direct and [1-9]\d+ forced", passes(cluster, 1, "off by"))
 
 
 @pytest.mark.apart

@@ -77,3 +77,14 @@ def test_an_unsafe_cache_mode_is_named_while_its_guest_is_off(tmp_path, driver, 
     lines = list(check_libvirt(MOUNTS, tmp_path))
     assert [line.do.split()[0] for line in lines] == remedies
     assert all("guest shop" in line.what and path in line.what for line in lines)
+
+
+def test_with_the_module_only_gfs2_and_ignored_flushes_are_noted(tmp_path):
+    disk = "<disk><driver type='raw' cache='{0}'/><source file='/srv/vm/{0}'/></disk>"
+    disks = "".join(map(disk.format, ("none", "directsync", "unsafe")))
+    (tmp_path / "etc/libvirt/qemu").mkdir(parents=True)
+    (tmp_path / "etc/libvirt/qemu/shop.xml").write_text(f"<domain><devices>{disks}</devices></domain>")
+    [line] = check_libvirt(MOUNTS, tmp_path, protected=True)
+    assert line.what.endswith(": /srv/vm/unsafe (cache='unsafe')")
+    [line] = check_storages("dir: vm\n\tpath /srv/vm\n\ndir: g\n\tpath /srv/vm/g", MOUNTS, protected=True)
+    assert "on GFS2" in line.what

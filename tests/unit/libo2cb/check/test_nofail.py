@@ -11,7 +11,7 @@ from libo2cb.check.entries import check_nofail
 from libo2cb.volumes import fstab
 from libo2cb.volumes.mount_units import MountUnits
 
-ROOT = Path(__file__).parents[4]
+ROOT = Path(__file__).parents[5]
 GENERATOR = Path("/lib/systemd/system-generators/systemd-fstab-generator")
 CLUSTER = "_netdev,x-systemd.requires=ocfs2-cluster.service"
 GOOD = f"/dev/sdb /srv/vm ocfs2 {CLUSTER},nofail 0 0\n"

@@ -183,7 +183,7 @@ def test_the_advice_for_a_copy_of_gfs2_gives_it_locks_of_its_own_and_the_warning
 
 
 def test_a_gfs2_superblock_is_recognised():
-    image = Path(__file__).parents[3] / "data" / "gfs2-superblock.gz"  # of mkfs.gfs2 -p lock_dlm -t prod:web -U ...
+    image = Path(__file__).parents[4] / "data" / "gfs2-superblock.gz"  # of mkfs.gfs2 -p lock_dlm -t prod:web -U ...
     with NamedTemporaryFile() as disk:
         disk.write(gzip.decompress(image.read_bytes()))
         disk.flush()

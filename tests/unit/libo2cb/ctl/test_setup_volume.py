@@ -28,9 +28,21 @@ from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.setup import changes, conditions, disk, guard, held_mount, locate, mkfs, outcome, proxmox, volume
+from libo2cb.ctl.setup import (
+    cache_question,
+    changes,
+    conditions,
+    disk,
+    guard,
+    held_mount,
+    locate,
+    mkfs,
+    outcome,
+    proxmox,
+    volume,
+)
 from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.kernel import block
+from libo2cb.kernel import block, safe_writes
 from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.status.check_line import CheckLine, Grade
 from libo2cb.status.facts import Facts, NoAnswer
@@ -113,6 +125,11 @@ class Machine:
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(f"{value}\n")
 
+    def module_says(self, answer):
+        file = safe_writes.directory() / "parameters/working"
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"{answer}\n")
+
     def line(self):
         return fstab.parse(self.fstab.read_text())[-1]
 
@@ -163,6 +180,8 @@ def equip(machine, monkeypatch):
     monkeypatch.setenv("PATH", f"{home}/bin:{os.environ['PATH']}")
     monkeypatch.setattr(block, "BY_NUMBER", home / "numbers")
     monkeypatch.setattr(block, "UDEV_DATA", home)
+    monkeypatch.setattr(safe_writes, "ROOT", home)
+    machine.module_says("Y")
     monkeypatch.setattr(table, "FSTAB", machine.fstab)
     monkeypatch.setattr(table, "UNITS_ROOT", home)
     monkeypatch.setattr(outcome, "verify", lambda _: None)
@@ -176,7 +195,37 @@ def equip(machine, monkeypatch):
     monkeypatch.setattr(conditions, "ask_engine", ask_engine)
     monkeypatch.setattr(setup_volume, "_this_node", lambda *_: machine.node)
     monkeypatch.setattr(setup_volume, "shared_volume_groups", lambda: machine.node.shared_groups)
+    monkeypatch.setattr(cache_question, "shared_volume_groups", lambda: machine.node.shared_groups)
     monkeypatch.setattr(setup_volume, "check", lambda *_, **__: 0)
+
+
+def test_ocfs2_is_refused_without_a_working_module_unless_that_is_waived(machine):
+    def key_after(*flags):
+        code, output = machine.run("--yes", "--format", *flags)
+        assert code == 0, output
+        return load(machine.config).kernel.safe_writes
+
+    machine.module_says("N")
+    refusal = machine.refuses("--format")
+    assert ("probes are switched off" in refusal, "add --without-safe-writes" in refusal) == (True, True)
+    assert load(machine.config).kernel.safe_writes is None
+    assert [key_after("--without-safe-writes"), key_after()] == [False, False]
+    machine.module_says("Y")
+    assert [key_after(), key_after("--without-safe-writes"), key_after()] == [True, False, True]
+    machine.module_says("N")
+    assert machine.run("--yes")[0] == 1
+
+
+@pytest.mark.parametrize("fstype", ["gfs2", "ocfs2"])
+def test_gfs2_and_a_read_only_line_need_no_module(machine, fstype):
+    machine.module_says("N")
+    if fstype == "gfs2":
+        gfs2_on(machine, "LVM", "write through")
+    else:
+        machine.make(*ocfs2())
+        machine.fstab.write_text(f"{machine.device} {machine.point} ocfs2 ro\n")
+    code, output = machine.run("--yes")
+    assert (code, load(machine.config).kernel.safe_writes) == (0, None), output
 
 
 def gfs2_on(machine, kind, *caches):
@@ -248,6 +297,12 @@ def test_the_answer_on_the_cache_is_recorded_where_it_changes_something(machine,
         assert (code, load(machine.config).fencing.cache_survives) == (0, recorded), output
 
 
+@pytest.mark.parametrize(("groups", "is_new"), [([], True), (["global", "vg"], True), (["vg", "guests"], False)])
+def test_a_node_with_another_shared_volume_group_is_not_new(machine, groups, is_new):
+    machine.node = replace(machine.node, shared_groups=groups)
+    assert cache_question.is_new_node("vg") is is_new
+
+
 @pytest.mark.parametrize(("layers", "added"), [("", True), ("slaves__drbd0__slaves__sda__", False)])
 def test_barriers_are_turned_off_on_a_plain_disk_but_not_on_drbd(machine, layers, added):
     machine.write(gzip.decompress((ROOT / "tests/data/gfs2-superblock.gz").read_bytes()))
@@ -284,7 +339,7 @@ def test_a_remount_turns_barriers_off_and_never_on(machine, monkeypatch, *, in_f
 def test_a_new_ocfs2_volume_has_barriers_and_no_append_dio(machine, flags):
     code, output = machine.run("--yes", "--format", *flags)
     assert (code, machine.line().values("barrier"), read_superblock(machine.image).append_dio) == (0, ["1"], False)
-    assert "images.md" in output
+    assert "images.md" not in output
 
 
 @pytest.mark.parametrize(("in_fstab", "values"), [("noatime", ["1"]), ("barrier=1", ["1"]), ("barrier=0", ["0"])])
@@ -555,7 +610,7 @@ def test_json_says_whether_anything_changes(machine, monkeypatch):
     planned = result("--format", "--dry-run")
     assert (planned["changed"], planned["dry_run"], machine.calls()) == (True, True, [])
     done = result("--format", "--yes")
-    assert (done["changed"], done["error"], done["changes"][0]["command"][0]) == (True, None, "mkfs.ocfs2")
+    assert (done["changed"], done["error"], done["changes"][1]["command"][0]) == (True, None, "mkfs.ocfs2")
     assert {"file": str(machine.fstab), "command": None} in done["changes"]
     machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
     assert [result("--format", how)["changed"] for how in ("--yes", "--dry-run")] == [False, False]

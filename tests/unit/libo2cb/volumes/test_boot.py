@@ -5,6 +5,7 @@ import pytest
 from libo2cb.status.schema import CrashLoop
 from libo2cb.volumes import boot, fstab, pending, table
 from libo2cb.volumes.retry import Attempt, Role, Watch
+from tests.support.safe_writes import Kernels
 from tests.unit import samples
 
 MOUNT, SERVICE = "srv-vm.mount", "guests.service"
@@ -99,3 +100,14 @@ def test_a_service_with_an_obstacle_is_left_alone(node):
     assert not node.started
     (service,) = pending.load_services(pending.LEFT_ALONE)
     assert (service.unit, service.obstacle) == (SERVICE, "it has been disabled")
+
+
+def test_a_mount_that_needs_the_module_is_started_as_soon_as_that_works(node, tmp_path, monkeypatch):
+    machine = Kernels(tmp_path, monkeypatch)
+    machine.file("config", 'engine.kind = "corosync"\nkernel = { driver = "dlm", safe_writes = true }')
+    monkeypatch.setenv("OCFS2_CONTROLD_CONFIG", str(tmp_path / "config"))
+    watched = boot.look(node, WATCHED)
+    assert (node.started, [it.why for it in pending.load()]) == ([], ["the module ocfs2_safe_writes does not work"])
+    machine.load()
+    boot.look(node, watched)
+    assert node.started == [MOUNT]

@@ -6,7 +6,7 @@ import pytest
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import reservations
-from libo2cb.ctl.setup.config_edit import with_device, with_fencing_key
+from libo2cb.ctl.setup.config_edit import with_device, with_fencing_key, with_key
 from libo2cb.fence.scsi.tables import SCSI
 from libo2cb.tools.common import Failure
 
@@ -51,6 +51,21 @@ def test_the_device_is_added_to_a_file_of_any_layout_and_every_line_is_kept(text
         before, text = tomllib.loads(text), with_fencing_key(text, "cache_survives", value)
         assert tomllib.loads(text) == before | {"fencing": before.get("fencing", {}) | {"cache_survives": value}}
         assert with_fencing_key(text, "cache_survives", value) == text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '[kernel] # ours\ndriver = "dlm"\n[log]\nlevel = "info"',
+        'kernel.driver = "dlm"\n"kernel".safe_writes = true\n[log]\n',
+        'kernel = { driver = "dlm", safe_writes = true }\nlog.level = "info"\n',
+    ],
+)
+def test_a_key_of_another_table_is_set_in_any_layout(text):
+    for value in (False, True):
+        before, text = tomllib.loads(text), with_key(text, "kernel", "safe_writes", value)
+        assert tomllib.loads(text) == before | {"kernel": {"driver": "dlm", "safe_writes": value}}
+        assert with_key(text, "kernel", "safe_writes", value) == text
 
 
 def test_a_new_setting_is_placed_where_the_old_one_was():

@@ -62,6 +62,21 @@ def test_each_lost_or_changed_record_is_found_and_a_torn_entry_is_ignored(tmp_pa
     assert drill_verdict.records_line(found, records.lost(found)).what.startswith(f"{tmp_path} has lost 2 of ")
 
 
+@pytest.mark.parametrize("kind", [Kind.DIRECT, Kind.FORCED])
+def test_with_the_module_direct_and_forced_records_are_written_and_their_loss_is_told_apart(tmp_path, kind):
+    drill = Drill(str(tmp_path), "F", "token", "boot", 1.0, False)
+    notes = journal.Writer(tmp_path / "state", drill)
+    records.prepare(drill, with_module=True)
+    with records.writing(drill, notes, with_module=True):
+        until("more is written", lambda: len(journal.read(tmp_path / "state").of(Kind.DIRECT)) > 1)
+    found = journal.read(tmp_path / "state")
+    assert " direct and " in drill_verdict.records_line(found, records.lost(found)).what
+    with (drill.scratch / kind).open("r+b") as file:
+        file.write(bytes(8))
+    line = drill_verdict.records_line(found, records.lost(found))
+    assert (line.grade, "lost 1 of" in line.what, "ocfs2_safe_writes" in line.what) == ("wrong", True, True)
+
+
 @pytest.mark.parametrize("content", [b"", b"[]\n", b'{"version": 1}\n', b'{"version": 2}\n'])
 def test_a_journal_that_cannot_be_read_is_named(tmp_path, content):
     (tmp_path / journal.FILE).write_bytes(content)

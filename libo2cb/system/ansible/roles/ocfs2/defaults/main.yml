@@ -7,3 +7,4 @@ ocfs2_disks: []
 ocfs2_volumes: []
 ocfs2_diskless: false
 ocfs2_wait_for_array: false
+ocfs2_safe_writes: true

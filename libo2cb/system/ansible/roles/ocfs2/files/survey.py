@@ -213,6 +213,18 @@ def installed_versions(*packages: str) -> dict[str, tuple[str, bool]]:
     return {row[0]: (row[2], row[1] == "installed") for row in rows if row[1] not in {"not-installed", "config-files"}}
 
 
+def module_packages(release: str) -> list[str]:
+    """What it takes to build ocfs2_safe_writes for this kernel and its successors; nothing if that is loaded."""
+    if Path("/sys/module/ocfs2_safe_writes").exists():
+        return []
+    if Path("/lib/modules", release, "build/Makefile").exists():
+        return ["dkms"]
+    if release.endswith("-pve"):
+        return ["dkms", f"proxmox-headers-{release}", "proxmox-default-headers"]
+    flavour = re.fullmatch(r"(?:\d[^-]*-)+(\D.*)", release)
+    return ["dkms", f"linux-headers-{release}", *([f"linux-headers-{flavour[1]}"] if flavour else [])]
+
+
 def status() -> dict[str, Any] | None:
     """The part of `ocfs2_ctl status` that the role needs; None if ocfs2_controld does not answer."""
     found = json.loads(output("ocfs2_ctl", "status", "--json", codes=None) or "{}")
@@ -241,6 +253,7 @@ def survey(wanted: dict[str, Any]) -> dict[str, Any]:
     for path, disk in disks.items():
         fence_disks.setdefault(disk["kind"], []).append(path)
     needed = ["corosync", *(TOOLS[kind] for kind in fence_disks), *(["gfs2-utils"] if wanted["gfs2"] else [])]
+    needed += module_packages(os.uname().release) if wanted["safe_writes"] else []
     versions = installed_versions(PACKAGE, *needed)
     version, is_complete = versions.get(PACKAGE, ("", False))
     key, running = content(KEY), running_corosync()

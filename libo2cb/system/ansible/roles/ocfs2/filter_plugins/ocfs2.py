@@ -72,11 +72,14 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
     wait_for_array = variables.get("wait_for_array", False)
     if not isinstance(wait_for_array, bool):
         raise Stop("ocfs2_wait_for_array must be true or false, without quotes")
+    safe_writes = variables.get("safe_writes", True)
+    if not isinstance(safe_writes, bool):
+        raise Stop("ocfs2_safe_writes must be true or false, without quotes")
     if not isinstance(disks, list) or not all(isinstance(it, str) and it.startswith("/dev/") for it in disks):
         raise Stop("ocfs2_disks must be a list of paths, such as [/dev/disk/by-id/wwn-0x5000]")
     if not isinstance(volumes, list):
         raise Stop("ocfs2_volumes must be a list, such as [{device: /dev/disk/by-id/wwn-0x5000, path: /srv/vm}]")
-    checked = [_volume(each, wait_for_array=wait_for_array) for each in volumes]
+    checked = [_volume(each, wait_for_array=wait_for_array, safe_writes=safe_writes) for each in volumes]
     if any(len({each[key] for each in checked}) < len(checked) for key in ("device", "path")):
         raise Stop("two of ocfs2_volumes have the same device or path: correct that")
     pattern = os.path.expanduser(variables["package"])  # noqa: PTH111 (it is a pattern)
@@ -90,13 +93,14 @@ def request(variables: Mapping[str, Any], directory: str) -> Object:
         "version": _version_of(files[0]),
         "diskless": diskless,
         "wait_for_array": wait_for_array,
+        "safe_writes": safe_writes and not diskless and any(each.get("type") != "gfs2" for each in volumes),
         "disks": [] if diskless else list(disks),
         "volumes": [] if diskless else checked,
         "gfs2": not diskless and any(each.get("type") == "gfs2" for each in volumes),
     }
 
 
-def _volume(given: Any, *, wait_for_array: bool) -> Object:
+def _volume(given: Any, *, wait_for_array: bool, safe_writes: bool) -> Object:
     if not isinstance(given, Mapping) or not all(isinstance(given.get(key), str) for key in ("device", "path")):
         raise Stop(f"each of ocfs2_volumes needs a device and a path, and this has not: {given}")
     device, path = given["device"], given["path"]
@@ -113,6 +117,8 @@ def _volume(given: Any, *, wait_for_array: bool) -> Object:
             flags.append("--small-files")
     if wait_for_array:
         flags.append("--wait-for-array")
+    if not safe_writes:
+        flags.append("--without-safe-writes")
     return {"device": device, "path": path, "arguments": [*flags, "--", device, path]}
 
 

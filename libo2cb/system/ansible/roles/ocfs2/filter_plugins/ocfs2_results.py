@@ -8,7 +8,11 @@ from typing import Any, Final
 Object = dict[str, Any]
 _REMARK: Final = re.compile(r"(?im)^(?:warning:|note:|.* pves[hm] ).*")
 """Matches the lines of a setup that the operator should read: warnings, notes, and commands for Proxmox VE."""
-_WAIT_FLAG: Final = "--wait-for-array"
+_VARIABLES: Final = {
+    "--wait-for-array": "ocfs2_wait_for_array: true",
+    "--without-safe-writes": "ocfs2_safe_writes: false",
+}
+"""What the inventory has in place of a flag."""
 
 
 def is_ready(output: str, names: Sequence[str]) -> bool:
@@ -70,7 +74,9 @@ def setup_outcome(loop: Mapping[str, Any], *, shown: Mapping[str, Any] | None = 
 
 
 def _for_the_role(text: str) -> str:
-    return text.replace(_WAIT_FLAG, f"{_WAIT_FLAG} (set ocfs2_wait_for_array: true)")
+    for flag, variable in _VARIABLES.items():
+        text = text.replace(flag, f"{flag} (set {variable})")
+    return text
 
 
 def check_outcome(result: Mapping[str, Any], objection: str) -> Object:

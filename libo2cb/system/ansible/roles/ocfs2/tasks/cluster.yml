@@ -10,6 +10,7 @@
           'disks': ocfs2_disks | from_yaml if ocfs2_disks is string else ocfs2_disks,
           'volumes': ocfs2_volumes | from_yaml if ocfs2_volumes is string else ocfs2_volumes,
           'diskless': ocfs2_diskless | from_yaml if ocfs2_diskless is string else ocfs2_diskless,
+          'safe_writes': ocfs2_safe_writes | from_yaml if ocfs2_safe_writes is string else ocfs2_safe_writes,
           'wait_for_array': ocfs2_wait_for_array | from_yaml if ocfs2_wait_for_array is string
                             else ocfs2_wait_for_array}
          | ocfs2_request(inventory_dir | default('.')) }}
