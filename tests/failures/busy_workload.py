@@ -1,4 +1,4 @@
-"""What runs on the busy site beside the usual jobs: large writes, a full page cache, and a database."""
+"""What runs on the busy site beside the usual jobs: large writes, a full page cache, and two databases."""
 
 import shlex
 from pathlib import Path
@@ -7,14 +7,14 @@ from typing import Final
 from tests.failures.workload import Job, Workload
 from tests.real.vm.images import database_client
 from tests.real.vm.images.database_client import POSTGRES
-from tests.real.vm.images.failover import entries
+from tests.real.vm.images.failover import entries, mariadb_server
 from tests.real.vm.images.image import Qemu, whole_lines
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.guest import Guest
 from tests.support.waiting import until
 
 LOAD: Final = "load"
-QEMU: Final = Qemu(suite="trixie", forces=True)
+QEMUS: Final = tuple(Qemu(cache=mode, suite="trixie", forces=True) for mode in ("writeback", "none"))
 """QEMU 10, the first to pass a guest's forced writes on."""
 _DD: Final = "dd if=/dev/zero of=$file bs=1M status=none conv=notrunc"
 _LOADS: Final = {
@@ -23,18 +23,28 @@ _LOADS: Final = {
     # The file is twice the dirty limit. A flush can follow its writer to its end, so a larger one would seem to hang.
     "buffered": f"{_DD} count=16 seek=$((step % 4 * 16))",
 }
-_SERVE: Final = f"""
-    echo BEGUN $(date +%s%N); cd /; chmod 1777 /dev/shm; install -d -o nobody /run/db; rm -f $0/db/postmaster.pid
-    # After a crash it would fsync a thousand files, and under this load each takes seconds.
-    {POSTGRES}/postgres -D $0/db -k /run/db -h '' -c recovery_init_sync_method=syncfs &>>/out/postgres.output &
-    /usr/bin/python3 -B {database_client.__file__} postgres 1
-    kill -INT $!; wait
-"""
+_DATABASES: Final = ("postgres", "mariadb")
 
 
 def packages() -> tuple[str, ...]:
     """What the guests need."""
-    return tuple(cache.lacking("postgresql", "python3-psycopg2"))
+    return tuple(cache.lacking("postgresql", "python3-psycopg2", "python3-pymysql"))
+
+
+def _serve(database: str, folder: str) -> str:
+    """The script that runs a server, and its client until that is killed."""
+    if database == "postgres":
+        # After a crash it would fsync a thousand files, and under this load each takes seconds.
+        server = f"{POSTGRES}/postgres -D {folder} -k /run/db -h '' -c recovery_init_sync_method=syncfs"
+        server, stop = f"rm -f {folder}/postmaster.pid; {server}", "INT"
+    else:
+        server, stop = f"{mariadb_server(folder)} --socket=/run/db/socket --skip-grant-tables", "TERM"
+    return f"""
+        echo BEGUN $(date +%s%N); cd /; chmod 1777 /dev/shm; install -d -o nobody /run/db
+        {server} &>>/out/{database}.output &
+        /usr/bin/python3 -B {database_client.__file__} {database} 1
+        kill -{stop} $!; wait
+    """
 
 
 def lost_commits(ledgers: list[Path]) -> set[str]:
@@ -50,23 +60,34 @@ def lost_commits(ledgers: list[Path]) -> set[str]:
 
 
 class BusyWorkload(Workload):
-    """PostgreSQL runs on the node that has a flock on the volume, so only a recovery of the DLM moves it."""
+    """Each database runs on the node that has its flock on the volume, so only a recovery of the DLM moves it.
+
+    MariaDB's defaults, raw images and cache=none all lose writes without the module ocfs2_safe_writes.
+    """
 
     def __init__(self, point: str, rest: int) -> None:
-        super().__init__([point], rest, QEMU)
+        super().__init__([point], rest, *QEMUS)
         self._point = point
-        self._ledgers: list[Path] = []
+        self._ledgers: dict[str, list[Path]] = {database: [] for database in _DATABASES}
         self._lost: set[str] = set()
 
     @property
     def commits(self) -> int:
-        return sum(len(entries(ledger, "SAVED")) for ledger in self._ledgers)
+        return sum(map(self._commits, _DATABASES))
+
+    def _commits(self, database: str) -> int:
+        return sum(len(entries(ledger, "SAVED")) for ledger in self._ledgers[database])
 
     def prepare(self, guest: Guest) -> None:
         super().prepare(guest)
-        folder = f"{self._point}/db"
-        script = f"touch {folder}.lock; install -d -o nobody -m 700 {folder}; chmod 1777 /dev/shm; cd /"
-        guest.run(f"set -e; {script}; {POSTGRES}/initdb -kN --no-locale {folder}; sync", seconds=600).check()
+        postgres, mariadb = (f"{self._point}/{database}" for database in _DATABASES)
+        script = f"""
+            set -e; chmod 1777 /dev/shm; cd /
+            touch {postgres}.lock {mariadb}.lock; install -d -o nobody -m 700 {postgres} {mariadb}
+            {POSTGRES}/initdb -kN --no-locale {postgres}
+            echo 'create database mysql;' | {mariadb_server(mariadb)} --bootstrap; sync
+        """
+        guest.run(script, seconds=600).check()
 
     def begin(self, guest: Guest) -> list[Job]:
         jobs = super().begin(guest)
@@ -82,12 +103,12 @@ class BusyWorkload(Workload):
         self._stand_by(guest)
         return jobs
 
-    def _stand_by(self, guest: Guest) -> Path:
-        ledger = guest.out / f"commits{next(self._tags)}"
-        self._ledgers.append(ledger)
-        command = shlex.join(("flock", f"{self._point}/db.lock", "bash", "-c", _SERVE, self._point))
-        guest.run(f"{command} >/out/{ledger.name} 2>/out/{ledger.name}.errors </dev/null &").check()
-        return ledger
+    def _stand_by(self, guest: Guest) -> None:
+        for database, ledgers in self._ledgers.items():
+            ledger, folder = guest.out / f"commits{next(self._tags)}", f"{self._point}/{database}"
+            ledgers.append(ledger)
+            command = shlex.join(("flock", f"{folder}.lock", "bash", "-c", _serve(database, folder)))
+            guest.run(f"{command} >/out/{ledger.name} 2>/out/{ledger.name}.errors </dev/null &").check()
 
     def end(self, guest: Guest, seconds: float) -> None:
         guest.run("rm -f /run/load").check()
@@ -95,17 +116,17 @@ class BusyWorkload(Workload):
         # The brackets keep each pattern from matching this script.
         script = """
             while pgrep -r R,S,D -f 'load[ ]\\]|BEGU[N]'; do
-              pkill -x flock; pkill -f 'database_clien[t].py postgres 1$'; sleep 1
+              pkill -x flock; pkill -f 'database_clien[t].py [a-z]* 1$'; sleep 1
             done
         """
         guest.run(script, seconds=seconds).check()
 
     def lost_commits(self, reader: Guest, seconds: float, *, again: bool = False) -> int:
-        """Wait until the database commits again, wherever it runs. With `again`, first start it on the reader."""
+        """Wait until each database commits again, wherever it runs. With `again`, first start them on the reader."""
         if again:
             self._stand_by(reader)
-        before = self.commits
-        until("the database commits", lambda: self.commits > before + 1, seconds, step=1)
-        new = lost_commits(self._ledgers) - self._lost
+        for database, before in [(it, self._commits(it)) for it in _DATABASES]:
+            until(f"{database} commits", lambda it=database, had=before: self._commits(it) > had + 1, seconds, step=1)
+        new = set().union(*map(lost_commits, self._ledgers.values())) - self._lost
         self._lost |= new
         return len(new)

@@ -1,7 +1,7 @@
 """The disk images of a series. Each has one writer, and is checked and deleted once that has ended or died."""
 
 import itertools
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -16,14 +16,18 @@ _BUSY_REQUESTS: Final = 3000
 class Images:
     """All of them.
 
+    Args:
+        qemus: the ways to open an image. Each kind gets each in turn.
+
     Attributes:
         flushed: how many flushed writes have been looked for.
         lost: how many of those were not there.
     """
 
-    def __init__(self, qemu: Qemu) -> None:
+    def __init__(self, qemus: Sequence[Qemu]) -> None:
         self.flushed = self.lost = 0
-        self._qemu = qemu
+        self._qemu = qemus[0]
+        self._pairs_of_qemus = itertools.cycle(zip(qemus, reversed(qemus), strict=True))
         self._templates: dict[str, Image] = {}
         self._writers: dict[Image, Guest] = {}
         self._qcow2_kinds = itertools.cycle(reversed(KINDS[1:]))
@@ -35,10 +39,12 @@ class Images:
             self._templates[point] = template(guest, f"{point}/template", _MEGABYTES, self._qemu)
 
     def begin(self, guest: Guest, point: str, rest: int) -> list[Path]:
-        """Start to write to two images, and return the ledgers. One is raw, unless forced writes make that unsafe."""
-        kinds = next(self._qcow2_kinds) if self._qemu.forces else "raw", next(self._qcow2_kinds)
+        """Start to write to two images, and return the ledgers. One is raw, and one qcow2."""
+        kinds = "raw", next(self._qcow2_kinds)
         paths = {kind: f"{point}/image{next(self._numbers)}.{kind}" for kind in kinds}
         images = [of_kind(kind, path, self._templates[point], _MEGABYTES) for kind, path in paths.items()]
+        for image, qemu in zip(images, next(self._pairs_of_qemus), strict=True):
+            image.qemu = qemu
         return [self._begin(guest, image, rest=rest) for image in images]
 
     def begin_busy(self, guest: Guest, point: str, form: str) -> Path:

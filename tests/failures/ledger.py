@@ -58,7 +58,7 @@ class SeriesRecord:
         release: the product's version; empty before 0.3.0, and with `.dev` if fencing changed again before the release.
         fence: the seconds that a fence is configured to wait: sbd's msgwait, and with two nodes the delay.
         image_writes: those that were flushed, and then looked for; 0 before 0.4.0.
-        commits: those that PostgreSQL acknowledged on the busy site.
+        commits: those that the databases acknowledged on the busy site.
     """
 
     seed: int

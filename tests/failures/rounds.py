@@ -515,7 +515,7 @@ def update_from_the_last_release(context: RoundContext) -> None:
     (boot,) = cluster.boot_up([old.number])
     boot.release = cache.entry(f"release-{LAST_RELEASE}", lambda new: older.unpack(new, LAST_RELEASE))
     config = "/etc/ocfs2/controld.toml"
-    cluster.run(boot.number, f"sed -i.new '/^detour =/d' {config}").check()  # that release does not know the key
+    cluster.run(boot.number, f"sed -i.new -E '/^(detour|safe_writes) =/d' {config}").check()  # unknown to that release
     cluster.in_background(boot, cluster.join)
     context.checker.await_writes([boot])
     cluster.run(boot.number, f"mv {config}.new {config}").check()

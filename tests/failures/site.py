@@ -8,6 +8,7 @@ A node that resets boots again at once, whatever is still broken. One that panic
 tests/real/vm/lab/README.md lists where it differs from a real site, and why.
 """
 
+import shlex
 import threading
 import time
 from typing import Final
@@ -17,6 +18,7 @@ from tests.failures.busy_workload import BusyWorkload, packages
 from tests.failures.cluster import PATIENCE, Boot, Cluster
 from tests.failures.plan import Plan
 from tests.failures.volumes import Volume, Volumes
+from tests.real.vm.lab import safe_writes
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.own_disks import OwnDisk, install_as_in_the_manual
 from tests.real.vm.lab.pool import VmLab
@@ -40,6 +42,7 @@ _PACKAGE_SCRIPTS: Final = f"""
     sed -i /^ConditionVirtualization/d multipathd.service
     systemctl --root / enable iscsid.socket open-iscsi.service multipathd.service
     mkdir -p /etc/iscsi; echo InitiatorName={IQN}:$(hostname) >/etc/iscsi/initiatorname.iscsi
+    sed -i /^safe_writes/d /etc/ocfs2/controld.toml  # the lab's waiver
     printf '[log]\\nformat = "json"\\n' >>/etc/ocfs2/controld.toml
     for unit in {O2CB} {OCFS2}; do
       printf '[Service]\\nStandardError=append:/out/%s.jsonl\\n' $unit >$unit.service.d/lab.conf
@@ -48,11 +51,14 @@ _PACKAGE_SCRIPTS: Final = f"""
 
 
 class WithIscsi(OwnDisk):
-    """A machine on which open-iscsi and multipath-tools have been installed too."""
+    """A machine on which open-iscsi and multipath-tools have been installed too, and ocfs2_safe_writes is built."""
 
     def install(self, cluster: StockCluster, number: int) -> None:
         super().install(cluster, number)
         cluster.run(number, _PACKAGE_SCRIPTS).check()
+        # The guests' directory of modules is read-only. The package's entry in modules-load.d runs this rule.
+        rule = f"install {safe_writes.NAME} {safe_writes.load_command(cluster.rig.kind, cluster.rig.suite)}"
+        cluster.run(number, f"mkdir -p /etc/modprobe.d; echo {shlex.quote(rule)} >/etc/modprobe.d/lab.conf").check()
 
     def prepare(self, cluster: StockCluster, number: int) -> None:
         """The lab has loaded the modules, which is up to the package."""
@@ -156,6 +162,7 @@ class BusySite(Cluster):
         waive = f"""grep -qs '"held_in": "[^"]' {NOTES} && ocfs2_ctl waive crash_loop {POINT}"""
         mounted = f"until grep -q ' {POINT} ' /proc/mounts; do {waive}; sleep 2; done"
         self.run(boot.number, mounted, 3 * PATIENCE).check()
+        self.run(boot.number, f"grep -x Y {safe_writes.WORKING}").check()
         boot.jobs = self.workload.begin(boot.guest) if self.works else []
 
     def mount_volumes(self, number: int) -> None:

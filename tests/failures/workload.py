@@ -68,12 +68,12 @@ class Workload:
     Args:
         points: the mount points.
         rest: milliseconds between two steps of a job.
-        qemu: how images are opened.
+        qemus: the ways in which images are opened.
     """
 
-    def __init__(self, points: Sequence[str], rest: int, qemu: Qemu) -> None:
+    def __init__(self, points: Sequence[str], rest: int, *qemus: Qemu) -> None:
         self.jobs: list[Job] = []
-        self.images = Images(qemu)
+        self.images = Images(qemus)
         self._points = points
         self.rest = rest
         self._tags = itertools.count()
