@@ -51,7 +51,10 @@ _IP: Final = {
     socket.AF_INET6: _IpVersion(40, socket.IPPROTO_IPV6, 23, 24),
 }
 _NEVER_FRAGMENT: Final = 2
-_MAX_PACKET_BYTES: Final = 0xFFFF
+MAX_PACKET_BYTES: Final = 0xFFFF
+_END, _NOTHING, _MAX_SEGMENT = range(3)
+"""Kinds of TCP options."""
+_DEFAULT_SEGMENT_BYTES: Final = 536
 
 
 def keep_only_handshakes(raw: socket.socket) -> None:
@@ -61,6 +64,15 @@ def keep_only_handshakes(raw: socket.socket) -> None:
     raw.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(instructions), program.buffer_info()[0]))
 
 
+def _max_segment(options: bytes) -> int:
+    """Return how many bytes of data the sender of a SYN with these options accepts in one segment."""
+    while len(options) > 1 and options[0] != _END:
+        if options[0] == _MAX_SEGMENT:
+            return int.from_bytes(options[2:4])
+        options = options[1 if options[0] == _NOTHING else max(options[1], 2) :]
+    return _DEFAULT_SEGMENT_BYTES
+
+
 class SynProbe:
     """Probes one peer, and notices that peer's probes from now on. Needs a running event loop.
 
@@ -68,12 +80,17 @@ class SynProbe:
         here: this node's IP address.
         there: the peer's.
         port: the same on both.
+        interface: the network interface through which to send, whatever the routes say.
+
+    Attributes:
+        peers_limit: the largest packet that TCP would send to the peer, by its answer. Known once it has accepted.
 
     Raises:
         OSError: not root, no such local address, no route, or the two are not addresses of one IP version.
     """
 
-    def __init__(self, here: str, there: str, port: int) -> None:
+    def __init__(self, here: str, there: str, port: int, interface: str = "") -> None:
+        self.peers_limit = MAX_PACKET_BYTES
         self._port = port
         self._heard = False
         self._answered, self._accepted = asyncio.Event(), asyncio.Event()
@@ -88,6 +105,8 @@ class SynProbe:
             keep_only_handshakes(self._raw)
             with suppress(PermissionError):  # without that right, nobody can have set up a detour either
                 self._raw.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, Route.ACTIVE.mark)  # go the DLM's way
+            if interface:
+                self._raw.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, os.fsencode(interface))
             self._raw.setblocking(False)
             self._raw.bind((here, 0))
             self._raw.connect((there, 0))  # on a raw socket this only selects the peer
@@ -110,7 +129,7 @@ class SynProbe:
     def mtu(self) -> int:
         """The largest packet that this node's kernel would send to the peer."""
         ip = _IP[self._raw.family]
-        return min(self._raw.getsockopt(ip.level, ip.mtu), _MAX_PACKET_BYTES)
+        return min(self._raw.getsockopt(ip.level, ip.mtu), MAX_PACKET_BYTES)
 
     async def send(self, tries: int = TRIES, *, listening: bool = False, size: int = 0) -> bool:
         """Send one probe, and return whether anything answers: the peer, or a firewall on its behalf.
@@ -139,10 +158,12 @@ class SynProbe:
             for _ in range(64):
                 packet = self._raw.recv(128)
                 offset = (packet[0] & 0x0F) * 4 if self._raw.family == socket.AF_INET else 0
-                source, target, _, _, _, flags, *_ = HEADER.unpack_from(packet, offset)
+                source, target, _, _, words, flags, *_ = HEADER.unpack_from(packet, offset)
                 if (source, target) == (self._port, self._source):
                     self._answered.set()
                     if flags & SYN:
+                        data = _max_segment(packet[offset + HEADER.size : offset + 4 * (words >> 4)])
+                        self.peers_limit = _IP[self._raw.family].header_bytes + HEADER.size + data
                         self._accepted.set()
                 elif target == self._port and flags & (SYN | ACK) == SYN:
                     self._heard = True

@@ -1,4 +1,4 @@
-"""Tests a large read on each path to this node's shared disks, and compares the time of a read with the time-outs."""
+"""Tests large packets on each path to this node's shared disks, and compares the time of a read with the time-outs."""
 
 import asyncio
 import mmap
@@ -13,6 +13,7 @@ from typing import Final
 
 from libo2cb.check.volumes import fstab_devices
 from libo2cb.config import Config, ConfigError
+from libo2cb.ctl.validation import portals
 from libo2cb.fence import sbd
 from libo2cb.fence.scsi.disk import agents_of, disks_of, named_disks
 from libo2cb.fence.secret_file import DeviceError
@@ -28,10 +29,6 @@ SLOW_SHARE: Final = 0.1
 """A read at rest that takes more of a time-out than this leaves too little for a loaded array."""
 _BLOCK_BYTES: Final = 4096
 _PATIENCE_SECONDS: Final = 20.0
-_CHECK_MTU: Final = (
-    "a switch port may drop large frames: give this node and the array the same MTU, and each port between them at"
-    " least that plus the Ethernet header; `ping -M do -s 8972 PORTAL` tests an MTU of 9000"
-)
 
 
 async def measure_latency(config: Config, node: str) -> list[CheckLine]:
@@ -46,6 +43,7 @@ async def measure_latency(config: Config, node: str) -> list[CheckLine]:
     large = await in_thread(partial(silent_disks.try_reads, [path for path in small if small[path]]))
     if lines := list(judge_paths(node, paths, small, large)):
         return lines  # a read that hangs holds up the other disks of its connection too
+    lines = await portals.probe_portals(node, portals.connections(paths))
     limits, times = dict(_time_outs(config, node)), {}
     for disk in disks:
         try:
@@ -69,7 +67,7 @@ def judge_paths(
     """
     for path, disk in paths.items():
         way = disk if path == disk else f"{disk} through {path}"
-        do = _CHECK_MTU if _is_over_ip(path) else "repair that path"
+        do = portals.CHECK_MTU if _is_over_ip(path) else "repair that path"
         if path in large and not large[path]:
             size = silent_disks.LARGE_READ >> 10
             yield failed("latency", f"{node} can read {_BLOCK_BYTES >> 10} KiB from {way}, but not {size} KiB", do)

@@ -6,12 +6,12 @@ with a smaller MTU goes unnoticed until the DLM sends a full packet, as it does 
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, closing
 from typing import Final, NamedTuple
 
 from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.kernel.syn_probe import SynProbe
+from libo2cb.kernel.syn_probe import MAX_PACKET_BYTES, SynProbe
 from libo2cb.status.check_line import CheckLine, failed, passed, skipped
 from libo2cb.status.human import listed
 from libo2cb.wording import os_error_text
@@ -55,14 +55,19 @@ async def _probe(here: ConfiguredNode, peer: ConfiguredNode, port: int) -> Path:
         def probe() -> SynProbe:
             return stack.enter_context(closing(SynProbe(here.address, peer.address, port)))
 
-        first = probe()
-        if await first.send(size=(mtu := first.mtu)):
-            return Path(mtu, frozenset({mtu}))
-        # A router may have reported a smaller MTU meanwhile, which TCP follows too.
-        mtu = probe().mtu
-        sizes = [mtu, *(size for size in (*_SMALLER, _PLAIN) if size < mtu)]
-        answered = await asyncio.gather(*(probe().send(size=size) for size in sizes))
-        return Path(mtu, frozenset(size for size, yes in zip(sizes, answered, strict=True) if yes))
+        return await probe_sizes(probe)
+
+
+async def probe_sizes(probe: Callable[[], SynProbe], limit: int = MAX_PACKET_BYTES) -> Path:
+    """Send a full packet, of at most `limit` bytes, and smaller ones if that is lost. `probe` makes a new probe."""
+    first = probe()
+    if await first.send(size=(mtu := min(first.mtu, limit))):
+        return Path(mtu, frozenset({mtu}))
+    # A router may have reported a smaller MTU meanwhile, which TCP follows too.
+    mtu = min(probe().mtu, limit)
+    sizes = [mtu, *(size for size in (*_SMALLER, _PLAIN) if size < mtu)]
+    answered = await asyncio.gather(*(probe().send(size=size) for size in sizes))
+    return Path(mtu, frozenset(size for size, yes in zip(sizes, answered, strict=True) if yes))
 
 
 def judge(here: ConfiguredNode, paths: Mapping[ConfiguredNode, Path], port: int) -> Iterator[CheckLine]:

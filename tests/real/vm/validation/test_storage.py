@@ -87,6 +87,14 @@ def test_a_port_that_drops_jumbo_frames_on_the_second_path_is_named(monkeypatch)
         # The lab's switch passes a packet of any size if it is still to be segmented.
         for guest in (cluster.guests[2], cluster.target.guest):
             guest.run("ip link set eth2 gso_max_segs 1").check()
+        # Its ports limit only the frames that leave them, so the array's port drops only those of writes.
+        arrays_port = set_mtu(cluster.lab.network, port(cluster.lab.network, lio.NUMBER, 2), 8982)
+        lines = [it for it in validate(cluster, 1).lines if it["topic"] == "latency" and it["grade"] != "fine"]
+        assert [(it["grade"], "MTU" in it["do"]) for it in lines] == [("wrong", True)] * 2
+        for name, line in zip(("n1", "n2"), lines, strict=True):
+            assert f"packets of 9000 bytes are lost from {name} to the array at 10.8.2." in line["what"]
+        set_mtu(cluster.lab.network, arrays_port, 9000)
+        assert validate(cluster, 1).passed
         set_mtu(cluster.lab.network, port(cluster.lab.network, 2, 2), 8982)
         [line] = (it for it in validate(cluster, 1).lines if (it["grade"], it["topic"]) == ("wrong", "latency"))
         assert line["what"].startswith("n2 can read 4 KiB from")
@@ -98,6 +106,8 @@ def test_a_path_on_standby_is_named_and_left_out_but_one_that_is_unavailable_is_
     with cluster_on(Storage(paths=2, controllers=True)) as cluster:
         settled(cluster)
         cluster.target.set_state(2, lio.STANDBY)
+        # Until multipathd's next test, any read marks that path as failed, and the check rightly says so.
+        cluster.each(lambda node: cluster.wait(node, "multipathd show paths | grep 'active *ghost'"), cluster.on)
         result = validate(cluster, 1)
         assert result.passed
         assert ["on standby, and so not tested: /dev/sd" in it for it in result.having("fine", "storage")] == [True] * 2
@@ -169,7 +179,8 @@ def test_tgt_fails_and_no_node_is_left_fenced():
         cluster.mount_all()
         cluster.umount_all()
         result = validate(cluster, 1)
-        assert ["does not support PREEMPT AND ABORT" in it for it in result.having("wrong", "devices")] == [True] * 2
+        for cause in ("does not support PREEMPT AND ABORT", "tgt refuses a node's writes after each new login"):
+            assert sum(cause in it for it in result.having("wrong", "devices")) == 2
         assert ["lacks the command" in it for it in result.having("skipped", "storage")] == [True] * 2
         cluster.mount_all()
         cluster.umount_all()
