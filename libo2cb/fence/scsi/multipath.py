@@ -15,6 +15,7 @@ from libo2cb.kernel import block
 
 FROM_FILE: Final = "file"
 """The value with which multipathd stores whichever key is registered."""
+_TRIES: Final = 3
 _OUTPUT_BYTES: Final = 1 << 22
 _POLLING_SECONDS: Final = 5
 _SECTIONS: Final = frozenset(
@@ -159,7 +160,14 @@ def _key(text: str) -> int:
 
 
 def _ask(*words: str, timeout: float) -> str:
-    result = execute("multipathd", ("multipathd", *words), timeout, kept=_OUTPUT_BYTES)
-    if not result.ok:
-        raise DeviceError(f"multipathd {' '.join(words)}: {result.text}", "systemctl start multipathd")
-    return result.output
+    command = ("multipathd", *words)
+    for _ in range(_TRIES):
+        result = execute("multipathd", command, timeout, kept=_OUTPUT_BYTES)
+        # It has waited some seconds for its own lock. The client of Debian 12 exits with 0 even then.
+        if result.output.split() in (["timeout"], ["fail", "timeout"]):
+            continue
+        if not result.ok:
+            raise DeviceError(f"{' '.join(command)}: {result.text}", "systemctl start multipathd")
+        return result.output
+    do = "repair any path on which commands hang, and repeat this command"
+    raise DeviceError(f"{' '.join(command)}: multipathd is too busy to answer", do)
