@@ -6,12 +6,12 @@ import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, get_args, get_origin
+from typing import Any, Final, get_args
 
 from pydantic import BaseModel, ValidationError
 
 from libo2cb.config.fencing import OWN_FLAGS
-from libo2cb.config.syntax import Kind, diagnosis
+from libo2cb.config.syntax import diagnosis
 from libo2cb.config.text import Key, lines_of
 from libo2cb.config.values import PASSWORD_LIKE, AtKey
 from libo2cb.wording import shown
@@ -151,30 +151,9 @@ def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
     return f" ({' or '.join(repr(value) for value in values)})"
 
 
-def _kind(key: Key, root: type[BaseModel]) -> Kind | None:
-    """What the value of a key has to be; None if the key is unknown."""
-    names = [part for part in key if isinstance(part, str)]
-    if names[:3] == ["fencing", "device", "options"]:
-        return "option" if names[3:] else "options"
-    types: list[Any] = [root]
-    for name in names:
-        tables = (it for it in types if isinstance(it, type) and issubclass(it, BaseModel))
-        if (field := next((it.model_fields.get(name) for it in tables), None)) is None:
-            return None
-        types = [*_types(field.annotation)]
-    kinds: dict[type, Kind] = {tuple: "list", bool: "truth", int: "number", float: "number"}
-    return next((kind for wanted, kind in kinds.items() if wanted in types), "string")
-
-
-def _types(annotation: Any) -> Iterator[Any]:
-    yield get_origin(annotation) or annotation
-    for argument in get_args(annotation):
-        yield from _types(argument)
-
-
-def syntax_problem(message: str, text: str, root: type[BaseModel] | None = None) -> Problem:
-    """Convert the TOML parser's error message into a Problem with a suggested correction."""
-    what, line = diagnosis(message, text, lambda key: _kind(key, root) if root else None)
+def syntax_problem(message: str, text: str) -> Problem:
+    """Convert the TOML parser's error message into a Problem."""
+    what, line = diagnosis(message, text)
     return Problem("", f"is not valid TOML: {_masked(what)}", line)
 
 

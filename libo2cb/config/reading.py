@@ -5,8 +5,6 @@ import tomllib
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from pydantic import BaseModel
-
 from libo2cb.config.problems import ConfigError, Problem, syntax_problem
 from libo2cb.config.text import decode, exceeded_limit, plain, stray_byte
 
@@ -49,8 +47,8 @@ def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
         refuse(path, "is truncated UTF-16: save it again as UTF-8")
 
 
-def parse_toml(text: str, path: Path, root: type[BaseModel] | None = None) -> dict[str, Any]:
-    """Parse TOML. `path` and the model `root` are used in error messages.
+def parse_toml(text: str, path: Path) -> dict[str, Any]:
+    """Parse TOML. `path` is used in error messages.
 
     Raises:
         ConfigError: it is not valid TOML, or exceeds the limits.
@@ -63,4 +61,4 @@ def parse_toml(text: str, path: Path, root: type[BaseModel] | None = None) -> di
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise ConfigError(path, (syntax_problem(str(error), text, root),)) from error
+        raise ConfigError(path, (syntax_problem(str(error), text),)) from error

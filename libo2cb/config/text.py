@@ -1,6 +1,5 @@
 """Decodes and normalizes a configuration file so that it reads as it looks in an editor, and locates its keys."""
 
-import codecs
 import json
 import re
 import tomllib
@@ -44,10 +43,8 @@ def decode(raw: bytes) -> str:
     Raises:
         UnicodeDecodeError: it is truncated UTF-16.
     """
-    encoding = json.detect_encoding(raw)  # like JSON, TOML starts with ASCII, so the zero bytes reveal the encoding
-    if encoding.startswith("utf-8"):
-        return raw.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
-    return raw.decode(encoding)
+    # Like JSON, TOML starts with ASCII, so the zero bytes reveal the encoding.
+    return raw.decode(json.detect_encoding(raw), "surrogateescape")
 
 
 def plain(text: str) -> str:

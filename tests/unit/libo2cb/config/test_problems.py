@@ -1,4 +1,4 @@
-"""Configuration files as people really type and save them: each loads, or the error says what to write."""
+"""Configuration files as people really type and save them: each loads, or the error names the line and the cause."""
 
 import re
 import time
@@ -92,50 +92,45 @@ def test_string_values_are_preserved(tmp_path: Path, word: str) -> None:
 @pytest.mark.parametrize(
     ("typed", "instead", "line", "output"),
     [
-        ('"corosync"', "\u201ccorosync\u201d", 6, 'write  kind = "corosync"'),
-        ('"corosync"', "\u201ecorosync\u201c", 6, 'write  kind = "corosync"'),
-        ('"corosync"', '"corosync\u201d', 6, 'write  kind = "corosync"'),
-        ('"corosync"', "corosync", 6, 'write  kind = "corosync"'),
-        ('"corosync"', 'corosync"', 6, 'write  kind = "corosync"'),
-        ('"corosync"', '"corosync', 6, 'write  kind = "corosync"'),
-        ('"corosync"', "'corosync", 6, 'write  kind = "corosync"'),
-        ('kind = "corosync"', 'kind: "corosync"', 6, 'write  kind = "corosync"'),
-        ('kind = "corosync"', "kind corosync", 6, 'write  kind = "corosync"'),
-        ('kind = "corosync"', "kind \uff1d \uff02corosync\uff02", 6, 'write  kind = "corosync"'),
-        ('"corosync"', '"corosync";', 6, 'write  kind = "corosync"'),
-        ('"corosync"', '"corosync" // ours', 6, 'write  kind = "corosync" # ours'),
-        ("# the", "; the", 1, "write  # the shop's cluster"),
-        ("[engine]", "[engine", 5, "write  [engine]"),
-        ("[engine]", "engine:", 5, "write  [engine]"),
+        ('"corosync"', "\u201ccorosync\u201d", 6, "typographic quotes"),
+        ('"corosync"', "\u201ecorosync\u201c", 6, "typographic quotes"),
+        ('"corosync"', '"corosync\u201d', 6, "typographic quotes"),
+        ('"corosync"', "corosync", 6, "expected a string in quotes"),
+        ('"corosync"', 'corosync"', 6, "a quote at each end"),
+        ('"corosync"', '"corosync', 6, "a quote at each end"),
+        ('"corosync"', "'corosync", 6, "a quote at each end"),
+        ('"corosync"', "corosync # it\u2019s ours", 6, "in brackets, at column 8 of  kind = corosync"),
+        ('kind = "corosync"', 'kind: "corosync"', 6, "Expected '=' after a key"),
+        ('kind = "corosync"', "kind corosync", 6, "Expected '=' after a key"),
+        ('kind = "corosync"', "kind \uff1d \uff02corosync\uff02", 6, "fullwidth characters"),
+        ('"corosync"', '"corosync";', 6, "a line has one [table] or one key = value"),
+        ('"corosync"', '"corosync" // ours', 6, 'at column 19 of  kind = "corosync" // ours'),
+        ("# the shop's", "; the", 1, "expected [table], key = value or # comment"),
+        ("# the", "; the", 1, "expected [table], key = value or # comment"),
+        ("[engine]", "[engine", 5, "Expected ']' at the end of a table declaration"),
+        ("[engine]", "engine:", 5, "at column 7 of  engine:"),
+        ("timeout = 60", 'options = {\n  ip = "a",\n}', 12, "braces must open and close on one line"),
+        ("timeout = 60", 'options = { ip = "a"', 12, "braces must open and close on one line"),
+        ("timeout = 60", "options = { ip = 10.0.1.2 }", 12, "each string in quotes"),
         ("# the shop's cluster", "```toml", 1, "expected [table], key = value or # comment, at column 1 of  ```toml"),
         ("[engine]", "[cluster]", 5, "table [cluster] also appears in line 2: put the keys of both under one"),
         ("port = 7777", 'name = "b"', 4, "cluster.name is also set in line 3: remove one"),
-        ("timeout = 60", "timeout = 60s", 12, "write  timeout = 60"),
-        ("timeout = 60", "timeout = 2,5", 12, "write  timeout = 2.5"),
+        ("timeout = 60", "timeout = 60s", 12, "a number has only digits and a decimal point"),
+        ("timeout = 60", "timeout = 2,5", 12, "a number has only digits and a decimal point"),
         ("timeout = 60", "timeout = 5m", 12, "a number has only digits and a decimal point"),
         ("timeout = 60", 'timeout = "60"', 12, "fencing.timeout: must be a number, without quotes or a unit"),
         ("timeout = 60", 'timeout = "60 s"', 12, "write  timeout = 60"),
         ("port = 7777", 'port = "7777"', 4, "write  port = 7777"),
-        ("port = 7777", "port = 07777", 4, "write  port = 7777"),
+        ("port = 7777", "port = 07777", 4, "no zero in front"),
         (
             '["/usr/sbin/fence", "--off"]',
             '"/usr/sbin/fence --off"',
             11,
             'write  command = ["/usr/sbin/fence", "--off"]',
         ),
-        (
-            '["/usr/sbin/fence", "--off"]',
-            '"/usr/sbin/fence", "--off"',
-            11,
-            'write  command = ["/usr/sbin/fence", "--off"]',
-        ),
-        (
-            '["/usr/sbin/fence", "--off"]',
-            '["/usr/sbin/fence" "--off"]',
-            11,
-            'write  command = ["/usr/sbin/fence", "--off"]',
-        ),
-        ('"--off"]', '"--off"', 11, 'write  command = ["/usr/sbin/fence", "--off"]'),
+        ('["/usr/sbin/fence", "--off"]', '"/usr/sbin/fence", "--off"', 11, "a list is enclosed as a whole"),
+        ('", "--off"]', '" "--off"]', 11, "a list is missing a comma"),
+        ('"--off"]', '"--off"', 11, "a list is missing a comma or its closing ]"),
         ('"--off"]', '"--off\u200b"]', 11, "fencing.command.1: .*U\\+200B \\(zero width space\\): retype it"),
         ('"--off"]', '"--off\u00a0"]', 11, "U\\+00A0 \\(no-break space\\)"),
         ('"shop"', '"sh\u200bop"', 3, "cluster.name: .*U\\+200B"),
@@ -145,7 +140,7 @@ def test_string_values_are_preserved(tmp_path: Path, word: str) -> None:
         ('"corosync"', '"corosync."', 6, "engine.kind: "),
     ],
 )
-def test_typing_mistake_is_named_with_its_correction(
+def test_typing_mistake_is_named_with_its_line_and_cause(
     tmp_path: Path, typed: str, instead: str, line: int, output: str
 ) -> None:
     assert typed in FILE
