@@ -345,6 +345,13 @@ def expedite_retries(s: Step) -> None:
             s.slot(number).retry_at = s.now
 
 
+def retry_soon(s: Step, number: int) -> None:
+    """Replace the slow retry of a change for which a lock request is waiting."""
+    slot = s.state.slots.get(number)
+    if slot is not None and slot.blocked and slot.retry_at > s.now + MAX_BACKOFF_SECONDS:
+        s.slot(number).retry_at = s.now + RETRY_SECONDS
+
+
 def run_timers(s: Step) -> None:
     """Retry the blocked changes that are due."""
     for number, slot in sorted(s.state.slots.items()):

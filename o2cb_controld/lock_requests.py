@@ -14,6 +14,7 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
 from libo2cb.wording import errno_text, shown
 from o2cb_controld.actions import DropConnection, Grant, SendMessage
+from o2cb_controld.changes import retry_soon
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import ForgetRequested, GrantSent, GrantUndeliverable, LockCancelled, LockRequested
 from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
@@ -249,6 +250,8 @@ def _answer(s: Step, r: Request) -> None:
     found = verdict(s.state, r.identity)
     if isinstance(found, Now) and (reason := DRIVERS[s.state.driver].delays_lock(s, r)):
         found = Later(reason)
+        # A listing of the links can grant a lock only in its own step, in which this one may still lack its ring.
+        retry_soon(s, r.identity.number)
     match found:
         case Never(errno, reason):
             dispatch(s, r, Input.NEVER, reason, errno)

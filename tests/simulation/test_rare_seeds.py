@@ -74,7 +74,11 @@ from tests.simulation.validation import ValidationRun
         pytest.param(AmnesiaRun, 124002621, id="a table rebuilt without a handover loses to an outdated one"),
         pytest.param(AmnesiaRun, 124003565, id="the winning table is a bystander's, rebuilt without a handover"),
         pytest.param(AmnesiaRun, 124307403, id="a script fences a node, and nobody with a record of that meets it"),
+        pytest.param(AmnesiaRun, 130204119, id="all members' daemons die amid a join, and another node asks to join"),
         pytest.param(with_one_victim(RemovalRun), 235, id="a daemon is expelled before it knows its node id"),
+        pytest.param(
+            with_one_victim(ReservationsRun), 130100102, id="a lock waits for its ring while links are listed"
+        ),
     ],
 )
 def test_no_invariant_is_violated(kind, seed):

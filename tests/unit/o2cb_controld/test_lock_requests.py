@@ -353,6 +353,22 @@ def with_lives(*members: int) -> State:
     return state
 
 
+def test_a_lock_whose_ring_arrives_after_the_listing_gets_another_listing_soon() -> None:
+    linked = (ev.LockTaken(2), ev.LinksListed(2, ("F",)))
+    state, actions = run(
+        with_lives(),
+        ev.LockRequested(7, 1, N2, Ring(12, 1)),
+        Members(Ring(8, 1), True, (1, 2), (2,), ()),
+        *linked,
+        Members(Ring(12, 1), True, (1, 2), (), ()),
+    )
+    assert not [a for a in actions if isinstance(a, do.Grant)]
+    state, actions = run(state, ev.Tick(), now=changes.RETRY_SECONDS)
+    assert do.TryLock(2) in actions
+    _, actions = run(state, *linked, now=changes.RETRY_SECONDS)
+    assert [a for a in actions if isinstance(a, do.Grant)]
+
+
 def test_forget_requires_the_dlm_driver_and_another_node() -> None:
     for before, number, why in ((settled(), 2, "kernel.driver is links here"), (with_lives(), 1, "this node itself")):
         state, actions = run(before, ev.ForgetRequested(7, Life(number, "b"), "F"))
