@@ -139,7 +139,7 @@ def _adapt(device: OldDevice, keys: Table) -> Iterator[str]:
     where, program, options = _where(device), _program(device), keys.get("options", {})
     if program == "fence_scsi" and not options.keys() & {"key", "key_value"}:
         if options.keys() & {"plug", "nodename"}:
-            yield f'{where}: its keys shift when a node is removed; see "Migrating keys" in CHANGELOG.md'
+            yield f'{where}: its keys shift when a node is removed; see "Migrating keys" in recipes.md'
         else:  # dlm_controld named no node in a way that the agent knows, so no key is in use
             keys["options"] = options | {"key_value": "hash"}
     if program == "fence_sbd":

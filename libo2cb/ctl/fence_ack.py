@@ -87,8 +87,8 @@ def _require_silence(config: Config, report: Ocfs2Report, node: str) -> None:
     lives = {peer.number: peer.life for peer in report.nodes if peer.up is not None}
     routes: list[still_running.Route] = []
     for lost in _unfenced(report):
-        # Another machine or a later boot would answer in place of the one that has failed.
-        if lost.name == node and lost.code != "node_replaced" and lives.get(lost.number, lost.life) == lost.life:
+        is_displaced = lost.code == "node_replaced"
+        if lost.name == node and still_running.is_probed(lost.life, lives.get(lost.number), is_displaced=is_displaced):
             members, port = report.engine.members, config.cluster.port
             routes += still_running.routes(local, lost.number, members, port, in_kernel, configured)
     if route := asyncio.run(still_running.answering(routes)):

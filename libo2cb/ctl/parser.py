@@ -44,7 +44,7 @@ SUBCOMMANDS: Final = {
     "setup": "set up this node",
     "setup volume": "mount a shared volume at every boot; format it first if asked",
     "setup o2cb": "add shared LVM and GFS2 to a running O2CB cluster",
-    "grow": "grow a shared logical volume and its filesystem",
+    "grow": "grow a volume on a LUN or on a shared logical volume",
     "fsck": "check and repair a volume while no node can mount it",
     "waive": "end a finding about a volume without checking it",
     "convert": "translate the configuration of another cluster stack",

@@ -63,7 +63,10 @@ def replace(config: Config, named: str) -> int:
 
 
 def _ask_to_exit(config: Config, daemon: str) -> tuple[str, client.Status]:
-    """Return `_supervised_run` and the answer. After an unmount, a daemon may be restarting for its move to a new id.
+    """Return `_supervised_run` and the answer.
+
+    After an unmount, a daemon may be restarting for its move to a new id. One that systemd is restarting gets time to
+    come back, and then to reach its engine.
 
     Raises:
         Unanswered: it is silent, and systemd is not about to bring it back.
@@ -71,29 +74,19 @@ def _ask_to_exit(config: Config, daemon: str) -> tuple[str, client.Status]:
     socket = config.sockets.ordering if daemon == O2CB else config.sockets.clients
     if in_sandbox(config):
         return "", ask(daemon, socket, server_uids(config), client.Replace())
-    deadline = time.monotonic() + SUCCESSOR_SECONDS
-    while True:
-        supervised = _supervised_run(daemon, _report_after_restart(config, daemon, deadline))
-        try:
-            return supervised, ask(daemon, socket, server_uids(config), client.Replace())
-        except Unanswered:
-            if time.monotonic() >= deadline or not services.is_restarting(services.read(), daemon):
-                raise
-        time.sleep(POLL_SECONDS)
-
-
-def _report_after_restart(config: Config, daemon: str, deadline: float) -> O2cbReport | Ocfs2Report | NoAnswer:
-    """A daemon's report. One that systemd is restarting gets time to come back, and then to reach its engine."""
-    wait_until = 0.0
+    deadline, wait_until = time.monotonic() + SUCCESSOR_SECONDS, 0.0
     while True:
         report, now = _report(config, daemon), time.monotonic()
-        if isinstance(report, NoAnswer):
-            if services.is_restarting(services.read(), daemon):
-                wait_until = now + READY_SECONDS
-        elif report.engine.up:
-            return report
-        if now >= min(wait_until, deadline):
-            return report
+        if isinstance(report, NoAnswer) and services.is_restarting(services.read(), daemon):
+            wait_until = now + READY_SECONDS
+        is_up = not isinstance(report, NoAnswer) and report.engine.up
+        if is_up or now >= min(wait_until, deadline):
+            supervised = _supervised_run(daemon, report)
+            try:
+                return supervised, ask(daemon, socket, server_uids(config), client.Replace())
+            except Unanswered:
+                if time.monotonic() >= deadline or not services.is_restarting(services.read(), daemon):
+                    raise
         time.sleep(POLL_SECONDS)
 
 

@@ -7,13 +7,14 @@ have died. Silence proves nothing, since the network may be cut.
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from libo2cb.kernel.syn_probe import SynProbe
 
 TRIES: Final = 3
 """They take 1.5 s if nothing answers."""
 OVERRIDE: Final = "--cut-off-from-storage"
+_Boot = TypeVar("_Boot")
 
 
 class Route(NamedTuple):
@@ -22,6 +23,16 @@ class Route(NamedTuple):
     here: str
     there: str
     port: int
+
+
+def is_probed(failed: _Boot, present: _Boot | None, *, is_displaced: bool) -> bool:
+    """Whether an answer would come from the boot that has failed, and not from another machine or a later boot.
+
+    Args:
+        present: the boot of that node's daemon, if it is a member.
+        is_displaced: another machine has been given the node's id.
+    """
+    return not is_displaced and present in (None, failed)
 
 
 def routes(local: int, node: int, members: Collection[int], port: int, *tables: Mapping[int, str]) -> Iterator[Route]:

@@ -6,7 +6,7 @@ import stat
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from libo2cb.kernel.disk_names import stable_path
 
@@ -15,6 +15,43 @@ BY_NUMBER: Final = Path("/sys/dev/block")
 UDEV_DATA: Final = Path("/run/udev/data")
 MULTIPATH_PREFIX: Final = "mpath-"
 """Of the UUID that multipathd gives its devices."""
+
+
+class Counters(NamedTuple):
+    """What a block device has done, from its file `stat`. A request counts when it has ended.
+
+    Attributes:
+        all_writes: also counts discards and flushes, as the file `inflight` does.
+        write_ms: the time that those took.
+    """
+
+    reads: int
+    sectors_read: int
+    read_ms: int
+    writes: int
+    sectors_written: int
+    all_writes: int
+    write_ms: int
+
+
+def parse_counters(text: str) -> Counters:
+    """Parse a device's file `stat`. Raises ValueError if it has anything but numbers."""
+    fields = [*map(int, text.split()), *(0,) * 17]  # older kernels have fewer fields
+    return Counters(
+        reads=fields[0],
+        sectors_read=fields[2],
+        read_ms=fields[3],
+        writes=fields[4],
+        sectors_written=fields[6],
+        all_writes=fields[4] + fields[11] + fields[15],
+        write_ms=fields[7] + fields[14] + fields[16],
+    )
+
+
+def counters(device: Path) -> Counters | None:
+    """The counters of a block device; None if it has been deleted."""
+    text = attribute(device, "stat")
+    return parse_counters(text) if text else None
 
 
 def in_sysfs(path: str) -> Path | None:

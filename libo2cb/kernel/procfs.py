@@ -21,7 +21,9 @@ from typing import Final, NamedTuple
 
 PROC: Final = Path("/proc")
 TOO_LONG: Final = "/(a path that is too long to show)"
+_KTHREADD: Final = 2
 _FDINFO: Final = re.compile(rb"^flags:\s*([0-7]+)\nmnt_id:\s*(\d+)$", re.MULTILINE)
+_PROTECTED: Final = b"\nocfs2_safe_writes:\t1\n"
 
 
 class OpenFile(NamedTuple):
@@ -42,10 +44,11 @@ class OpenFile(NamedTuple):
 
 
 class Opening(NamedTuple):
-    """The flags with which a file is open, and the id of its mount."""
+    """The flags with which a file is open, the id of its mount, and whether ocfs2_safe_writes protects it."""
 
     flags: int
     mount_id: int
+    is_protected: bool = False
 
 
 def pids(proc: Path = PROC) -> list[int]:
@@ -58,6 +61,24 @@ def threads(pid: int) -> list[int]:
     with suppress(OSError):
         return _numbers_in(PROC / f"{pid}/task")
     return []
+
+
+def kernel_threads(prefix: str, proc: Path = PROC) -> list[int]:
+    """Return the pids of the kernel's threads whose names begin like this.
+
+    Any program can take such a name, but none has kthreadd as its parent.
+    """
+    try:
+        candidates = [int(pid) for pid in (proc / f"{_KTHREADD}/task/{_KTHREADD}/children").read_text().split()]
+    except OSError:  # the kernel was built without that list
+        candidates = pids(proc)
+    found = []
+    for pid in candidates:
+        with suppress(OSError):  # it has exited
+            has_the_name = (proc / f"{pid}/comm").read_bytes().startswith(prefix.encode())
+            if has_the_name and b"\nPPid:\t%d\n" % _KTHREADD in (proc / f"{pid}/status").read_bytes():
+                found.append(pid)
+    return found
 
 
 def open_files(pid: int, proc: Path = PROC) -> Iterator[OpenFile]:
@@ -94,8 +115,9 @@ def opening(link: Path) -> Opening | None:
     Ask only about one that has a path. For others, such as those of io_uring, the kernel takes locks.
     """
     with suppress(OSError):
-        if found := _FDINFO.search((link.parent.with_name("fdinfo") / link.name).read_bytes()):
-            return Opening(int(found[1], 8), int(found[2]))
+        text = (link.parent.with_name("fdinfo") / link.name).read_bytes()
+        if found := _FDINFO.search(text):
+            return Opening(int(found[1], 8), int(found[2]), _PROTECTED in text)
     return None
 
 

@@ -28,7 +28,6 @@ MIN_WORKER_SECTORS: Final = 128
 """Read or written in one sample. That is five blocks a second, while the daemon's test reads take one in three."""
 _OCFS2: Final = Path("/sys/fs/ocfs2")
 _MOUNTINFO: Final = PROC / "self/mountinfo"
-_SECTORS_READ, _SECTORS_WRITTEN = 2, 6  # the fields in a block device's stat
 _STATUS: Final = re.compile(rb"\nState:\t([DR]).*\nvoluntary_ctxt_switches:\t(\d+)", re.DOTALL)
 _UNMOUNT: Final = re.compile(rb"\b(cleanup_mnt|deactivate_locked_super|generic_shutdown_super)\b")
 _CLUSTER: Final = re.compile(rb"\[(ocfs2|gfs2|dlm)\]| (ocfs2|gfs2|dlm)_")
@@ -60,15 +59,15 @@ def makes_progress(task: Activity, sectors_written: int, sectors_read: int = 0) 
 def advancing_unmounts() -> list[int]:
     """Watch for SAMPLE_SECONDS, and return the ids of the tasks whose unmount has made progress. It needs root."""
     devices = _departing_devices()
-    written_before, read_before = _sectors(devices, _SECTORS_WRITTEN), _sectors(devices, _SECTORS_READ)
+    written_before, read_before = _sectors(devices)
     busy = {}
     for pid in procfs.pids():
         for task in procfs.threads(pid):
             if state := _busy_state(task):
                 busy[task] = state
     time.sleep(SAMPLE_SECONDS)
-    written = _sectors(devices, _SECTORS_WRITTEN) - written_before
-    read = _sectors(devices, _SECTORS_READ) - read_before
+    written_after, read_after = _sectors(devices)
+    written, read = written_after - written_before, read_after - read_before
 
     def advances(task: int) -> bool:
         if (state := _busy_state(task)) is None:
@@ -106,9 +105,7 @@ def _departing_devices() -> list[Path]:
     return [device for device in devices if block.attribute(device, "dev") not in mounted]
 
 
-def _sectors(devices: list[Path], field: int) -> int:
-    total = 0
-    for device in devices:
-        if counters := block.attribute(device, "stat").split():
-            total += int(counters[field])
-    return total
+def _sectors(devices: list[Path]) -> tuple[int, int]:
+    """Return how many sectors these devices have written, and how many they have read."""
+    found = list(filter(None, map(block.counters, devices)))
+    return sum(each.sectors_written for each in found), sum(each.sectors_read for each in found)

@@ -26,7 +26,7 @@ def add_up_arguments(up: argparse.ArgumentParser) -> None:
     """Add the arguments of `up`."""
     up.add_argument("directory", nargs="?", help="the sandbox's directory, as with --home")
     up.add_argument("--nodes", type=int, default=3, help="number of nodes (default 3)")
-    text = "the simulated kernel: heartbeat links (the default), or the DLM of a stock kernel"
+    text = "the simulated kernel: dlm, as on real nodes; the default is links, which stands for a patched kernel"
     up.add_argument("--driver", type=str.lower, choices=("links", "dlm"), default="links", help=text)
     up.add_argument("--fencing", choices=("command", "manual", "none"), default="command")
     up.add_argument("--seed", type=int, default=0, help="random seed for the skew between membership and CPG events")

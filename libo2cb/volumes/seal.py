@@ -56,8 +56,10 @@ def seal_all(entries: Sequence[FstabLine]) -> Iterator[str]:
     Raises:
         OSError: dpkg does not answer.
     """
-    chosen = _on_local_disks(entries)
-    exempt = _needed_by_packages([entry.mount_point for entry in chosen])
+    mounts = table.mounted()
+    remote = table.remote(mounts)
+    chosen = _on_local_disks(entries, mounts, remote)
+    exempt = _needed_by_packages([entry.mount_point for entry in chosen], remote)
     for entry in chosen:
         point = entry.mount_point
         try:
@@ -70,10 +72,9 @@ def seal_all(entries: Sequence[FstabLine]) -> Iterator[str]:
                 yield f"programs can write into {point} while it is not mounted: cannot seal it: {error.strerror}"
 
 
-def _on_local_disks(entries: Sequence[FstabLine]) -> list[FstabLine]:
+def _on_local_disks(entries: Sequence[FstabLine], mounts: Collection[str], remote: set[str]) -> list[FstabLine]:
     """Those cluster mounts whose mount point is not within a filesystem that is shared, or is not mounted yet."""
-    mounts = table.mounted()
-    unusable = table.remote(mounts) | {entry.mount_point for entry in entries if entry.mount_point not in mounts}
+    unusable = remote | {entry.mount_point for entry in entries if entry.mount_point not in mounts}
     return [entry for entry in table.cluster_mounts(entries) if unusable.isdisjoint(_above(entry.mount_point))]
 
 
@@ -81,9 +82,8 @@ def _above(point: str) -> list[str]:
     return [str(parent) for parent in PurePosixPath(point).parents[:-1]]
 
 
-def _needed_by_packages(points: Collection[str]) -> set[str]:
+def _needed_by_packages(points: Collection[str], remote: set[str]) -> set[str]:
     """The mount points whose owner or mode libvirt or the script of a package may set."""
-    remote = table.remote(table.mounted())
     top, *folders = (table.resolved(posixpath.join(LIBVIRT, name), remote) for name in ("", *_LIBVIRT_FOLDERS))
     found = {point for point in points if point in folders or top in (point, *_above(point))}
     if points and find_program("dpkg-query"):

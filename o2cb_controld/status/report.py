@@ -8,7 +8,7 @@ from libo2cb.drivers import traits
 from libo2cb.engine.advice import quorum_advice
 from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import NodeEntry
-from libo2cb.status.process import DaemonRun
+from libo2cb.status.process import DaemonRun, reported_wait
 from libo2cb.status.reason import STARTING, Reason, action
 from libo2cb.status.schema import (
     CutLink,
@@ -157,16 +157,7 @@ def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tu
 
 
 def _wait(what: str, seconds: float, reason: Reason, node: int = 0) -> Wait:
-    return Wait(
-        what=what,
-        seconds=seconds,
-        code=reason.code,
-        why=reason.why,
-        do=reason.do or None,
-        needs_operator=reason.needs_operator,
-        summary=f"{what} waits",
-        node=node or None,
-    )
+    return reported_wait(what, seconds, reason, summary=f"{what} waits", node=node)
 
 
 def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tuple[TreeNode, ...]:

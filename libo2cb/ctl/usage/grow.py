@@ -1,9 +1,11 @@
-"""Grow a shared logical volume and the OCFS2 or GFS2 filesystem on it.
+"""Grow an OCFS2 or GFS2 volume on a LUN or on a shared logical volume.
 
-Run it on one node that has the filesystem mounted. It extends the logical
-volume, has every node refresh it, and then grows the filesystem. Without -L or
--l it grows the filesystem to the logical volume's current size. For any other
-device, enlarge it, rescan it on every node, and then give --rescanned.
+Run it on one node that has the filesystem mounted. For a LUN or any other
+device, first enlarge it, rescan it on every node, and then give --rescanned.
+
+For a logical volume, it extends that, has every node refresh it, and then grows
+the filesystem. Without -L or -l it grows the filesystem to the logical volume's
+current size.
 
 The filesystem grows only if every node confirms the new size. A node refuses
 while it has 16 requests queued.

@@ -36,7 +36,7 @@ from protocol.frozen import frozen, replace
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
 NO_SUCH_DEVICE: Final = "there is no such device"
-STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as CHANGELOG.md describes under "Migrating keys"'
+STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as recipes.md describes under "Migrating keys"'
 ONE_TO_MULTIPATH: Final = RebootHere(
     'set up multipath and reboot this node, as docs/recipes.md describes under "From one path to multipath"'
 )

@@ -6,12 +6,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from libo2cb.files import read_or_empty
 from libo2cb.kernel import procfs
 from libo2cb.programs import with_system_path
 
-_NAME: Final = b"dlm_recoverd"
-_KTHREADD: Final = 2
 _SCHED_DEADLINE: Final = 6
 _SLOW: Final = """
 trap '' HUP INT QUIT TERM USR1
@@ -33,15 +30,9 @@ def is_computing(proc: Path = Path("/proc")) -> bool:
 def states(proc: Path = Path("/proc")) -> dict[int, str]:
     """Return the letter of each recovery thread's state, by its pid."""
     found = {}
-    for pid in _kernel_threads(proc):
-        try:
-            stat = (proc / pid / "stat").read_bytes()
-        except OSError:  # it has exited
-            continue
-        head, _, tail = stat.rpartition(b") ")
-        # Any program can take that name, but none has kthreadd as its parent.
-        if head.partition(b" (")[2] == _NAME and int(tail.split()[1]) == _KTHREADD:
-            found[int(pid)] = chr(tail[0])
+    for pid in procfs.kernel_threads("dlm_recoverd", proc):
+        with suppress(OSError):  # it has exited
+            found[pid] = chr((proc / f"{pid}/stat").read_bytes().rpartition(b") ")[2][0])
     return found
 
 
@@ -72,12 +63,3 @@ def restore_all(proc: Path = Path("/proc")) -> None:
         with suppress(ProcessLookupError):
             if os.sched_getscheduler(pid) == _SCHED_DEADLINE:
                 os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
-
-
-def _kernel_threads(proc: Path) -> list[str]:
-    """Return the pids of kthreadd's children. If the kernel does not list them, return all of that name."""
-    try:
-        return (proc / f"{_KTHREADD}/task/{_KTHREADD}/children").read_text().split()
-    except OSError:
-        # The file `stat` of a program can wait for a frozen volume, and `comm` cannot.
-        return [str(pid) for pid in procfs.pids(proc) if read_or_empty(proc / f"{pid}/comm") == _NAME.decode()]

@@ -19,7 +19,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import TaggedMessage
 from ocfs2_controld.core.vouching import own_effect
 from ocfs2_controld.drivers.dlm.state import Ledger, dlm_state, since_start, update
-from ocfs2_controld.group.kernel_links import INTERLOCK_MINOR, linked_in, started_by
+from ocfs2_controld.group.kernel_links import all_have_interlock, linked_in, started_by
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Fenced, GroupTable, Leave, Statement, Withdraw
 from protocol.identity import UNKNOWN_BOOT, Life
@@ -70,7 +70,7 @@ def change_completed(s: Step, statements: Sequence[Statement]) -> None:
     """Begin the ledger anew. Each member speaks for itself, and the witnesses speak for the absent nodes."""
     state = s.state
     assert state.table is not None  # noqa: S101 (a change has been completed)
-    is_enforced = all(peer.minor >= INTERLOCK_MINOR for peer in state.present.values())
+    is_enforced = all_have_interlock(statements)
     mounts = _witnessed(statements) if is_enforced else _according_to(state.table, state)
     fenced = returned_after_fence(statements)
     for statement in statements:

@@ -23,8 +23,8 @@ from ocfs2_controld.core.events import Call, JoinScreened, KernelDone, PortTeste
 from ocfs2_controld.core.filesystem import RESTARTED, Local, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import ledger, local_entry, recovery, rejoin, replay_hold, stagger
-from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
+from ocfs2_controld.drivers.dlm import ledger, local_entry, recovery, replay_hold, stagger
+from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, is_removing, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import check_limits
@@ -233,7 +233,7 @@ def needs_no_stop(state: State, fs: str, g: Group) -> bool:
     change nothing, and no other kernel takes part.
     """
     local = state.local(fs)
-    if not local.found_running or not rejoin.is_removing(state, fs) or state.table is None:
+    if not local.found_running or not is_removing(state, fs) or state.table is None:
         return False
     is_alone = g.members == (state.me,) and local.links.keys() == {state.engine.local}
     return is_alone and set(g.lost) <= set(state.table.fenced)

@@ -13,7 +13,6 @@ So A holds back its consent to the join (HaveLock). Nothing is stopped in that p
 slow in it. A waiting join blocks the joiner's other mounts and unmounts, so A refuses it after a few seconds.
 """
 
-from collections.abc import Iterator
 from errno import EAGAIN
 from typing import Final
 
@@ -21,18 +20,13 @@ from libo2cb.status.reason import GROUP_CHANGING, Reason, waiting
 from libo2cb.wording import shown
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm.state import JOIN_SHARE, DelayedJoin, dlm_state, update
+from ocfs2_controld.drivers.dlm.state import dlm_state, held_join, is_removing, update
 from protocol.frozen import replace
-from protocol.group import Group, Phase, Refuse
+from protocol.group import Group, Refuse
 
 POLL_SECONDS: Final = 0.02
 """How often to look whether the kernel's recovery has ended, since it sends no event for that."""
 _MAX_NAME: Final = 40
-
-
-def is_removing(state: State, fs: str) -> bool:
-    """Return whether this node's kernel is running a recovery that removes a former member from this lockspace."""
-    return any(name == fs for name, _ in dlm_state(state).removing)
 
 
 def must_wait(s: Step, fs: str, g: Group) -> bool:
@@ -42,28 +36,13 @@ def must_wait(s: Step, fs: str, g: Group) -> bool:
         return False
     if g.gone:
         return False  # another member has left, so this recovery may never end, and a STOP has to follow anyway
-    delayed = dlm_state(state).delayed_joins.get(fs)
-    if delayed is None or delayed.joiner != g.joiner:
-        delayed = DelayedJoin(g.joiner, s.now, s.now + JOIN_SHARE * state.settings.join_seconds)
-    if s.now >= delayed.until:
+    held = held_join(state, dlm_state(state).delayed_joins.get(fs), g.joiner, s.now)
+    if s.now >= held.until:
         s.send(Refuse(fs, g.joiner, EAGAIN, _refusal(state)))
     else:
-        delayed = replace(delayed, poll_at=min(delayed.until, s.now + POLL_SECONDS))
-    update(state, delayed_joins=dlm_state(state).delayed_joins.put(fs, delayed))
+        held = replace(held, poll_at=min(held.until, s.now + POLL_SECONDS))
+    update(state, delayed_joins=dlm_state(state).delayed_joins.put(fs, held))
     return True
-
-
-def settle(state: State) -> None:
-    """Forget the joins that are no longer held, so that the next one gets its whole time."""
-    for fs, delayed in dlm_state(state).delayed_joins.items():
-        g = state.group(fs)
-        if (g.phase, g.joiner) != (Phase.LOCK, delayed.joiner) or g.gone or not is_removing(state, fs):
-            update(state, delayed_joins=dlm_state(state).delayed_joins.without(fs))
-
-
-def deadlines(state: State) -> Iterator[float]:
-    """Yield the times at which to check again whether the kernel has finished the recovery that holds up a join."""
-    return (delayed.poll_at for delayed in dlm_state(state).delayed_joins.values())
 
 
 def wait(state: State, fs: str) -> Reason | None:

@@ -9,7 +9,6 @@ mounts, so A refuses it as soon as the hold is known to outlast it.
 """
 
 import math
-from collections.abc import Iterator
 from errno import EAGAIN
 from typing import Final
 
@@ -23,7 +22,7 @@ from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.start_conditions import may_run
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm.state import JOIN_SHARE, HeldJoin, dlm_state, update
+from ocfs2_controld.drivers.dlm.state import HeldJoin, dlm_state, held_join, update
 from ocfs2_controld.group.stop import stop_group
 from protocol.frozen import replace
 from protocol.group import Group, Phase, Refuse, Stopped
@@ -48,9 +47,7 @@ def must_wait(s: Step, fs: str, g: Group) -> bool:
             stop_group(s, fs, "the members are changing")
             s.send(Stopped(fs, g.start))
         return True
-    held = dlm_state(state).held_joins.get(fs)
-    if held is None or held.joiner != g.joiner:
-        held = HeldJoin(g.joiner, s.now + JOIN_SHARE * state.settings.join_seconds, s.now)
+    held = held_join(state, dlm_state(state).held_joins.get(fs), g.joiner, s.now)
     if (journals := held.journals) is not None:
         if _is_over(journals):
             return False
@@ -69,19 +66,6 @@ def was_read(s: Step, event: KernelDone) -> None:
         journals = event.journals or Journals(recovering=True)
         _store(s.state, event.fs, replace(held, journals=journals, poll_at=s.now + POLL_SECONDS))
         s.dirty.add(event.fs)
-
-
-def settle(state: State) -> None:
-    """Forget the joins that are no longer waiting for consent, so that the next one has the kernel asked anew."""
-    for fs, held in dlm_state(state).held_joins.items():
-        g = state.group(fs)
-        if (g.phase, g.joiner) != (Phase.LOCK, held.joiner):
-            update(state, held_joins=dlm_state(state).held_joins.without(fs))
-
-
-def deadlines(state: State) -> Iterator[float]:
-    """Yield the times at which to ask the kernel again. It sends no event when a recovery ends."""
-    return (held.poll_at for held in dlm_state(state).held_joins.values())
 
 
 def wait(state: State, fs: str) -> Reason | None:

@@ -1,5 +1,6 @@
 """What the dlm driver keeps in `State.driver_state` and `Local.driver_state`."""
 
+from collections.abc import Iterator
 from typing import Final
 
 from libo2cb.kernel.dlm.port import Journals
@@ -7,7 +8,7 @@ from ocfs2_controld.core.filesystem import Local, RefusedCall, RefusedJoin
 from ocfs2_controld.core.state import State
 from protocol.backing import Backing
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
-from protocol.group import StartName
+from protocol.group import Phase, StartName
 from protocol.identity import Life, NodeIdentity
 
 JOIN_SHARE: Final = 0.8
@@ -19,18 +20,6 @@ class DelayedStart:
     """A START that this node makes no earlier than `until` (stagger.py)."""
 
     start: StartName
-    until: float
-
-
-@frozen
-class DelayedJoin:
-    """Another node's join that this member holds up while its kernel is still removing a former member (rejoin.py).
-
-    The kernel is checked again at `poll_at`. At `until` the join is refused.
-    """
-
-    joiner: Life
-    poll_at: float
     until: float
 
 
@@ -102,12 +91,12 @@ class Reading:
 
 @frozen
 class HeldJoin:
-    """Another node's join of a GFS2 volume, for which this member looks at its journals (replay_hold.py).
+    """Another node's join, to which this member does not consent yet (rejoin.py and replay_hold.py).
 
     Attributes:
         until: when the join is refused, if it is still held.
         poll_at: when the kernel is asked again.
-        journals: its last answer; None before the first.
+        journals: for a replay, the kernel's last answer; None before the first.
     """
 
     joiner: Life
@@ -162,7 +151,7 @@ class DlmState:
         delayed_joins: the joins that wait for such a removal, by lockspace.
         reads_backings: the plugin that identifies the disks under a volume is running.
         readings: that plugin's pending or finished work for the joins in progress, by lockspace.
-        held_joins: by lockspace.
+        held_joins: the joins that wait for GFS2's journals, by lockspace. A join can be in both maps.
         screens_joins: the plugin that refuses harmful mounts is running.
         local_entry: this node as the kernel had it when the daemon started; None if it had no entry.
         moves: corosync has restarted with another id or address for this node (local_entry.py).
@@ -177,7 +166,7 @@ class DlmState:
     forgetting: frozenset[tuple[Life, str]] = frozenset()
     tests_port: bool = False
     removing: frozenset[tuple[str, int]] = frozenset()
-    delayed_joins: FrozenMap[str, DelayedJoin] = EMPTY
+    delayed_joins: FrozenMap[str, HeldJoin] = EMPTY
     reads_backings: bool = False
     readings: FrozenMap[str, Reading] = EMPTY
     held_joins: FrozenMap[str, HeldJoin] = EMPTY
@@ -200,6 +189,38 @@ def dlm_state(state: State) -> DlmState:
 def update(state: State, **changes: object) -> None:
     """Change fields of the driver's part of the state."""
     state.driver_state = replace(dlm_state(state), **changes)  # type: ignore[arg-type]  # fields of DlmState
+
+
+def held_join(state: State, held: HeldJoin | None, joiner: Life, now: float) -> HeldJoin:
+    """Return this record if it belongs to that joiner, or else a new one that is due for its first poll."""
+    if held is not None and held.joiner == joiner:
+        return held
+    return HeldJoin(joiner, now + JOIN_SHARE * state.settings.join_seconds, now)
+
+
+def is_removing(state: State, fs: str) -> bool:
+    """Return whether this node's kernel is running a recovery that removes a former member from this lockspace."""
+    return any(name == fs for name, _ in dlm_state(state).removing)
+
+
+def settle_holds(state: State) -> None:
+    """Forget the joins that are no longer held, so that the next one gets its whole time and a new poll."""
+
+    def has_ended(fs: str, held: HeldJoin) -> bool:
+        return (state.group(fs).phase, state.group(fs).joiner) != (Phase.LOCK, held.joiner)
+
+    for fs, held in dlm_state(state).delayed_joins.items():
+        if has_ended(fs, held) or state.group(fs).gone or not is_removing(state, fs):
+            update(state, delayed_joins=dlm_state(state).delayed_joins.without(fs))
+    for fs, held in dlm_state(state).held_joins.items():
+        if has_ended(fs, held):
+            update(state, held_joins=dlm_state(state).held_joins.without(fs))
+
+
+def hold_deadlines(state: State) -> Iterator[float]:
+    """Yield the times at which to ask the kernel again. It sends no event when a recovery ends."""
+    own = dlm_state(state)
+    return (held.poll_at for held in (*own.delayed_joins.values(), *own.held_joins.values()))
 
 
 def since_start(local: Local) -> SinceStart:

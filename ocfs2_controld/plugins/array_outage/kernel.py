@@ -18,8 +18,6 @@ from ocfs2_controld.plugins.health.mounts import MountFinder
 LAYOUT_SECONDS: Final = 60.0
 """How often the disks of a volume are looked up again. LVM can move a volume without any event here."""
 _READ_ONLY: Final = frozenset({b"ro", b"spectator"})
-_COMPLETED: Final = (0, 4)
-"""The fields of a device's file `stat` that count the reads and the writes that have ended."""
 
 
 class ArrayDisk(NamedTuple):
@@ -42,7 +40,7 @@ class Paths(NamedTuple):
     """The state of a disk: whether it has a usable path, and how many requests it has completed."""
 
     usable: bool
-    completed: tuple[str, ...]
+    completed: tuple[int, ...]
 
 
 class DiskFinder:
@@ -92,8 +90,8 @@ def read_paths(disks: Iterable[ArrayDisk]) -> dict[ArrayDisk, Paths]:
     """Read the state of these disks. One that has been deleted is left out: its volumes can never write again."""
     found = {}
     for disk in disks:
-        if counts := block.attribute(disk.device, "stat").split():
-            found[disk] = Paths(array.has_path(disk.device), tuple(counts[field] for field in _COMPLETED))
+        if counts := block.counters(disk.device):
+            found[disk] = Paths(array.has_path(disk.device), (counts.reads, counts.writes))
     return found
 
 

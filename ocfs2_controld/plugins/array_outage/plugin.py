@@ -16,8 +16,9 @@ from libo2cb.events import Event, log
 from libo2cb.fence.scsi import array, topology
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.block import device_node
+from libo2cb.status.process import reported_wait
 from libo2cb.status.reason import waiting
-from libo2cb.status.schema import Ocfs2Report, Wait
+from libo2cb.status.schema import Ocfs2Report
 from libo2cb.threads import in_thread
 from libo2cb.volumes.shutdown import is_shutting_down
 from ocfs2_controld.core.events import FencingReadiness, ResetDue
@@ -87,15 +88,8 @@ class ArrayOutage(Plugin):
         reason = waiting(
             "array_reset", _cause(running[0]), "nothing; a path that returns before then cancels the reset"
         )
-        wait = Wait(
-            what="the reset of this node",
-            seconds=clock.silent,
-            why=reason.why,
-            do=reason.do,
-            code=reason.code,
-            needs_operator=reason.needs_operator,
-            summary=f"this node resets itself in {math.ceil(clock.remaining)} s",
-        )
+        summary = f"this node resets itself in {math.ceil(clock.remaining)} s"
+        wait = reported_wait("the reset of this node", clock.silent, reason, summary=summary)
         # The controller shows the same cause as an obstacle to mounts.
         others = (each for each in report.waits if each.why != reason.why)
         return report.model_copy(update={"waits": (wait, *others)})

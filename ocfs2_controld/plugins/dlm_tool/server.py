@@ -193,10 +193,12 @@ class DlmToolServer(Plugin):
         """Pass fence_ack on, unless the node still runs. dlm_tool reads no answer, so only the log can say that."""
         state, routes = self._state, list[still_running.Route]()
         lives = (*needs_fence(state.table), *state.table.unseen) if state.table else ()
-        # Another machine or a later boot would answer in place of the one that has failed.
-        failed = [life for life in lives if life.node == node and not is_displaced(state, life)]
-        present = state.present.get(node)
-        if failed and (present is None or present.life in failed) and not in_sandbox(self._config):
+        present = state.present[node].life if node in state.present else None
+        is_probed = any(
+            life.node == node and still_running.is_probed(life, present, is_displaced=is_displaced(state, life))
+            for life in lives
+        )
+        if is_probed and not in_sandbox(self._config):
             configured = {each.number: each.address for each in state.engine.nodes}
             in_kernel = (await in_thread(KernelReader().endpoints, "fence_ack")).addresses
             engine, port = state.engine, state.settings.port

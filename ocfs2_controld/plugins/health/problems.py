@@ -182,7 +182,7 @@ class ProblemFinder:
         suspicions = (*_of_filesystems(sample, disks), *_of_network(lockspaces, sample, ports))
         suspicions += (*_of_recovery(lockspaces, sample), *self._of_last_steps(sample))
         suspicions += (*self._of_replays(now, lockspaces, sample), *self._of_mounts(started, sample))
-        suspicions += (*self._of_long_replays(now, started, sample),)
+        suspicions += (*self._of_long_replays(now, sample),)
         for each in suspicions:
             if self._waits_for_recovery(each.problem, sample, view):
                 continue
@@ -220,8 +220,10 @@ class ProblemFinder:
         return name in sample.recoveries and not sample.recoveries[name].done
 
     def _follow_reads(self, now: float, started: Iterable[str], sample: Sample) -> None:
+        """Note when each volume that is out of service, or is being recovered, has last read from its disk."""
         before, self._reads = self._reads, {}
-        for name in started:
+        recovering = {name for name, it in sample.filesystems.items() if it.recovering or it.blocked}
+        for name in recovering.union(sample.changing).intersection(started):
             sectors = sum(disk.sectors_read for disk in sample.disks_of(name))
             earlier, last_read = before.get(name, (0, None))
             self._reads[name] = sectors, now if earlier and sectors - earlier > PROBE_SECTORS else last_read
@@ -240,15 +242,14 @@ class ProblemFinder:
                 progress = sum(disk.writes_done for disk in sample.disks_of(name)), self._reads[name][1]
                 yield _Suspicion(Problem(Kind.MOUNT_STUCK, (name,)), MOUNT_SECONDS, progress)
 
-    def _of_long_replays(self, now: float, started: Iterable[str], sample: Sample) -> Iterator[_Suspicion]:
+    def _of_long_replays(self, now: float, sample: Sample) -> Iterator[_Suspicion]:
         """Yield a suspicion for each volume that this node is cleaning up after a failure.
 
         Only OCFS2 logs a replay for another node. Otherwise the sign is that a volume which is out of service, or
         blocked, goes on reading: a mount replays journals, and an unmount deletes orphans.
         """
-        for name in sorted(started):
-            filesystem, reads = sample.filesystems.get(name, Filesystem("")), self._is_reading(now, name)
-            if filesystem.recovering or (reads and (filesystem.blocked or name in sample.changing)):
+        for name in sorted(self._reads):
+            if sample.filesystems.get(name, Filesystem("")).recovering or self._is_reading(now, name):
                 yield _Suspicion(Problem(Kind.REPLAY_RUNNING, (name,)), LONG_REPLAY_SECONDS)
 
     def _unfinished_recovery(
@@ -343,7 +344,7 @@ def _of_network(
         address, probe = sample.endpoints.addresses.get(peer, ""), probes.get(peer, PortProbe(Reach.OPEN))
         base = Problem(Kind.PORT_BLOCKED, names, peer, address, sample.endpoints.port, probe.error)
         if probe.reach is Reach.BLOCKED:
-            yield _Suspicion(replace(base, idle=address in sample.flowing and not probe.error))
+            yield _Suspicion(replace(base, idle=address in (sample.flowing or ()) and not probe.error))
         elif probe.reach is Reach.SILENT:
             yield _Suspicion(replace(base, kind=Kind.NODE_SILENT))
         elif probe.reach is Reach.OPEN and (count := sample.retransmits.get(address)):

@@ -161,6 +161,7 @@ class Sample:
         full: the lockspaces for whose disks the kernel has reported a lack of space.
         replay_given_up: a recovery of OCFS2 has ended without replaying the failed node's journal.
         flowing: the addresses to which the DLM has connections, none of which waits in vain for an acknowledgement.
+            None if the table of connections cannot be read.
         sending: those to which it is sending much data.
         recovery_threads: by pid. They are read only during a recovery.
         unmatched: the disks of the OCFS2 mounts that are under way. Nothing shows which lockspace each belongs to.
@@ -178,7 +179,7 @@ class Sample:
     refused: tuple[Problem, ...] = ()
     full: frozenset[str] = frozenset()
     replay_given_up: bool = False
-    flowing: frozenset[str] = frozenset()
+    flowing: frozenset[str] | None = frozenset()
     sending: frozenset[str] = frozenset()
     recovery_threads: Mapping[int, RecoveryThread] = EMPTY
     unmatched: tuple[Disk, ...] = ()

@@ -19,7 +19,8 @@ from typing import Final
 
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
-from libo2cb.status.reason import Reason, action, waiting
+from libo2cb.status.process import reported_wait
+from libo2cb.status.reason import action, waiting
 from libo2cb.status.schema import FailedPlugin, Ocfs2Report, Wait
 from libo2cb.wording import os_error_text
 from ocfs2_controld.core.plugin import Plugin, PluginContext
@@ -287,7 +288,7 @@ class PlockPlugin(Plugin):
         if cycle and {it.pid for it in cycle if it.node == local} <= {waiter.pid for waiter in self._waiters()}:
             reason, seconds = describe(self._state, cycle), monotonic() - self._deadlocks.since + LONG_SECONDS
             what = "a deadlock of POSIX locks between nodes"
-            yield _wait(what, seconds, reason)
+            yield reported_wait(what, seconds, reason)
 
     def _log_deadlock(self) -> None:
         for wait in self._deadlock():
@@ -304,14 +305,16 @@ class PlockPlugin(Plugin):
         self._no_room_since = (self._no_room_since or now) if service.device.no_room else None
         if self._no_room_since:
             why, do = f"{service.device.no_room}, so {_REFUSED}", f"make room in {self._journal.path.parent}"
-            yield _wait("the journal of POSIX locks", now - self._no_room_since, action("lock_journal_full", why, do))
+            reason = action("lock_journal_full", why, do)
+            yield reported_wait("the journal of POSIX locks", now - self._no_room_since, reason)
         unanswered = listing.unanswered(service.manager, service.present)
         names = {lockspace_id(name): name for name in self._state.locals} if unanswered else {}
         for (fsid, node), since in sorted(unanswered.items()):
             if name := names.get(fsid):
                 why, do = self._explain(service, node)
                 reason = action("lock_unanswered", why, do) if do else waiting("lock_unanswered", why)
-                yield _wait(f"POSIX locks on {title(self._state, name)}", now - since, reason, name, node or None)
+                what = f"POSIX locks on {title(self._state, name)}"
+                yield reported_wait(what, now - since, reason, fs=name, node=node)
 
     def _explain(self, service: LockService, node: int) -> tuple[str, str]:
         name = self._state.engine.name(node)
@@ -365,16 +368,3 @@ class PlockPlugin(Plugin):
 def _unanswered(table: LockTable) -> Iterable[bytes]:
     """Return the requests of a table that the kernel may still wait for, oldest first."""
     return chain(chain.from_iterable(table.writes), (request.raw for request in table.open_requests()))
-
-
-def _wait(what: str, seconds: float, reason: Reason, fs: str | None = None, node: int | None = None) -> Wait:
-    return Wait(
-        what=what,
-        seconds=seconds,
-        why=reason.why,
-        do=reason.do or None,
-        fs=fs,
-        node=node,
-        code=reason.code,
-        needs_operator=reason.needs_operator,
-    )

@@ -120,7 +120,8 @@ class Reservations(Plugin):
         names = [node.name for node in self._state.engine.nodes] if self._state and self._validated else []
         for disk in self.disks if names else ():
             if writers := validated.writers(self._validated, disk.name, names):
-                yield f"{validated.failure(disk.path, writers)}, so removing a key there is no fence", validated.REMEDY
+                failure = validated.failure(disk.path, writers)
+                yield f"{failure}, so removing a key there does not fence a node", validated.REMEDY
         if self._has_key and (clash := self._clash()):
             yield clash.why, clash.do
         if self._survey is not None:

@@ -8,15 +8,13 @@ from typing import Final
 from libo2cb.kernel import block, procfs
 from libo2cb.kernel.hung_reads import ask_each
 from libo2cb.kernel.mounts import mountinfo_lines
-from ocfs2_controld.plugins.health.sample import Sample, parse_flowing
+from ocfs2_controld.plugins.health.sample import Sample
 from ocfs2_controld.plugins.stuck.paths import Details
 
 _DISCARD: Final = re.compile(r"discard|trim|zeroout|blkdev_(common_)?ioctl|blkdev_fallocate")
 """Functions on the stack of a task that waits for a discard. The compiler inlines the innermost ones."""
 _PATH_DOWN: Final = frozenset({"blocked", "offline", "transport-offline"})
 _NO_REPLAY: Final = frozenset({b"spectator", b"ro"})
-_OF_THE_KERNEL: Final = "\nPPid:\t2\n"
-"""In the file `status` of a child of kthreadd. Unlike `stat`, that file never waits for a process that hangs."""
 _hanging_stacks: Final[set[int]] = set()
 """The tasks whose `stack` is still being read. That file waits while its task hangs in exec on a frozen volume."""
 
@@ -27,6 +25,8 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
     Raises:
         OSError: they cannot be read.
     """
+    if sample.flowing is None:  # that must not count as evidence of a dead connection
+        raise OSError("the table of TCP connections cannot be read")
     devices = {number: (root / "sys/dev/block" / number).resolve() for number in sample.disks}
     busy = frozenset(x for x, disk in sample.disks.items() if disk.writes_pending and _supports_discard(devices[x]))
     gfs2 = mountinfo_lines((root / "proc/self/mountinfo").read_bytes(), ("gfs2",))
@@ -34,7 +34,7 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
         discarding=busy if busy and _may_wait_for_discard(root / "proc") else frozenset(),
         pathless=frozenset(number for number, device in devices.items() if _is_pathless(device)),
         spectator=frozenset(block.number_text(x.mount.device.device) for x in gfs2 if _NO_REPLAY & {*x.options}),
-        flowing=parse_flowing((root / "proc/net" / sample.endpoints.tcp_table).read_text(), sample.endpoints.port),
+        flowing=sample.flowing,
         replaying=sample.replay_given_up or _has_recovery_thread(root / "proc"),
     )
 
@@ -42,14 +42,9 @@ def read_details(sample: Sample, root: Path = Path("/")) -> Details:
 def _has_recovery_thread(proc: Path) -> bool:
     """Every survivor of an OCFS2 volume runs this thread until it has seen the failed node's journal replayed.
 
-    The log shows a replay only on the node that does it. Any user can give a process such a name, but not that parent.
+    The log shows a replay only on the node that does it.
     """
-    for pid in procfs.pids(proc):
-        process = proc / str(pid)
-        has_the_name = block.attribute(process, "comm").startswith("ocfs2rec")
-        if has_the_name and _OF_THE_KERNEL in block.attribute(process, "status"):
-            return True
-    return False
+    return bool(procfs.kernel_threads("ocfs2rec", proc))
 
 
 def _supports_discard(device: Path) -> bool:

@@ -26,7 +26,7 @@ from libo2cb.history import logs, svg, text
 from libo2cb.history.incidents import EVENTS, incidents
 from tests import expected
 
-RECORDED = Path(__file__).parents[3] / "data" / "history"
+RECORDED = Path(__file__).parents[4] / "data" / "history"
 JOURNAL_REMOTE = Path("/lib/systemd/systemd-journal-remote")
 BEGIN = datetime(2026, 3, 1, 2, tzinfo=UTC).timestamp()
 SVG = "{http://www.w3.org/2000/svg}"

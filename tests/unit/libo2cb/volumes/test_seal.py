@@ -100,7 +100,8 @@ def test_a_directory_is_unsealed_once_a_package_owns_it(home, tmp_path, monkeypa
 
 @pytest.mark.skipif(not Path("/var/lib/dpkg/status").exists(), reason="needs dpkg")
 def test_dpkg_is_asked_for_each_directory_by_its_exact_name():
-    assert seal._needed_by_packages(["/usr/share", "/usr/sh*", "/usr/share/no package"]) == {"/usr/share"}
+    points = ["/usr/share", "/usr/sh*", "/usr/share/no package"]
+    assert seal._needed_by_packages(points, set()) == {"/usr/share"}
 
 
 def test_a_filesystem_without_the_flag_is_no_error(home):

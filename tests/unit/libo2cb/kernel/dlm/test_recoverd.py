@@ -21,6 +21,7 @@ def test_only_a_running_kernel_thread_of_that_name_counts(tmp_path, lists_childr
         (tmp_path / directory).mkdir(parents=True)
     (tmp_path / "70/stat").write_bytes(stat)
     (tmp_path / "70/comm").write_bytes(stat.split()[1].strip(b"()") + b"\n")
+    (tmp_path / "70/status").write_bytes(b"Pid:\t70\nPPid:\t%s\n" % stat.split()[3])
     if lists_children:
         (tmp_path / "2/task/2/children").write_text("69 70 ")
     assert recoverd.is_computing(tmp_path) == computing

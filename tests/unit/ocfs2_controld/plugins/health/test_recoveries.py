@@ -55,7 +55,8 @@ class Node:
         for _ in range(seconds // 2):
             self.now, self.ticks, self.wakeups = self.now + 2, self.ticks + 2 * ticks, self.wakeups + 2 * wakeups
             self.write(f"proc/{PID}/stat", f"{PID} (dlm_recoverd) {state} 2 0 0 0 -1 2129984 0 0 0 0 0 {self.ticks} 0")
-            self.write(f"proc/{PID}/status", f"Name:\tdlm_recoverd\nvoluntary_ctxt_switches:\t{self.wakeups}")
+            self.write(f"proc/{PID}/status", f"Pid:\t{PID}\nPPid:\t2\nvoluntary_ctxt_switches:\t{self.wakeups}")
+            self.write(f"proc/{PID}/comm", "dlm_recoverd\n")
             sample = self.reader.read(["web"], {}, (), ["web"])
             found = self.finder.judge(self.now, {"web": self.lockspace}, sample, **known)
         return {problem.kind: problem for problem in found if problem.kind is not Kind.DISK_FAILED}
