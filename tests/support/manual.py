@@ -114,10 +114,10 @@ def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | N
 
 NAMES = (
     *("install", "operations", "migration", "dlm-users", "other-drivers"),
-    *("o2cb", "fencing", "upgrading", "second-link"),
+    *("o2cb", "fencing", "upgrading", "second-link", "recipes"),
 )
 PAGES = [DOCS / f"{name}.md" for name in NAMES]
-BLOCKS = [block for page in (*PAGES, ROOT / "CHANGELOG.md") for block in blocks(page)]
+BLOCKS = [block for page in PAGES for block in blocks(page)]
 
 
 def snippets(info: str) -> list[str]:
@@ -130,6 +130,13 @@ def typed(name: str) -> list[str]:
     """The commands of one block."""
     [body] = snippets(f"sh {name}")
     return body.splitlines()
+
+
+def without_the_module(line: str) -> str:
+    """A command of the manual for a machine that cannot build ocfs2_safe_writes, such as User-Mode Linux."""
+    if line.startswith("apt-get install"):
+        return line.removesuffix(" linux-headers-$(uname -r)")
+    return line.replace("setup volume", "setup volume --without-safe-writes")
 
 
 @cache
