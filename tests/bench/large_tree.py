@@ -19,7 +19,7 @@ _HOUR = 3600
 def measure(control: str, files: int = FILES, processors: int = 1) -> dict[str, list[float]]:
     """One sample of each figure. n1 masters the tree's locks, n2 writes, and n3 dies."""
     fields = {"nodes": 3, "megabytes": 400 + files // 200, "suite": STABLE, "control": control}
-    fields |= {"processors": processors, "init": many_files.Roomy()}
+    fields |= {"processors": processors, "init": many_files.Roomy(files=files)}
     with stock(Rig(**fields) if processors == 1 else emulated("several processors", **fields)) as cluster:
         for number in cluster.on:
             cluster.mount(number).check()

@@ -18,7 +18,7 @@ from tests.real.vm.lab.stock import stock
 WATCH = """
 import itertools, json, os, subprocess, sys, threading, time
 from libo2cb.status.schema import Ocfs2Report
-from libo2cb.tools import common
+from libo2cb.command import common
 
 config, numbers, longest = common.configuration(None), itertools.count(), {}
 

@@ -26,7 +26,10 @@ for name in sys.argv[1:]:
 """
 RUN_AS_NOBODY = """
 import os, sys
-from libo2cb.ctl import __main__, config, metrics, status
+from libo2cb.ctl import __main__
+from libo2cb.ctl import config
+from libo2cb.ctl import metrics
+from libo2cb.ctl.status import command as status
 os.setuid(65534)
 sys.exit(__main__.main(sys.argv[1:]))
 """

@@ -19,7 +19,8 @@ def mount_small(cluster, megabytes, block=4096, more=""):
     disk = cluster.disks[0]
     for size in (0, cluster.rig.megabytes << 20):
         os.truncate(disk.image, size)
-    options = f"-F -q -N 2 -J size=8M -b {block} -U {disk.uuid} --cluster-stack=pcmk --cluster-name={NAME} {more}"
+    stack = f"--cluster-stack={cluster.rig.label} --cluster-name={NAME}"
+    options = f"-F -q -N 2 -J size=8M -b {block} -U {disk.uuid} {stack} {more}"
     command = ("mkfs.ocfs2", *options.split(), disk.image, str((megabytes << 20) // block))
     subprocess.run(command, check=True, stdin=subprocess.DEVNULL, capture_output=True)
     cluster.each(lambda node: cluster.run(node, "blockdev --flushbufs /dev/vda").check(), cluster.on)

@@ -131,8 +131,8 @@ def test_replicas_of_another_cluster_are_taken_over():
             typed(cluster, 1, f"dd if={lost} of={replica} bs=4M iflag=direct conv=fsync; {FORGET}; wipefs -a {lost}")
             name = f"$(head -c 66000 {replica} | grep -abo {NAME} | head -n 1 | cut -d: -f1)"
             typed(cluster, 1, f"printf east | dd of={replica} bs=1 seek={name} conv=fsync")
-            for command in (f"{SETUP} {replica} /srv/vm", "ocfs2_ctl check"):
-                assert "Taking over a replica" in typed(cluster, 1, command, fails=True)
+            assert "Taking over a replica" in typed(cluster, 1, f"{SETUP} {replica} /srv/vm", fails=True)
+            assert "Taking over a replica" in typed(cluster, 1, "ocfs2_ctl check")  # a note, since nothing uses it
             prose = {3: lambda node: cluster.wait(node, "ocfs2_ctl status")}
             follow(cluster, "Taking over a replica", prose, names={"REPLICA": replica}, fstype=fstype)
             survives_restarts(cluster, 1)

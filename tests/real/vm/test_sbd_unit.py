@@ -38,4 +38,5 @@ def test_sbd_runs_from_before_the_first_mount_until_after_the_last():
 
         with pytest.raises(GuestDied):
             machine.run("pkill -STOP -x sbd; sleep 600", PATIENCE)
+        machine.wait_until_off()
         assert "softdog: Initiating system reboot" in machine.console

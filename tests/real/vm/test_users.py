@@ -141,7 +141,8 @@ def test_offline_tools_are_refused_beside_a_live_mount(cluster, label):
         (2, "tunefs.ocfs2 -N 5"),
         (2, "tunefs.ocfs2 -L x"),
         (1, "fsck.ocfs2 -fy"),
-        (1, "tunefs.ocfs2 -L x"),
+        # With pcmk it does not ask the daemon, and would damage the kernel's heap: see test_heap.py.
+        *([(1, "tunefs.ocfs2 -L x")] if label == "cman" else []),
     ):
         typed(cluster, node, f"{command} /dev/vda", fails=True)
         writer.goes_on()

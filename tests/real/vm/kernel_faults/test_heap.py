@@ -2,7 +2,7 @@
 
 tunefs.ocfs2 does, on a node that has the volume mounted: fs/dlm copies the mount's 64-byte value blocks to and from the
 32-byte buffers of a program's locks. Without slub_debug the kernel panics much later, in an unrelated allocation.
-Our daemon therefore refuses the tool there.
+Our daemon therefore refuses the tool there. The tool asks it only with the cluster stack cman, which the setup chooses.
 """
 
 import pytest
@@ -21,9 +21,10 @@ RED_ZONE = "cc " * 8
 
 @pytest.fixture(scope="module", params=["dlm_controld", "ours"])
 def booted(request):
+    fields = {"control": request.param, "label": "cman" if request.param == "ours" else "pcmk"}
     try:
         with stock(
-            emulated("the heap checks", megabytes=128, slots=2, control=request.param, kernel_options=heap.SLUB_DEBUG)
+            emulated("the heap checks", megabytes=128, slots=2, kernel_options=heap.SLUB_DEBUG, **fields)
         ) as cluster:
             yield cluster
     except Unavailable as why:
@@ -82,9 +83,10 @@ def test_tunefs_writes_beyond_its_value_block_when_another_node_masters_the_lock
         assert "dlm_free_lkb" in reports
 
 
+@pytest.mark.parametrize("booted", ["dlm_controld"], indirect=True)
 def test_switching_daemons_does_no_damage(cluster):
-    first = cluster.rig.control
-    for control in ({"ours": "dlm_controld", "dlm_controld": "ours"}[first], first):
+    """Only the stack pcmk works with both."""
+    for control in ("ours", "dlm_controld"):
         cluster.hand_over(control)
         cluster.mount_all()
         cluster.umount_all()

@@ -24,7 +24,7 @@ from tests.real.vm.lab.system import PATIENCE, System
 from tests.real.vm.scsi.lab import Storage, of_storage_page
 from tests.real.vm.scsi.lio import Lio
 from tests.real.vm.scsi.lio_setup import IQN
-from tests.support.manual import corosync_key, snippets
+from tests.support.manual import corosync_key, snippets, without_the_module
 
 _ONE_PATH: Final = Storage()
 LUN: Final = _ONE_PATH.device(0)
@@ -51,6 +51,7 @@ class Machines:
         return "; ".join(("set -e; cd /root", *(self._answered(line.replace(pair.DISK, self.lun)) for line in lines)))
 
     def _answered(self, line: str) -> str:
+        line = without_the_module(line)
         if line.startswith("apt-get"):
             return f"{line} -y -o Dpkg::Use-Pty=0" if self.packaged else as_typed(line)
         return f"{line} --yes" if " setup " in line else line

@@ -79,6 +79,7 @@ CLASSIC: Final = Driver("classic", Regions.STOCK, ("ocfs2_stack_o2cb", "ocfs2_dl
 def controld(driver: Driver) -> str:
     """A controld.toml."""
     text = f'[cluster]\nname = "{NAME}"\n[engine]\nkind = "corosync"\n[kernel]\ndriver = "{driver.name}"\n'
+    text += "safe_writes = false\n"
     fencing = '[fencing]\nkind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 240.0\n'
     log = '[log]\nformat = "json"\n'
     return text + (fencing if OCFS2 in driver.daemons else "") + log

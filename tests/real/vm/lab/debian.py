@@ -90,7 +90,10 @@ def install(kernel: Kernel | None, suite: str = SUITE, packages: tuple[str, ...]
         cache.run("cp", "--archive", "--link", str(bootstrap(suite, packages)), str(tree))
         if kernel:
             modules = tree / "usr" / "lib" / "modules" / kernel.release
-            shutil.copytree(kernel.modules, modules, symlinks=True, ignore=_left_out)
+            # A package of headers brings its kernel along. Only the links to the headers are kept of that.
+            others = (each for each in modules.glob("*") if each.name not in {"source", "build"})
+            cache.run("rm", "-rf", *map(str, others))
+            shutil.copytree(kernel.modules, modules, symlinks=True, ignore=_left_out, dirs_exist_ok=True)
             cache.run("depmod", "-b", str(tree / "usr"), kernel.release)
         _disk(tree, new / "disk", "root", 2000)
 

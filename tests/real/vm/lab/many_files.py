@@ -46,8 +46,10 @@ _SLOW: Final = 1800
 class Roomy(Init):
     """A `Rig.init` with enough memory to keep a tree in the cache."""
 
+    files: int = 0
+
     def equip(self, cluster, hardware):
-        return replace(super().equip(cluster, hardware), memory=1500)
+        return replace(super().equip(cluster, hardware), memory=max(1500, self.files // 60))
 
 
 def create_command(folder: str, files: int, python: str = sys.executable) -> str:

@@ -109,6 +109,7 @@ class Site:
         variables = {
             "ansible_user": "root",
             "ocfs2_cluster": "prod",
+            "ocfs2_safe_writes": False,  # User-Mode Linux has no headers
             "ocfs2_package": str(self.package),
             "ocfs2_disks": LUNS[:volumes],
             "ocfs2_volumes": [{"device": device, "path": path, "format": True} for device, path in points],

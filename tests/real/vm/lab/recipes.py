@@ -3,6 +3,7 @@
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.pair import DISK
 from tests.real.vm.lab.site import INSTALL
+from tests.support.manual import without_the_module
 from tests.support.recipes import steps
 from tests.support.stock_guests import everywhere, typed
 
@@ -67,7 +68,7 @@ def as_typed(line):
     if line.startswith("apt-get install"):
         return INSTALL if "ocfs2-controld" in line else "true"
     return (
-        f"{line} --yes"
+        f"{without_the_module(line)} --yes"
         if " setup " in line or " drop " in line or "ocfs2_ctl fsck " in line
         else " || ".join(f"echo y | {it}" for it in line.split(" || "))
     )

@@ -7,7 +7,8 @@
         cluster.power_on(2)
 
 A boot takes a fraction of one in system.py. In return, the product is installed from the checkout and not from its
-package, the network and iSCSI are up before systemd starts, and only the files in KEPT outlast a boot.
+package, the network and iSCSI are up before systemd starts, and only the files in KEPT outlast a boot. The
+module ocfs2_safe_writes is waived, as by `setup volume --without-safe-writes`.
 """
 
 import shlex
@@ -41,6 +42,7 @@ _EVERY_BOOT: Final = f"""
     ln -s /dev/null /etc/systemd/system/iscsid.service  # the lab runs one
     : >/etc/fstab; hostname >/etc/hostname
     {shlex.quote(sys.executable)} -m libo2cb.system / >/dev/null
+    grep -q safe_writes /etc/ocfs2/controld.toml || sed -i '/^driver/a safe_writes = false' /etc/ocfs2/controld.toml
     echo 'global {{ use_lvmlockd = 1 }} activation {{ monitoring = 0 }}' >/etc/lvm/lvm.conf
     mkdir -p ../journald.conf.d systemd-udev-trigger.service.d
     printf '[Journal]\\nStorage=volatile\\nReadKMsg=no\\n' >../journald.conf.d/lab.conf

@@ -244,6 +244,7 @@ class StockCluster(Cluster):
         """Write a node's controld.toml as the rig has it now."""
         text = (
             f'[cluster]\nname = "{NAME}"\n[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n'
+            "safe_writes = false\n"  # a guest has the module only if its test loads it
             '[log]\nformat = "json"\n'
             f"[fencing]\n{self.rig.fencing}\n"
             f"[timeouts]\n{self.rig.timeouts}\n{self.rig.more}\n"

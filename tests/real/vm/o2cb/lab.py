@@ -31,6 +31,7 @@ GFS2_VOLUME: Final = 1
 OCFS2_VOLUME: Final = 2
 _CONFIGURATION: Final = f"""engine = {{ kind = "o2cb", volume = "{CONTROL}" }}
 kernel.driver = "dlm"
+kernel.safe_writes = false
 log.format = "json"
 """
 MKFS_GFS2: Final = f"{mkfs_gfs2('web', journals=3)} -r 32"

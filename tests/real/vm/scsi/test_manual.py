@@ -8,7 +8,7 @@ from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.own_disks import machines
 from tests.real.vm.lab.pair import both, run
 from tests.real.vm.lab.system import PATIENCE
-from tests.support.manual import typed
+from tests.support.manual import typed, without_the_module
 from tests.support.systemd_guests import POINT, stays_mounted, write
 
 pytestmark = pytest.mark.apart
@@ -26,6 +26,7 @@ def pair():
 def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
     n1, _ = pair
     [fencing], [with_format], [without_format] = typed("fencing"), typed("format"), typed("volume")
+    with_format, without_format = map(without_the_module, (with_format, without_format))
     print(*both(pair, lambda machine: run(machine, f"{fencing} --yes")))
     both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status --strict"))
 

@@ -1,9 +1,11 @@
 """A crash of an array with and without a volatile write cache, the resets while it is away, and ending the wait."""
 
 import time
+from contextlib import suppress
 
 import pytest
 
+from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.scsi.lab import Storage, of_storage_page
@@ -43,7 +45,8 @@ def test_no_fsync_succeeds_for_a_write_that_the_cache_has_lost():
         assert "--wait-for-array" in set_up(cluster)
         assert typed(cluster, 1, "ocfs2_ctl check").count("resets itself") == 1
         acknowledged = crash_under_a_write(cluster)
-        cluster.until("the write fails", lambda: not cluster.on or cluster.run(1, "pgrep -x dd").code)
+        with suppress(GuestDied):
+            cluster.until("the write fails", lambda: cluster.run(1, "pgrep -x dd").code)
         assert not acknowledged.exists()
         cluster.each(cluster.power_off, cluster.on)
 
@@ -120,7 +123,7 @@ def test_a_fenced_node_resets_before_the_array_can_forget_its_keys():
         typed(cluster, 1, WRITE.format("new"))
 
 
-def test_the_wait_is_ended_without_losing_the_fence():
+def test_the_wait_is_ended_without_losing_the_fence_and_brought_back():
     with site(nodes=1, storage=LateStorage(paths=2, disguised=True)) as cluster:
         set_up(cluster)
         setup = f"ocfs2_ctl fence setup scsi --yes {cluster.disks[0].device}"
@@ -129,5 +132,6 @@ def test_the_wait_is_ended_without_losing_the_fence():
         assert "Nothing needs to change" in typed(cluster, 1, setup)
         typed(cluster, 1, of_storage_page("end-wait-multipath"))
         cluster.wait(1, "! dmsetup table | grep queue_if_no_path")
-        assert "Nothing needs to change" in typed(cluster, 1, setup)
         typed(cluster, 1, f"ocfs2_ctl fence test; {WRITE.format('new')}")
+        typed(cluster, 1, setup)  # the node remembers that the cache survives
+        cluster.wait(1, f"{QUEUES} | grep -x '180 chk'")
