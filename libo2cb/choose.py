@@ -16,18 +16,18 @@ from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import ConfigurationError, NotThere
-from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.node_tree import NodeTree, O2cbTree
-from libo2cb.kernel.timeouts import write_timeouts
+from libo2cb.kernel.o2cb.configfs import RealFs
+from libo2cb.kernel.o2cb.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.o2cb.timeouts import write_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.status.setup import Setup
 
 if TYPE_CHECKING:
     from libo2cb.engine.port import ChannelPort, MembershipPort
     from libo2cb.kernel.dlm.calls import DlmFs
-    from libo2cb.kernel.semaphores import RegionRefs
+    from libo2cb.kernel.o2cb.semaphores import RegionRefs
     from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
 Mounts: TypeAlias = "KernelMounts | SandboxMounts"
@@ -93,7 +93,7 @@ def choose_refs(config: Config) -> "RegionRefs":
         from libo2cb.sandbox.kernel.refs import SandboxRefs
 
         return SandboxRefs(sandbox_home(config))
-    from libo2cb.kernel.semaphores import RegionSemaphores
+    from libo2cb.kernel.o2cb.semaphores import RegionSemaphores
 
     return RegionSemaphores()
 

@@ -1,6 +1,6 @@
 """The release and the versions of its protocols, for --version and bug reports."""
 
-from libo2cb.client import messages
+from libo2cb import peer_check as messages
 from libo2cb.daemon.cli import VERSION
 from libo2cb.status.schema import SCHEMA
 from protocol import dlm_tool, group, grow, handshake, health, plocks, reservations, stuck, validation

@@ -1,6 +1,6 @@
 """o2cb_controld: keeps the kernel's node entries in step with corosync, and never changes one that is in use."""
 
-from libo2cb.daemon.imports import lean
+from libo2cb.imports import lean
 
 with lean():
     import asyncio
@@ -22,7 +22,7 @@ with lean():
     from libo2cb.events import Log
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.modules import load_disk_heartbeat
-    from libo2cb.kernel.processes import set_program_name
+    from libo2cb.kernel.tasks.processes import set_program_name
     from libo2cb.status.schema_parts import build_validators
     from o2cb_controld.runtime.daemon import Daemon, Ports
     from o2cb_controld.runtime.heartbeat import watch_for

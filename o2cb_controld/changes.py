@@ -39,7 +39,7 @@ from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.wording import errno_text
 from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, SendMessage, TryLock, Unlock
 from o2cb_controld.drivers import DRIVERS

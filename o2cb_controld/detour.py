@@ -17,7 +17,7 @@ from enum import Enum, auto
 from typing import Final
 
 from libo2cb.engine.port import PeerLinks
-from libo2cb.kernel.detour import Hop, Reply, Route
+from libo2cb.kernel.network.detour import Hop, Reply, Route
 from protocol.frozen import frozen, replace
 
 ROUND_SECONDS: Final = 0.25

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import TypeAlias
 
 from libo2cb.engine.port import MembershipEvent
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from protocol.frozen import frozen
 from protocol.identity import Life, NodeIdentity, Ring
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from libo2cb.drivers import traits
 from libo2cb.events import Event, log
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.wording import shown
 from o2cb_controld.actions import CheckRestart, Exit, ReadKernel, RemoveEntries
 from o2cb_controld.events import KernelRead, MoveOutcome

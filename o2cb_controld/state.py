@@ -18,7 +18,7 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import NodeLimits, Remedies, node_limits
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from o2cb_controld.actions import Action
 from o2cb_controld.topology import Difference, EntryBoots, Need, difference

@@ -10,7 +10,7 @@ from typing import TypeAlias
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import DEFAULT_REMEDIES, O2CB_LIMITS, NodeLimits, Remedies, check_identity
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import Life, NodeIdentity, endpoint
 

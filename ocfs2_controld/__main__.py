@@ -1,6 +1,6 @@
 """ocfs2_controld: manages the mount groups of this node, and tracks which nodes are alive in each."""
 
-from libo2cb.daemon.imports import lean
+from libo2cb.imports import lean
 
 with lean():
     import asyncio
@@ -20,9 +20,9 @@ with lean():
     from libo2cb.daemon.pidfile import PidFile, PidFileError
     from libo2cb.drivers import traits
     from libo2cb.errors import O2cbError
-    from libo2cb.kernel.links import LinksProbe
     from libo2cb.kernel.locks import LockDirectory
-    from libo2cb.kernel.processes import set_program_name
+    from libo2cb.kernel.o2cb.links import LinksProbe
+    from libo2cb.kernel.tasks.processes import set_program_name
     from libo2cb.kernel.tree import TreeKernel
     from libo2cb.status.schema_parts import build_validators
     from ocfs2_controld.core.port import DriverPort

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Self
 
 from libo2cb.errors import ConfigurationError, IoError, PermissionDenied, ServiceUnavailable
-from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, program_name
+from libo2cb.kernel.tasks.processes import connect_to_daemon, peer_credentials, program_name
 from libo2cb.kernel.verbose import Scope, received, sent, verbosef
 from libo2cb.wording import errno_text, shortage, shown
 from protocol import client

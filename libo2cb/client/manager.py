@@ -24,7 +24,7 @@ from libo2cb.client.join import begin_group_join, complete_group_join, group_lea
 from libo2cb.client.report import ask_report, server_uids
 from libo2cb.config import Config
 from libo2cb.errors import ConfigurationError, InvalidNodeNum, NodeExists, RegionInUse, UnknownRegion
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.status.schema import Group, Ocfs2Report
 from libo2cb.status.setup import Setup
 from protocol.client import MOUNT_SERVICE

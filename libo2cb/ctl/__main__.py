@@ -10,7 +10,7 @@ from typing import Final
 
 from libo2cb.command_line import parse_arguments
 from libo2cb.ctl.parser import COMMAND, SUBCOMMANDS, build
-from libo2cb.daemon.imports import permanent
+from libo2cb.imports import permanent
 
 _HB_CTL_ACTION: Final = re.compile(
     r"-v*[SKIP].*|--(fenced|check|fence-test|unfence|convert|replace|node-up|node-down).*"
@@ -29,7 +29,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except SystemExit as done:  # --help, --version or a usage error
         return int(done.code or 0)
     with permanent() if argv is None else nullcontext():
-        from libo2cb.tools import helper  # noqa: PLC0415 (the same)
+        from libo2cb.command import helper  # noqa: PLC0415 (the same)
 
         module = import_module(options.module)
     action = partial(helper.traced, module.run, options)

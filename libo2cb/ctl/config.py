@@ -5,14 +5,14 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from libo2cb.bug_report.secrets import Censor
+from libo2cb.command import common
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND
+from libo2cb.ctl.report.secrets import Censor
 from libo2cb.ctl.setup.config_edit import toml_pairs
 from libo2cb.daemon import running_config
+from libo2cb.human import clean
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import clean
-from libo2cb.tools import common
 
 
 def run(options: argparse.Namespace) -> int:

@@ -12,21 +12,22 @@ from typing import Final
 
 from libo2cb.choose import in_sandbox
 from libo2cb.client.connection import Connection
+from libo2cb.command import common, helper
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.ctl.operands import mount_point
 from libo2cb.ctl.usage.grow import add_arguments
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
-from libo2cb.kernel import block, gfs2_sysfs, identifiers
-from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
+from libo2cb.human import clean
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block, identifiers
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.disks.resize import grow_mounted
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
-from libo2cb.kernel.resize import grow_mounted
-from libo2cb.kernel.superblock import read_superblock
 from libo2cb.programs import find_program, run_program
-from libo2cb.status.human import clean
-from libo2cb.tools import common, helper
-from libo2cb.tools.common import Failure
 from protocol import client, framing, grow
 
 COMMAND: Final = "ocfs2_grow"

@@ -18,16 +18,17 @@ from typing import Final
 from libo2cb.client.join import begin_group_join, complete_group_join, group_leave
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import server_uids
+from libo2cb.command import common, helper
+from libo2cb.command.common import O2CB, OCFS2, Failure, UsageError
 from libo2cb.config import Config, find_config
-from libo2cb.ctl import operands, status
+from libo2cb.ctl import operands
 from libo2cb.ctl.replace import replace
-from libo2cb.ctl.status import document
+from libo2cb.ctl.status import command as status
+from libo2cb.ctl.status.command import document
 from libo2cb.ctl.usage.status import SECONDS, seconds
-from libo2cb.kernel.superblock import SuperblockError, read_superblock
-from libo2cb.status.human import clean
+from libo2cb.human import clean
+from libo2cb.kernel.disks.superblock import SuperblockError, read_superblock
 from libo2cb.status.schema import Ocfs2Report
-from libo2cb.tools import common, helper
-from libo2cb.tools.common import O2CB, OCFS2, Failure, UsageError
 from libo2cb.tools.waiting import WaitDisplay
 from protocol import client
 
@@ -184,7 +185,7 @@ def _act(command: str, config: Config, options: argparse.Namespace) -> int:
         case "kill":
             return _kill(config, options)
         case "fenced":
-            from libo2cb.ctl import fence_ack  # noqa: PLC0415 (umount should not wait for it)
+            from libo2cb.ctl.fence import ack as fence_ack  # noqa: PLC0415 (umount should not wait for it)
 
             return fence_ack.acknowledge(config, options.fenced, sure=options.sure, cut_off=options.cut_off)
         case "replace":
@@ -196,7 +197,10 @@ def _act(command: str, config: Config, options: argparse.Namespace) -> int:
 
 def _setup(options: argparse.Namespace) -> int:
     """Run one of the actions for setting up a node."""
-    from libo2cb.ctl import check, convert, fence_test, fence_unfence  # noqa: PLC0415 (umount should not wait for them)
+    from libo2cb.ctl.check import command as check  # noqa: PLC0415 (umount should not wait for them)
+    from libo2cb.ctl.convert import command as convert  # noqa: PLC0415 (umount should not wait for them)
+    from libo2cb.ctl.fence import test as fence_test  # noqa: PLC0415 (umount should not wait for them)
+    from libo2cb.ctl.fence import unfence as fence_unfence  # noqa: PLC0415 (umount should not wait for them)
 
     if options.action == "check":
         return check.check(options.config, as_json=options.json)

@@ -15,8 +15,9 @@ from typing import Final
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
-from libo2cb.kernel import block, gfs2_sysfs
-from libo2cb.kernel.labels import labels, labels_of_blkid
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.labels import labels, labels_of_blkid
 from libo2cb.kernel.mounts import MOUNTINFO, Mount, parse_mountinfo
 from libo2cb.status.facts import Facts
 from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, is_volume, owner
@@ -48,7 +49,7 @@ def with_keepers(facts: Facts) -> Facts:
     gfs2 = {each.lockspace: each.device_number for each in gfs2_sysfs.clustered()} if hidden else {}
     if not (hidden := [group for group in hidden if group.fs in gfs2 or facts.use(group).owner == "OCFS2"]):
         return facts
-    from libo2cb.kernel.keepers import keepers  # noqa: PLC0415 (seldom needed)
+    from libo2cb.kernel.tasks.keepers import keepers  # noqa: PLC0415 (seldom needed)
 
     shown = {_number(mount) for mount in parse_mountinfo(Path(MOUNTINFO).read_bytes(), ("ocfs2", "gfs2"))}
     found: list[tuple[str, str, str]] = []

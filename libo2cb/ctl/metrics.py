@@ -6,9 +6,9 @@ from pathlib import Path
 
 from prometheus_client import CollectorRegistry, generate_latest, write_to_textfile
 
-from libo2cb.ctl import status
+from libo2cb.command import common
+from libo2cb.ctl.status import command as status
 from libo2cb.status.metrics import StatusCollector
-from libo2cb.tools import common
 
 
 def run(options: argparse.Namespace) -> int:

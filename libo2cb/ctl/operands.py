@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.ctl.lockspaces import with_uses
+from libo2cb.human import names
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import names
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.schema import Ocfs2Report
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 
 
 def node_name(typed: str, nodes: Iterable[tuple[int, str]]) -> str:

@@ -1,15 +1,16 @@
 """The command line of `ocfs2_ctl`. Its --help, man pages and completion all come from this parser.
 
-A subcommand is one line in SUBCOMMANDS and two modules, named by its words joined with "_" (`fence test` is
-`fence_test`). The one in the package `usage` provides:
+A subcommand is one line in SUBCOMMANDS and two modules. The one in the package `usage` is named by its words joined
+with "_" (`setup volume` is `setup_volume`), and provides:
 
     its docstring            the description in --help and in the man page
     EXAMPLES                 command lines, one per line
     add_arguments(parser)    optional: its own arguments. --config and -v are added for it
 
-The one in this package is imported only to run the subcommand, so that nothing else pays for its libraries:
+The other has its logic. It has the same name in this package, unless it is in `fence` or in _MODULES. It is imported
+only to run the subcommand, so that nothing else pays for its libraries:
 
-    run(options) -> int      the exit code; raises libo2cb.tools.common.Failure to report an error
+    run(options) -> int      the exit code; raises libo2cb.command.common.Failure to report an error
     INTERRUPTED              optional: the message after Ctrl-C
 """
 
@@ -22,7 +23,7 @@ from importlib import import_module
 from typing import Any, Final, NoReturn
 
 from libo2cb.command_line import SubcommandParser
-from libo2cb.status.human import clean
+from libo2cb.human import clean
 
 COMMAND: Final = "ocfs2_ctl"
 SUBCOMMANDS: Final = {
@@ -54,6 +55,13 @@ SUBCOMMANDS: Final = {
     "report": "write one archive for a bug report",
 }
 """The summary of each subcommand. A name that begins other names is a group: it comes first and has no module."""
+
+_MODULES: Final = {
+    **{name: f"{name}.command" for name in ("check", "convert", "fsck", "history", "report", "status")},
+    "validate": "validation.command",
+    "waive": "fsck.waive",
+}
+"""The subcommands whose logic is in a folder, other than those of `fence`."""
 
 _SUBCOMMAND: Final = "SUBCOMMAND"
 _DESCRIPTION: Final = "Inspect and control a node of an OCFS2, GFS2 or shared LVM cluster."
@@ -160,7 +168,8 @@ def _load(parser: Parser, name: str) -> None:
     if hasattr(module, "add_arguments"):
         module.add_arguments(parser)
     _add_common(parser)
-    parser.set_defaults(module=f"{__package__}.{stem}", usage=parser.format_usage)
+    logic = _MODULES.get(name, stem.replace("fence_", "fence."))
+    parser.set_defaults(module=f"{__package__}.{logic}", usage=parser.format_usage)
 
 
 def _add_common(parser: Parser) -> None:

@@ -9,16 +9,16 @@ from typing import Final
 from libo2cb import systemd
 from libo2cb.choose import choose_setup, in_sandbox
 from libo2cb.client.report import Unanswered, ask, server_uids
+from libo2cb.command import common
+from libo2cb.command.common import O2CB, Failure
+from libo2cb.command.no_answer import explain
 from libo2cb.config import Config
 from libo2cb.ctl import services
 from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
+from libo2cb.human import clean
 from libo2cb.status.facts import NoAnswer
-from libo2cb.status.human import clean
 from libo2cb.status.schema import O2cbReport, Ocfs2Report
-from libo2cb.tools import common
-from libo2cb.tools.common import O2CB, Failure
-from libo2cb.tools.no_answer import explain
 from protocol import client
 
 SUCCESSOR_SECONDS: Final = 120.0

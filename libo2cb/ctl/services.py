@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Final
 
 from libo2cb import systemd
-from libo2cb.tools.common import O2CB, OCFS2
+from libo2cb.command.common import O2CB, OCFS2
 from protocol.frozen import frozen
 
 COROSYNC: Final = "corosync"

@@ -6,13 +6,13 @@ import shlex
 from functools import partial
 from pathlib import Path
 
+from libo2cb.command import common
 from libo2cb.config import DEFAULT_PATH
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import changes, conditions
 from libo2cb.ctl.setup.o2cb import plan
 from libo2cb.ctl.setup.summary import summarized
-from libo2cb.kernel.disk_names import for_other_nodes
-from libo2cb.tools import common
+from libo2cb.kernel.disks.disk_names import for_other_nodes
 
 
 def run(options: argparse.Namespace) -> int:

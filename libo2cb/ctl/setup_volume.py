@@ -11,14 +11,16 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check import barriers, errors_panic
-from libo2cb.check.array_wait import cached_array_disks
-from libo2cb.check.keys import foreign_reservation
-from libo2cb.check.peers import peer_settings
-from libo2cb.check.volumes import shared_volume_groups, too_few_slots
+from libo2cb.command import common
+from libo2cb.command.common import Failure, UsageError
 from libo2cb.config import Config, find_config, public
 from libo2cb.config.text import plain
-from libo2cb.ctl.check import check
+from libo2cb.ctl.check import barriers, errors_panic
+from libo2cb.ctl.check.array_wait import cached_array_disks
+from libo2cb.ctl.check.command import check
+from libo2cb.ctl.check.keys import foreign_reservation
+from libo2cb.ctl.check.peers import peer_settings
+from libo2cb.ctl.check.volumes import shared_volume_groups, too_few_slots
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import (
     boot_entry,
@@ -44,17 +46,15 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
 from libo2cb.fence.scsi.advice import refusal
+from libo2cb.human import clean, listed
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.safe_writes import WAIVER_FLAG
-from libo2cb.kernel.superblock import Superblock
 from libo2cb.programs import run_program
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import clean, listed
 from libo2cb.status.redundancy import NodeState, node_states
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure, UsageError
 from libo2cb.volumes import lvm, table
 from libo2cb.volumes.fstab import CLUSTER_TYPES
 from libo2cb.volumes.index import Volume, type_of

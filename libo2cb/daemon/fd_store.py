@@ -2,7 +2,7 @@
 
 Any user can bind a free abstract socket name, and a daemon that finds its name taken cannot start. So listening sockets
 are parked too. A client that connects between two runs then waits for the next one, unless it checks for that with
-`libo2cb.kernel.processes.connect_to_daemon`.
+`libo2cb.kernel.tasks.processes.connect_to_daemon`.
 """
 
 import os
@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from libo2cb.daemon.notify import notify
-from libo2cb.kernel.processes import socket_address
+from libo2cb.kernel.tasks.processes import socket_address
 
 _FIRST_DESCRIPTOR: Final = 3
 _MILLISECONDS: Final = 2000

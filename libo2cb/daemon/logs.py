@@ -24,8 +24,8 @@ from queue import SimpleQueue
 from typing import Any, Final, Literal, cast
 
 from libo2cb.daemon import journal
-from libo2cb.daemon.imports import without
 from libo2cb.events import Event, Field, Log, log
+from libo2cb.imports import without
 
 with without("rich"):
     import structlog

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from libo2cb.daemon.stream import Limits, RecordStream, StreamEnd, Violation
 from libo2cb.kernel.locks import Descriptor
-from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, program_name
+from libo2cb.kernel.tasks.processes import connect_to_daemon, peer_credentials, program_name
 from libo2cb.wording import shortage
 
 LIMITS: Final = Limits(burst=64)

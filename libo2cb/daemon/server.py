@@ -21,7 +21,7 @@ from libo2cb.daemon import fd_store
 from libo2cb.daemon.stream import Budget, Limits, RecordStream, StreamEnd, Violation
 from libo2cb.daemon.throttle import Throttle
 from libo2cb.kernel.locks import Descriptor
-from libo2cb.kernel.processes import Process, holder_of, peer_credentials, socket_address
+from libo2cb.kernel.tasks.processes import Process, holder_of, peer_credentials, socket_address
 from protocol.framing import RECORD, encode_sentence
 
 _BACKLOG: Final = 1024

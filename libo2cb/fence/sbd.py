@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.fence.runner import execute
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import procfs
+from libo2cb.kernel.tasks import procfs
 
 PROGRAM: Final = "/usr/sbin/sbd"
 PROC = Path("/proc")

@@ -12,7 +12,7 @@ from typing import Final
 
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block, identifiers
+from libo2cb.kernel.disks import block, identifiers
 from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
 from libo2cb.kernel.mounts import MOUNTINFO, parse_mountinfo
 

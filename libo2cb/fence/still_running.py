@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from typing import Final, NamedTuple, TypeVar
 
-from libo2cb.kernel.syn_probe import SynProbe
+from libo2cb.kernel.network.syn_probe import SynProbe
 
 TRIES: Final = 3
 """They take 1.5 s if nothing answers."""

@@ -9,7 +9,7 @@ from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import iscsi_wait
 from libo2cb.fence.scsi.array import fibre_channel_port
 from libo2cb.fence.scsi.multipath import maps
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 ADVISED_SECONDS: Final = 60
 MAX_SECONDS: Final = 86400

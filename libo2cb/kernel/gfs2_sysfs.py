@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 ROOT = Path("/")
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
 from libo2cb.errors import NotThere
-from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
-from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster, o2cb_remove_cluster, o2cb_remove_node
-from libo2cb.kernel.port import KernelPort, NodeEntry
+from libo2cb.kernel.o2cb.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.o2cb.nodes import o2cb_add_node, o2cb_create_cluster, o2cb_remove_cluster, o2cb_remove_node
+from libo2cb.kernel.o2cb.port import KernelPort, NodeEntry
 from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 

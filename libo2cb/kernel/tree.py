@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 from typing import Protocol, TypeVar
 
 from libo2cb.errors import KernelRefusal, Kind
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.kernel.verbose import Scope, verbosef
 from protocol.frozen import frozen
 

@@ -14,10 +14,12 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.kernel import block, gfs2_sysfs, procfs
-from libo2cb.kernel.hung_reads import ask_each
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import devices_by_mount_id
-from libo2cb.kernel.procfs import PROC
+from libo2cb.kernel.tasks import procfs
+from libo2cb.kernel.tasks.hung_reads import ask_each
+from libo2cb.kernel.tasks.procfs import PROC
 
 SAMPLE_SECONDS: Final = 3.0
 MIN_WAKEUPS: Final = 5

@@ -19,7 +19,7 @@ from typing import Final, TextIO
 from libo2cb.command_line import SubcommandParser, parse_arguments
 from libo2cb.errors import O2cbError
 from libo2cb.interpreter import why_unsuitable
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import arguments, first_steps, power
 from libo2cb.sandbox.arguments import DAEMONS, HOME
 from libo2cb.sandbox.engine.wire import Json

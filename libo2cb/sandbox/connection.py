@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Callable
 
-from libo2cb.kernel.processes import peer_credentials
+from libo2cb.kernel.tasks.processes import peer_credentials
 from libo2cb.sandbox.engine.wire import MAX_LINE, Json, decode, encode
 
 

@@ -11,7 +11,7 @@ from libo2cb.sandbox.homes import Sandbox
 
 _IMAGE: Final = Path(__file__).with_name("volume.img")
 _CLUSTER_NAME: Final = slice(0x2168, 0x2178)
-"""The cluster's name in the image, whose superblock is at 0x2000; see libo2cb.kernel.superblock."""
+"""The cluster's name in the image, whose superblock is at 0x2000; see libo2cb.kernel.disks.superblock."""
 
 
 def make_volume(sandbox: Sandbox, cluster: str) -> Path:

@@ -24,7 +24,7 @@ from typing import Any, Final
 from libo2cb.config import ConfigError
 from libo2cb.config.reading import parse_toml, read_text
 from libo2cb.files import replace_file
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from protocol.frozen import frozen
 
 SUN_PATH: Final = 108

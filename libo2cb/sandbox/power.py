@@ -17,8 +17,8 @@ from typing import Final
 
 import psutil
 
-from libo2cb.kernel import procfs
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks import procfs
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import store
 from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import (

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from libo2cb.human import some
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import SEVERITY, Finding, Verdict
-from libo2cb.status.human import some
 from libo2cb.status.reason import ENTRY_PENDING, NODE_CHANGING, NODE_IN_USE, O2CB_ABSENT
 from protocol.health import DISK_FAULTS
 

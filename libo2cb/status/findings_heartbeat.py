@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from libo2cb.human import columns, names
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, finding_for
-from libo2cb.status.human import columns, names
 from libo2cb.status.reason import action
 from libo2cb.status.schema_heartbeat import HeartbeatRegion, TimeoutMismatch
 

@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from libo2cb.human import clean, columns, counted, listed, since, some
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict, finding_for
-from libo2cb.status.human import clean, columns, counted, listed, since, some
 from libo2cb.status.lock_waits import LVM, LockWait
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.reason import action

@@ -11,8 +11,8 @@ from typing import Any, Final, get_args
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from libo2cb.human import clean
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import clean
 from libo2cb.status.redundancy import NodeState, degraded, member_detours, node_states
 from libo2cb.status.schema import Group, Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings

@@ -10,8 +10,8 @@ from enum import StrEnum
 from typing import Final
 
 from libo2cb.engine.advice import device_without_vote
+from libo2cb.human import listed
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import listed
 from libo2cb.status.schema import Detour, EngineState, ListedNode
 from libo2cb.status.verdict import exit_code, findings
 

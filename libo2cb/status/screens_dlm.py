@@ -3,8 +3,8 @@
 from collections import defaultdict
 from errno import ENOTUNIQ
 
+from libo2cb.human import clean, since, some
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import clean, since, some
 from libo2cb.status.schema import Group, RefusedCall, RefusedJoin
 from libo2cb.wording import errno_name
 

@@ -14,10 +14,10 @@ from typing import Final
 
 from libo2cb.client.join import begin_group_join
 from libo2cb.client.report import server_uids
+from libo2cb.command import common, helper
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
-from libo2cb.tools import common, helper
 from libo2cb.tools.waiting import WaitDisplay
 from protocol.client import NO_VOLUME
 

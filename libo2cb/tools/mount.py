@@ -29,28 +29,29 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from libo2cb.daemon.imports import permanent
+from libo2cb.imports import permanent
 
 with permanent():
     from libo2cb.choose import in_sandbox
     from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join
     from libo2cb.client.report import server_uids
+    from libo2cb.command import common, helper
+    from libo2cb.command.common import Failure
+    from libo2cb.command.helper import Interrupted
+    from libo2cb.command.no_answer import describe_failure
     from libo2cb.config import Config
     from libo2cb.drivers import traits
     from libo2cb.errors import KernelRefusal, O2cbError
+    from libo2cb.human import clean
+    from libo2cb.kernel.disks.superblock import Superblock, read_superblock
+    from libo2cb.kernel.disks.write_protection import write_protection
     from libo2cb.kernel.mounts import NoDevice, identify
-    from libo2cb.kernel.superblock import Superblock, read_superblock
     from libo2cb.kernel.verbose import Scope, traced_call
-    from libo2cb.kernel.write_protection import write_protection
-    from libo2cb.status.human import clean
     from libo2cb.status.schema import Admission, Wait
-    from libo2cb.tools import common, helper, mount_dlm, mount_options
-    from libo2cb.tools.common import Failure
-    from libo2cb.tools.helper import Interrupted
-    from libo2cb.tools.mount_options import MountOptions
-    from libo2cb.tools.no_answer import describe_failure
+    from libo2cb.tools import mount_dlm
     from libo2cb.tools.waiting import WaitDisplay
-    from libo2cb.volumes import safe_writes
+    from libo2cb.volumes import mount_options, safe_writes
+    from libo2cb.volumes.mount_options import MountOptions
     from libo2cb.wording import errno_text
     from protocol.client import MOUNT_SERVICE
 

@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from typing import Final
 
+from libo2cb.command import common
 from libo2cb.config import Config
 from libo2cb.errors import KernelRefusal, NotThere
+from libo2cb.human import counted
+from libo2cb.kernel.disks.superblock import Superblock, relabel_offline_command
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.log_prefixes import OCFS2_ERROR
-from libo2cb.kernel.superblock import Superblock, relabel_offline_command
 from libo2cb.status.facts import Facts, NoAnswer
-from libo2cb.status.human import counted
 from libo2cb.status.schema import O2cbReport
-from libo2cb.tools import common
 from protocol.frozen import frozen
 
 _ERROR: Final = re.compile(rf"{OCFS2_ERROR}(?!status = )(?P<text>.*)")

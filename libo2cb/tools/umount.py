@@ -20,22 +20,22 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.daemon.imports import permanent
+from libo2cb.imports import permanent
 
 with permanent():
     from libo2cb.client.join import DaemonRefused, group_leave
     from libo2cb.client.report import server_uids
+    from libo2cb.command import common, helper
+    from libo2cb.command.common import Failure
     from libo2cb.config import Config
     from libo2cb.drivers import traits
     from libo2cb.errors import KernelRefusal, O2cbError
+    from libo2cb.human import clean
+    from libo2cb.kernel.disks.superblock import SuperblockError, read_superblock
     from libo2cb.kernel.mounts import Mount, NoDevice, identify
-    from libo2cb.kernel.superblock import SuperblockError, read_superblock
     from libo2cb.kernel.verbose import Scope, verbosef
-    from libo2cb.status.human import clean
-    from libo2cb.tools import common, helper
-    from libo2cb.tools.common import Failure
     from libo2cb.tools.mount import kernel_mount
-    from libo2cb.tools.mount_options import MS_RDONLY, MS_REMOUNT, MountOptions
+    from libo2cb.volumes.mount_options import MS_RDONLY, MS_REMOUNT, MountOptions
     from protocol.client import MOUNT_SERVICE
 
 COMMAND: Final = helper.launched_as("umount")

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TextIO
 
+from libo2cb.human import clean
 from libo2cb.kernel.verbose import Scope, verbose
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import clean
 
 INTERVAL: Final = 10.0
 """Seconds between two lines without a terminal."""

@@ -5,8 +5,8 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import TypeAlias
 
-from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
-from libo2cb.kernel.superblock import Superblock, SuperblockError
+from libo2cb.kernel.disks.gfs2_superblock import Gfs2Superblock
+from libo2cb.kernel.disks.superblock import Superblock, SuperblockError
 from libo2cb.volumes import fstab
 
 Volume: TypeAlias = Superblock | Gfs2Superblock

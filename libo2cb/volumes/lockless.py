@@ -5,8 +5,9 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from libo2cb.kernel import block, gfs2_sysfs
-from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
 from libo2cb.volumes import table
 
 READ_SECONDS: Final = 2.0

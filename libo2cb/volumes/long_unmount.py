@@ -18,11 +18,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.command import common
 from libo2cb.daemon.notify import notify
-from libo2cb.kernel.processes import Process, program_name
+from libo2cb.human import clean
+from libo2cb.kernel.tasks.processes import Process, program_name
 from libo2cb.kernel.unmounts import advancing_unmounts
-from libo2cb.status.human import clean
-from libo2cb.tools import common
 from libo2cb.volumes.boot import ask_daemon
 from libo2cb.volumes.shutdown import COMMAND, is_shutting_down
 from protocol.health import Kind

@@ -11,13 +11,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from libo2cb.kernel import silent_disks
-from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
-from libo2cb.kernel.superblock import SuperblockError, read_superblock
+from libo2cb.command.common import Failure
+from libo2cb.human import listed
+from libo2cb.kernel.disks import silent_disks
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.disks.superblock import SuperblockError, read_superblock
 from libo2cb.programs import run_program
-from libo2cb.status.human import listed
 from libo2cb.threads import in_thread
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab
 from libo2cb.volumes.index import Volume, type_of
 from protocol.frozen import frozen

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from libo2cb.drivers import traits
-from libo2cb.tools import mount_options
+from libo2cb.volumes import mount_options
 from libo2cb.volumes.fstab import (
     CLUSTER_TYPES,
     CLUSTER_UNIT,

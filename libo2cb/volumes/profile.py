@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Collection
 from typing import Final
 
-from libo2cb.tools import mount_options
+from libo2cb.volumes import mount_options
 from libo2cb.volumes.fstab import FstabLine
 
 FEATURES: Final = "--fs-features=noappend-dio,norefcount"

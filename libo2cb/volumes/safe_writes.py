@@ -14,8 +14,8 @@ from typing import Final
 from libo2cb.config import Config, ConfigError, find_config, load
 from libo2cb.kernel import safe_writes
 from libo2cb.kernel.mounts import MOUNTINFO, mountinfo_lines
-from libo2cb.tools import mount_options
-from libo2cb.tools.mount_options import MountOptions
+from libo2cb.volumes import mount_options
+from libo2cb.volumes.mount_options import MountOptions
 from libo2cb.wording import one_line
 
 EXIT_REFUSED: Final = 32

@@ -16,14 +16,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.command import common
 from libo2cb.files import read_or_empty
-from libo2cb.kernel import block, gfs2_sysfs
-from libo2cb.kernel.mount_users import MountUsers
-from libo2cb.kernel.processes import program_name
-from libo2cb.kernel.superblock import SuperblockError, read_superblock
+from libo2cb.human import clean
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.superblock import SuperblockError, read_superblock
+from libo2cb.kernel.tasks.mount_users import MountUsers
+from libo2cb.kernel.tasks.processes import program_name
 from libo2cb.programs import run_program
-from libo2cb.status.human import clean
-from libo2cb.tools import common
 
 COMMAND: Final = "ocfs2-unmount"
 TERM_SECONDS: Final = 10.0

@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from libo2cb.config import system_files
-from libo2cb.kernel import block, identifiers
+from libo2cb.kernel.disks import block, identifiers
 from libo2cb.volumes import fstab
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.mount_units import MountUnits

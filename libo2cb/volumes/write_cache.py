@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.kernel import block
-from libo2cb.status.human import some
+from libo2cb.human import some
+from libo2cb.kernel.disks import block
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
 from protocol.array_outage import RESET_SECONDS

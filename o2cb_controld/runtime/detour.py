@@ -12,9 +12,9 @@ from libo2cb.config import Config
 from libo2cb.config.scope import why_unused
 from libo2cb.engine.port import Network, PeerLinks
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.detour import ACTIVE_TABLE, STANDBY_TABLE, Hop
-from libo2cb.kernel.detour_probe import PathProbe
-from libo2cb.kernel.detour_routes import DetourRoutes, Routes, RoutingChanges
+from libo2cb.kernel.network.detour import ACTIVE_TABLE, STANDBY_TABLE, Hop
+from libo2cb.kernel.network.detour_probe import PathProbe
+from libo2cb.kernel.network.detour_routes import DetourRoutes, Routes, RoutingChanges
 from libo2cb.status.schema import Detour, Detours
 from libo2cb.threads import Worker
 from libo2cb.wording import os_error_text

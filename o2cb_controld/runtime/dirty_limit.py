@@ -13,8 +13,8 @@ from libo2cb.config import Config
 from libo2cb.daemon.event_loop import next_change
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel import block
-from libo2cb.kernel.dirty_limit import DirtyLimits
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.dirty_limit import DirtyLimits
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.threads import in_thread
 

@@ -17,8 +17,8 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, ChannelPort, Delivered
 from libo2cb.errors import KernelRefusal, NotThere
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
-from libo2cb.kernel.timeouts import read_timeouts
+from libo2cb.kernel.o2cb.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.o2cb.timeouts import read_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.status.findings_heartbeat import describe
 from libo2cb.status.schema_heartbeat import Heartbeat, HeartbeatNode, HeartbeatRegion, TimeoutMismatch

@@ -7,7 +7,7 @@ from typing import Literal
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import quorum_advice
 from libo2cb.engine.port import Cut
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.status.process import DaemonRun, reported_wait
 from libo2cb.status.reason import STARTING, Reason, action
 from libo2cb.status.schema import (

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 
-from libo2cb.kernel.port import KernelPort
+from libo2cb.kernel.o2cb.port import KernelPort
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.driver import Driver
 from ocfs2_controld.core.events import Event, KernelDone, KernelFound

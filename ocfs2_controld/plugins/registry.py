@@ -3,12 +3,12 @@
 from typing import Final
 
 from libo2cb import choose
-from libo2cb.client.messages import answers_peer_check
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.stuck import fences_members
+from libo2cb.peer_check import answers_peer_check
 from ocfs2_controld.core.plugin import PluginSpec
 
 

@@ -19,8 +19,8 @@ from libo2cb.daemon.stream import Violation
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.kernel.locks import Descriptor
-from libo2cb.kernel.superblock import read_superblock
 from libo2cb.threads import in_thread
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.runtime.mount_table import ResolvedDevice, resolve_device

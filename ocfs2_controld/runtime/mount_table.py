@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final, Protocol
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.kernel.mounts import Busy, DeviceId, KernelMounts, MountTable, NoDevice, identify
-from libo2cb.kernel.superblock import read_superblock
 from libo2cb.wording import shown
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.events import DeviceAnswer

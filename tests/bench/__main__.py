@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.sandbox import power
 from protocol import client
 from tests.bench import corosync, failure, floods, life, plocks, rounds, stock

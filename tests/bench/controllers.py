@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.sandbox import power
 from o2cb_controld.runtime import daemon as o2cb
 from ocfs2_controld.runtime import daemon as ocfs2

@@ -7,7 +7,7 @@ from typing import Any
 
 from libo2cb.engine.port import ChannelEvent, MembershipEvent
 from libo2cb.errors import KernelRefusal, NotThere
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.sandbox.engine.model import Cluster, Stream
 from protocol.identity import NodeIdentity
 from tests.cluster.kernel import KernelModel, Refusal

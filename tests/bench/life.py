@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from tests.bench.rounds import bare_cycle, beside, cycle
 from tests.process.lab import DAEMONS, Daemon, Lab, Node, until
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from errno import EBUSY, EEXIST, EINVAL, ENOENT, ENOSPC, ENOTEMPTY
 from errno import errorcode as names
 
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from protocol.identity import NodeIdentity
 
 UNSET = "0.0.0.0"  # noqa: S104 (the kernel's "not set")

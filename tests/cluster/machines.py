@@ -11,7 +11,7 @@ from functools import lru_cache
 
 from libo2cb.engine.port import ConfiguredNode, Members
 from libo2cb.events import Log
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.sandbox.engine.model import Activity, Cluster, QueuedEvent, Stream
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from o2cb_controld import actions as o2do

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.sandbox.homes import NodeSettings
 from tests.process.lab import DAEMONS, Lab, Node, Volume, until
 

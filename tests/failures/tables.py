@@ -9,7 +9,7 @@ from statistics import median
 from typing import Final
 
 from libo2cb.daemon.cli import VERSION
-from libo2cb.status.human import counted, listed
+from libo2cb.human import counted, listed
 from tests.failures import coverage
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.plan import METHODS, SITE

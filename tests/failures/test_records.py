@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.check.barriers import TURN_OFF
+from libo2cb.ctl.check.barriers import TURN_OFF
 from libo2cb.daemon.cli import VERSION
 from tests.failures import coverage, ledger, rounds, series, tables  # noqa: F401 (series loads all rounds)
 from tests.failures.busy_workload import lost_commits

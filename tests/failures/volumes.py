@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from libo2cb.check import barriers
-from libo2cb.kernel.superblock import relabel_offline_command
+from libo2cb.ctl.check import barriers
+from libo2cb.kernel.disks.superblock import relabel_offline_command
 from libo2cb.volumes import profile
 from libo2cb.volumes.fstab import parse
 from tests.failures.plan import Plan

@@ -20,33 +20,32 @@ from xml.etree import ElementTree as ET
 from hypothesis import HealthCheck, given, settings
 
 from libo2cb import config
-from libo2cb.bug_report.secrets import Censor
-from libo2cb.client.messages import CheckMessage
-from libo2cb.cluster_conf import MAX_BYTES, parse_cluster_conf
+from libo2cb.command.common import Failure
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
-from libo2cb.ctl.convert_dlm import translate
-from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.ctl.convert.cluster_conf import MAX_BYTES, parse_cluster_conf
+from libo2cb.ctl.convert.dlm import translate
+from libo2cb.ctl.convert.dlm_conf import parse_dlm_conf
+from libo2cb.ctl.history import logs, svg
+from libo2cb.ctl.history import text as history_text
+from libo2cb.ctl.history.incidents import incidents
+from libo2cb.ctl.report.secrets import Censor
 from libo2cb.ctl.setup.config_edit import with_device
+from libo2cb.ctl.status.salvage import without_mistakes
 from libo2cb.daemon import last_exit, pidfile
-from libo2cb.dlm_conf import parse_dlm_conf
 from libo2cb.engine.corosync import nodelist, quorum_device, votes
 from libo2cb.fence import secret_file
 from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.scsi import nvme, sg
-from libo2cb.history import logs, svg
-from libo2cb.history import text as history_text
-from libo2cb.history.incidents import incidents
-from libo2cb.kernel import superblock
+from libo2cb.kernel.disks import superblock
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.dlm.tracker import LockspaceTracker
-from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.mounts import parse_mountinfo
+from libo2cb.peer_check import CheckMessage
 from libo2cb.sandbox.engine import wire
 from libo2cb.sandbox.plan import Plan
 from libo2cb.status import schema
-from libo2cb.tools import mount_options
-from libo2cb.tools.common import Failure
-from libo2cb.volumes import fstab
+from libo2cb.volumes import fstab, mount_options
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol import (

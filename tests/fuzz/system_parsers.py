@@ -6,8 +6,9 @@ from types import ModuleType, SimpleNamespace
 from typing import Final
 from unittest.mock import patch
 
-from libo2cb.check import stacks
+from libo2cb.command.common import Failure
 from libo2cb.config import Fencing, system_files
+from libo2cb.ctl.check import stacks
 from libo2cb.ctl.setup.sbd import with_settings
 from libo2cb.fence import pacemaker, sbd
 from libo2cb.fence.method import FenceContext
@@ -18,7 +19,6 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.dlm import real
 from libo2cb.status.lock_waits import Table
 from libo2cb.status.lockspaces import LockCount, counted_on
-from libo2cb.tools.common import Failure
 from libo2cb.tools.mount_dlm import kernel_errors_of
 from ocfs2_controld.plugins.health import sample
 from ocfs2_controld.plugins.health.kernel import KernelReader

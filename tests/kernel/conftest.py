@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.kernel.configfs import CLUSTER_ROOT, RealFs
+from libo2cb.kernel.o2cb.configfs import CLUSTER_ROOT, RealFs
 from libo2cb.kernel.tree import EntryType, TreeFs, TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from tests.kernel.dlm_lab import DlmLab, dlm_lab

@@ -8,8 +8,8 @@ import pytest
 from libo2cb.choose import choose_kernel, choose_mounts
 from libo2cb.config import Config, parse
 from libo2cb.errors import KernelRefusal
-from libo2cb.kernel import configfs
 from libo2cb.kernel.mounts import KernelMounts
+from libo2cb.kernel.o2cb import configfs
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import boot
 from ocfs2_controld.runtime.mount_table import KernelVolumes, SandboxVolumes, volumes_of

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.node_tree import O2cbTree
-from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster
+from libo2cb.kernel.o2cb.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.o2cb.nodes import o2cb_add_node, o2cb_create_cluster
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from libo2cb.errors import NotAllowed, NotThere
-from libo2cb.kernel import configfs
-from libo2cb.kernel.configfs import RealFs
+from libo2cb.kernel.o2cb import configfs
+from libo2cb.kernel.o2cb.configfs import RealFs
 from libo2cb.kernel.tree import DirectoryEntry, EntryType, TreeKernel
 from libo2cb.kernel.verbose import o2cb_set_verbose
 

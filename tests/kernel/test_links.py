@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from libo2cb.errors import KernelRefusal, ModuleNotLoaded
-from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.links import LINKS_REFUSED, PROBE, LinksProbe, supports_links
+from libo2cb.kernel.o2cb.configfs import RealFs
+from libo2cb.kernel.o2cb.links import LINKS_REFUSED, PROBE, LinksProbe, supports_links
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_fault, set_fault
 from ocfs2_controld.drivers.links.kernel import RegionCalls

@@ -17,8 +17,8 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from libo2cb.check import corosync
-from libo2cb.kernel import identifiers
+from libo2cb.ctl.check import corosync
+from libo2cb.kernel.disks import identifiers
 from libo2cb.system.install import HERE
 from libo2cb.volumes.write_cache import YES_FLAG
 from tests.support.manual import DOCS, blocks, snippets

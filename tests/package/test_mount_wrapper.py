@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from libo2cb.check.entries import check_entries
+from libo2cb.ctl.check.entries import check_entries
 from libo2cb.volumes import fstab, mount_wrapper
 from libo2cb.volumes.index import VolumeIndex
 from tests.real.fence.agents import script

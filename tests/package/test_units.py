@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 import pytest
 
-from libo2cb.check.o2cb import CONTROL_OPTIONS
+from libo2cb.ctl.check.o2cb import CONTROL_OPTIONS
 from libo2cb.volumes import generator, table
 from libo2cb.volumes.fstab import GUESTS_TARGET
 from tests.real.vm.lab import cache

@@ -34,7 +34,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 import psutil
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import power
 from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, read_record, write_config

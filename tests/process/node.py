@@ -17,7 +17,7 @@ import psutil
 
 from libo2cb.client.connection import Connection
 from libo2cb.client.report import Unanswered, ask_report
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeHome, read_record

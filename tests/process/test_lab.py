@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox.homes import read_record
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from tests.process.lab import DAEMONS, OCFS2, Lab, until

@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from libo2cb.daemon.running_stack import RECORD
-from libo2cb.kernel.timeouts import read_timeouts
+from libo2cb.kernel.o2cb.timeouts import read_timeouts
 from libo2cb.sandbox.homes import NodeSettings
 from tests.process.lab import CLUSTER, DAEMONS, O2CB, OCFS2, Lab
 

@@ -5,8 +5,8 @@ import signal
 
 import pytest
 
-from libo2cb.history import logs
-from libo2cb.history.incidents import EVENTS, incidents
+from libo2cb.ctl.history import logs
+from libo2cb.ctl.history.incidents import EVENTS, incidents
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, dump, parse
 from tests.process.conftest import Up

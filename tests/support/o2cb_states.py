@@ -1,7 +1,7 @@
 """Brings o2cb_controld's controller into known states."""
 
 from libo2cb.engine.port import ConfiguredNode, EngineUp, Members
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.controller import step

@@ -20,7 +20,7 @@ import pytest
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, ChannelRing, Delivered, Reason
 from libo2cb.events import Event, Log
 from libo2cb.kernel.locks import LockDirectory
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import hub as sandbox_hub
 from libo2cb.sandbox.engine.ports import SandboxChannel
 from libo2cb.sandbox.engine.wire import MAX_LINE, MAX_PAYLOAD

@@ -17,17 +17,19 @@ from uuid import uuid4
 
 import pytest
 
-from libo2cb.check import corosync, direct_writes, peers, stacks
-from libo2cb.ctl import directories
-from libo2cb.ctl.check_output import print_lines
+from libo2cb.ctl.check import corosync, direct_writes, peers, stacks
+from libo2cb.ctl.check.output import print_lines
+from libo2cb.ctl.status import directories
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence import sbd, shared_disk
-from libo2cb.kernel import disk_users, procfs, unmounts
-from libo2cb.kernel.keepers import keepers
-from libo2cb.kernel.mount_users import MountUsers
+from libo2cb.kernel import unmounts
+from libo2cb.kernel.disks import disk_users
 from libo2cb.kernel.mounts import KernelMounts
-from libo2cb.kernel.open_files import writers
-from libo2cb.kernel.processes import Process, holder_of, program_name
+from libo2cb.kernel.tasks import procfs
+from libo2cb.kernel.tasks.keepers import keepers
+from libo2cb.kernel.tasks.mount_users import MountUsers
+from libo2cb.kernel.tasks.open_files import writers
+from libo2cb.kernel.tasks.processes import Process, holder_of, program_name
 from libo2cb.volumes import shutdown, table
 from ocfs2_controld.drivers.links.process_watch import running_tools
 from ocfs2_controld.plugins.mount_guard import kernel as mount_guard

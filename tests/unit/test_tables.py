@@ -17,7 +17,7 @@ import ocfs2_controld
 from libo2cb.daemon import replacement
 from libo2cb.daemon.machine import Move, Table
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import state as o2
 from o2cb_controld.topology import Nothing

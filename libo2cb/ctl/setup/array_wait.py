@@ -15,9 +15,9 @@ from libo2cb.config import system_files
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.fence.scsi import iscsi_wait, multipath
 from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
-from libo2cb.kernel import block
+from libo2cb.human import some
+from libo2cb.kernel.disks import block
 from libo2cb.programs import run_program
-from libo2cb.status.human import some
 from libo2cb.volumes.write_cache import volatile_cache
 from protocol.frozen import EMPTY, FrozenMap, frozen
 

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check import barriers, errors_panic
-from libo2cb.check.entries import check_entries, check_overlaps
+from libo2cb.command.common import Failure
+from libo2cb.ctl.check import barriers, errors_panic
+from libo2cb.ctl.check.entries import check_entries, check_overlaps
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, FileChange
-from libo2cb.kernel.disk_names import is_unstable
+from libo2cb.kernel.disks.disk_names import is_unstable
 from libo2cb.status.check_line import Grade
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab, profile, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import Volume, VolumeIndex, type_of

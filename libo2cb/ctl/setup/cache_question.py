@@ -4,10 +4,10 @@ import argparse
 import sys
 from collections.abc import Sequence
 
-from libo2cb.check.volumes import shared_volume_groups
+from libo2cb.command import common
+from libo2cb.ctl.check.volumes import shared_volume_groups
 from libo2cb.ctl.setup import changes
-from libo2cb.status.human import clean, some
-from libo2cb.tools import common
+from libo2cb.human import clean, some
 from libo2cb.volumes import table
 from libo2cb.volumes.write_cache import COST_OF_NO, NO_FLAG, YES_FLAG
 

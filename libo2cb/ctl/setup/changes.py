@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from libo2cb import systemd
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.config import DEFAULT_PATH, ConfigError, parse, system_files
 from libo2cb.config.reading import read_bytes
 from libo2cb.config.retyped import retyped_options
@@ -19,10 +21,8 @@ from libo2cb.config.text import decode, plain
 from libo2cb.ctl.setup.config_edit import Table, with_device
 from libo2cb.fence.runner import execute
 from libo2cb.files import store
+from libo2cb.human import clean
 from libo2cb.programs import find_program, run_program
-from libo2cb.status.human import clean
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 from libo2cb.wording import shown
 from protocol.frozen import frozen
 

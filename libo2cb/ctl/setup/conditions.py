@@ -7,10 +7,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from libo2cb.check import corosync, o2cb
-from libo2cb.check.cluster import ask_engine
 from libo2cb.choose import in_sandbox
+from libo2cb.command import common
+from libo2cb.command.common import Failure, UsageError
 from libo2cb.config import DEFAULT_PATH, Config, ConfigError, find_config, system_files
+from libo2cb.ctl.check import corosync, o2cb
+from libo2cb.ctl.check.cluster import ask_engine
 from libo2cb.ctl.setup import changes
 from libo2cb.ctl.setup.o2cb import online_cluster
 from libo2cb.drivers import traits
@@ -18,10 +20,8 @@ from libo2cb.engine.advice import IS_DISKLESS, SAMPLE, SAMPLE_DANGER, SET_UP_COR
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence import pacemaker
+from libo2cb.human import clean
 from libo2cb.status.check_line import CheckLine
-from libo2cb.status.human import clean
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure, UsageError
 from libo2cb.volumes.fstab import CLUSTER_UNIT
 
 

@@ -9,8 +9,8 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
+from libo2cb.command.common import Failure
 from libo2cb.config.text import Key, key_lines, statements
-from libo2cb.tools.common import Failure
 
 Table: TypeAlias = Mapping[str, Any]
 MAX_LEVEL: Final = 9

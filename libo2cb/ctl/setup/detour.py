@@ -1,8 +1,8 @@
 """The setups' advice on cluster.detour. None sets it: only the administrator knows if that network is private."""
 
-from libo2cb.check.detour import TURN_ON, UNUSED
+from libo2cb.command import common
 from libo2cb.config import Config
-from libo2cb.tools import common
+from libo2cb.ctl.check.detour import TURN_ON, UNUSED
 
 
 def advise_detour(config: Config) -> None:

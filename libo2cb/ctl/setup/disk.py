@@ -11,12 +11,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
 
-from libo2cb.check.volumes import Volume
+from libo2cb.command.common import Failure
+from libo2cb.ctl.check.volumes import Volume
 from libo2cb.ctl.setup import layers
-from libo2cb.kernel import block
-from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
-from libo2cb.kernel.superblock import NotOcfs2, read_superblock
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.disks.superblock import NotOcfs2, read_superblock
 from protocol.frozen import frozen
 
 MIB: Final = 1 << 20

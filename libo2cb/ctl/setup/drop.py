@@ -4,6 +4,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 
+from libo2cb.command.common import Failure
 from libo2cb.config import Fencing, parse
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup.changes import Change, FileChange
@@ -12,8 +13,7 @@ from libo2cb.fence.scsi import nvme, tools
 from libo2cb.fence.scsi.disk import Disk, named_disks
 from libo2cb.fence.scsi.record import Record
 from libo2cb.fence.scsi.topology import names_reservations
-from libo2cb.kernel import block
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks import block
 
 
 def identity_of(device: str) -> str:

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from libo2cb.check.volumes import Volume, identities
-from libo2cb.tools.common import Failure
+from libo2cb.command.common import Failure
+from libo2cb.ctl.check.volumes import Volume, identities
 from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine, fields_of
 from libo2cb.volumes.index import tag_of, tags_of
 

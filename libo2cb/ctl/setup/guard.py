@@ -11,15 +11,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Command
 from libo2cb.drivers import traits
+from libo2cb.human import clean, listed
 from libo2cb.kernel.dlm.user_lock import exclusive_lock
-from libo2cb.status.human import clean, listed
 from libo2cb.status.redundancy import NodeState, node_states
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 
 LOCKSPACE: Final = "ocfs2_setup"
 """It has one lock for all disks, because the nodes may know one disk by different names."""

@@ -5,11 +5,11 @@ from contextlib import suppress
 from errno import EAGAIN, ETIMEDOUT
 from typing import Final
 
+from libo2cb.command import common
 from libo2cb.config import Config
-from libo2cb.ctl.repair.daemons import lockspace_of
+from libo2cb.ctl.fsck.daemons import lockspace_of
 from libo2cb.ctl.setup import changes
-from libo2cb.status.human import clean
-from libo2cb.tools import common
+from libo2cb.human import clean
 from libo2cb.volumes.index import Volume, type_of
 
 PAUSE: Final = 10.0

@@ -9,9 +9,9 @@ import re
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.command.common import Failure
+from libo2cb.kernel.disks import block
 from libo2cb.programs import run_program
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import lvm
 
 SECTOR_BYTES: Final = 512

@@ -9,12 +9,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from libo2cb.check import panic
 from libo2cb.config import DEFAULT_PATH, ConfigError, load, system_files
+from libo2cb.ctl.check import panic
 from libo2cb.ctl.setup import nvme, sbd, scsi
 from libo2cb.fence.scsi import iscsi_wait, tables, topology
 from libo2cb.fence.scsi.disk import named_disks
-from libo2cb.status.human import clean
+from libo2cb.human import clean
 from libo2cb.volumes import seal, table
 
 

@@ -6,13 +6,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache, cached_property
 
-from libo2cb.check import volumes
+from libo2cb.command.common import Failure, print_stderr
+from libo2cb.ctl.check import volumes
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup.changes import Command, CommandFailed
 from libo2cb.errors import O2cbError
-from libo2cb.kernel import silent_disks
-from libo2cb.status.human import listed
-from libo2cb.tools.common import Failure, print_stderr
+from libo2cb.human import listed
+from libo2cb.kernel.disks import silent_disks
 from libo2cb.volumes import fstab, lvm
 from libo2cb.volumes.index import Volume, tag_of, tags_of
 from libo2cb.volumes.lvm import Content, LogicalVolume

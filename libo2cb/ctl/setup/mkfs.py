@@ -8,8 +8,8 @@ from typing import Final
 from libo2cb.ctl.setup.changes import Command
 from libo2cb.ctl.setup.disk import MIB, Disk
 from libo2cb.ctl.setup.guard import guarded
-from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
-from libo2cb.kernel.superblock import Superblock
+from libo2cb.kernel.disks.gfs2_superblock import Gfs2Superblock
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.volumes import profile
 from libo2cb.volumes.fstab import udev_link
 from libo2cb.volumes.index import Volume

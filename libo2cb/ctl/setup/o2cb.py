@@ -8,18 +8,18 @@ from pathlib import Path
 from typing import Final
 from uuid import UUID
 
-from libo2cb.check.o2cb import CONTROL_OPTIONS, control_line
+from libo2cb.command.common import Failure
 from libo2cb.config import ConfigError, parse
+from libo2cb.ctl.check.o2cb import CONTROL_OPTIONS, control_line
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.ctl.setup.o2cb_settings import RunningCluster
 from libo2cb.ctl.usage.setup_o2cb import DEFAULT_MOUNT_POINT
 from libo2cb.daemon import running_stack
 from libo2cb.errors import NotThere
-from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.superblock import NotOcfs2, Superblock, read_superblock
+from libo2cb.kernel.disks.superblock import NotOcfs2, Superblock, read_superblock
+from libo2cb.kernel.o2cb.configfs import RealFs
 from libo2cb.kernel.tree import TreeKernel
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import fstab, profile
 from libo2cb.volumes.mount_units import MountUnits
 

@@ -5,15 +5,15 @@ import shlex
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check.stacks import o2cb_defaults
+from libo2cb.command.common import Failure
 from libo2cb.config import parse, system_files
 from libo2cb.config.text import lines_of, plain
+from libo2cb.ctl.check.stacks import o2cb_defaults
 from libo2cb.engine.o2cb.requirements import O2cbSetup
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS
 from libo2cb.fence import shared_disk
-from libo2cb.kernel import block
-from libo2cb.kernel.superblock import Superblock
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.superblock import Superblock
 
 _GRACE_MARGIN: Final = 1.25
 _THRESHOLD: Final = 31

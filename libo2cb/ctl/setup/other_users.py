@@ -8,13 +8,13 @@ import re
 import sys
 from typing import Final
 
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.ctl.setup import changes
-from libo2cb.kernel.superblock import Superblock
+from libo2cb.human import clean, listed
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.programs import run_program
-from libo2cb.status.human import clean, listed
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 
 READ_SECONDS: Final = 60.0
 QUESTION: Final = "Are you sure that no other machine has this volume mounted?"

@@ -3,11 +3,11 @@
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check import errors_panic
+from libo2cb.command.common import Failure
+from libo2cb.ctl.check import errors_panic
 from libo2cb.ctl.setup import boot_entry, fstab_edit
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.kernel.dlm.calls import LOCKSPACES_DIRECTORY
-from libo2cb.kernel.superblock import Superblock
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import table
 
 LOCKSPACES: Final = Path("/", LOCKSPACES_DIRECTORY)

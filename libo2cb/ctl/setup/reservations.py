@@ -8,11 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from libo2cb.check import panic
-from libo2cb.check.array_wait import cached_array_disks
-from libo2cb.check.volumes import shared_volume_groups
+from libo2cb.command.common import Failure
 from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.check import panic
+from libo2cb.ctl.check.array_wait import cached_array_disks
+from libo2cb.ctl.check.volumes import shared_volume_groups
 from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
@@ -28,10 +29,9 @@ from libo2cb.fence.scsi.multipath import units
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
 from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
-from libo2cb.kernel import block, disk_names, silent_disks
-from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
-from libo2cb.kernel.superblock import read_superblock
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks import block, disk_names, silent_disks
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.volumes.fstab import device_path
 from libo2cb.volumes.table import mounted, read_table
 from protocol.array_outage import RESET_SECONDS

@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from libo2cb.command.common import O2CB, OCFS2
 from libo2cb.config import DEFAULT_PATH, Config
 from libo2cb.ctl import services
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup.changes import COMMAND_SECONDS, Change, Command, FileChange
 from libo2cb.daemon import running_config, running_stack
-from libo2cb.tools.common import O2CB, OCFS2
 
 POLL_SECONDS: Final = 0.25
 _DAEMONS: Final = (O2CB, OCFS2)

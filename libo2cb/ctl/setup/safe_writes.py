@@ -1,8 +1,8 @@
 """Decides the key kernel.safe_writes for `setup volume`."""
 
+from libo2cb.command.common import Failure
 from libo2cb.kernel import safe_writes
 from libo2cb.kernel.safe_writes import RISK, WAIVER_FLAG
-from libo2cb.tools.common import Failure
 
 
 def decide(recorded: bool | None, *, waived: bool, is_writable: bool) -> bool | None:

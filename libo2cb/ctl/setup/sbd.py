@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from libo2cb.command.common import Failure
 from libo2cb.config import Fencing, system_files
 from libo2cb.config.system_files import Assignment
 from libo2cb.ctl.setup import layers
@@ -20,8 +21,7 @@ from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block, disk_names
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks import block, disk_names
 
 ENVIRONMENT = Path("/etc/default/sbd")
 UNIT = Path("/etc/systemd/system/sbd.service")

@@ -5,6 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from libo2cb.command.common import Failure
 from libo2cb.config import Config, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import array_wait, reservations
@@ -15,7 +16,6 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import tables, topology
 from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, wwid
 from libo2cb.fence.scsi.tools import MPATHPERSIST, SG_PERSIST
-from libo2cb.tools.common import Failure
 
 MULTIPATH_CONF: Final = Path("/etc/multipath.conf")
 MULTIPATH_FILE: Final = Path("/etc/multipath/conf.d/ocfs2-controld.conf")

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from libo2cb.check import reconnect
-from libo2cb.check.stuck import advised_here
 from libo2cb.config import Config
 from libo2cb.config.text import plain
+from libo2cb.ctl.check import reconnect
+from libo2cb.ctl.check.stuck import advised_here
 from libo2cb.ctl.setup import proxmox
 from libo2cb.ctl.setup.changes import Change, FileChange
 from libo2cb.ctl.setup.config_edit import with_key

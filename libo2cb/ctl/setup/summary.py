@@ -6,11 +6,11 @@ import sys
 from collections.abc import Callable
 from contextlib import redirect_stdout
 
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.config import ConfigError
 from libo2cb.ctl.setup.changes import Change, Command
 from libo2cb.errors import O2cbError
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 
 
 def summarized(options: argparse.Namespace, setup: Callable[[list[Change]], int]) -> int:

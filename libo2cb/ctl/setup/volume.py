@@ -9,17 +9,17 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.check import barriers, errors_panic, san_login
-from libo2cb.check.volumes import Volume
+from libo2cb.command.common import Failure
+from libo2cb.ctl.check import barriers, errors_panic, san_login
+from libo2cb.ctl.check.volumes import Volume
 from libo2cb.ctl.setup import boot_entry, fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file, require_programs
 from libo2cb.ctl.setup.disk import Disk
 from libo2cb.ctl.setup.mkfs import NewVolume, format_disk, labels
 from libo2cb.ctl.setup.sbd import stable_path
 from libo2cb.drivers import traits
-from libo2cb.kernel.superblock import Superblock
-from libo2cb.kernel.write_protection import write_protection
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks.superblock import Superblock
+from libo2cb.kernel.disks.write_protection import write_protection
 from libo2cb.volumes import bare, copies, fstab, profile, seal, table
 from libo2cb.volumes.fstab import FstabLine
 from libo2cb.volumes.index import tag_of, tags_of, type_of

@@ -28,7 +28,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from libo2cb.ctl.parser import add_json, nonempty, positive
-from libo2cb.status.human import DAY, HOUR, MINUTE
+from libo2cb.human import DAY, HOUR, MINUTE
 
 EXAMPLES: Final = """\
 ocfs2_ctl history --since yesterday

@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from libo2cb.history.incidents import CLOCK_SKEW
+from libo2cb.ctl.history.incidents import CLOCK_SKEW
 from libo2cb.status.check_line import CheckLine, failed, passed, skipped
 
 

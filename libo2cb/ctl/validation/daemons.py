@@ -8,11 +8,11 @@ from contextlib import contextmanager, suppress
 from typing import Self, TypeVar
 
 from libo2cb import choose
-from libo2cb.client.messages import ANSWER_SECONDS
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered, EngineUp, Members
+from libo2cb.peer_check import ANSWER_SECONDS
 from libo2cb.status.check_line import CheckLine, Grade
-from libo2cb.tools.common import Failure
 from protocol import validation
 from protocol.validation import Account, Clock, Findings, Request, Step
 

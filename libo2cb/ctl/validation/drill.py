@@ -13,9 +13,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
-from libo2cb.check.peers import peer_settings
-from libo2cb.client.messages import RECONNECT
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
+from libo2cb.ctl.check.peers import peer_settings
 from libo2cb.ctl.validation import drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.daemons import Daemons
 from libo2cb.ctl.validation.drill_conditions import lockspace_for_drill
@@ -26,11 +27,10 @@ from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import validated
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.human import clean, until
 from libo2cb.kernel import safe_writes
+from libo2cb.peer_check import RECONNECT
 from libo2cb.status.check_line import CheckLine
-from libo2cb.status.human import clean, until
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import table
 from libo2cb.wording import os_error_text
 from protocol.validation import Account, Step

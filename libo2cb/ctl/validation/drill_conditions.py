@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check import errors_panic
 from libo2cb.choose import in_sandbox
+from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.ctl import ok_to_stop
+from libo2cb.ctl.check import errors_panic
 from libo2cb.ctl.validation import journal
 from libo2cb.ctl.validation.daemons import Daemons
 from libo2cb.ctl.validation.output import LAST_RESULT, has_failed
@@ -18,11 +19,10 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence.scsi import validated
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.human import listed, some
 from libo2cb.kernel.mounts import MOUNTINFO, mountinfo_lines, parse_mountinfo
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import listed, some
 from libo2cb.status.lockspaces import owner
-from libo2cb.tools.common import Failure
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine
 

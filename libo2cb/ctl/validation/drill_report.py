@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
+from libo2cb.command import common
 from libo2cb.config import Config
 from libo2cb.ctl.validation import drill_verdict, journal, records
 from libo2cb.ctl.validation.daemons import Daemons
@@ -12,7 +13,6 @@ from libo2cb.ctl.validation.drill_verdict import TOPIC
 from libo2cb.ctl.validation.journal import Drill, Journal
 from libo2cb.ctl.validation.output import Output
 from libo2cb.status.check_line import CheckLine, note, skipped
-from libo2cb.tools import common
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import CLUSTER_TYPES
 from libo2cb.wording import os_error_text

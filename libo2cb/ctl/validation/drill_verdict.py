@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from libo2cb.ctl.validation.journal import NEED_THE_MODULE, RECORDS, Entry, Journal, Kind
+from libo2cb.human import counted, listed, took
 from libo2cb.kernel import safe_writes
 from libo2cb.status.check_line import CheckLine, failed, passed, skipped
-from libo2cb.status.human import counted, listed, took
 from protocol.validation import Account
 
 TOPIC: Final = "drill"

@@ -8,19 +8,19 @@ import json
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, replace
 
-from libo2cb.check import validation
-from libo2cb.check.cluster import ask_engine
 from libo2cb.choose import in_sandbox
+from libo2cb.command import common
 from libo2cb.config import Config, ConfigError
-from libo2cb.ctl import check
+from libo2cb.ctl.check import command as check
+from libo2cb.ctl.check import validation
+from libo2cb.ctl.check.cluster import ask_engine
 from libo2cb.ctl.validation.latency import measure_latency
 from libo2cb.ctl.validation.network import probe_network
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
 from libo2cb.fence.methods import is_testable, method_for
+from libo2cb.human import counted
 from libo2cb.status.check_line import CheckLine, Grade, note, passed, skipped
-from libo2cb.status.human import counted
-from libo2cb.tools import common
 
 
 def inspect() -> Iterator[CheckLine]:

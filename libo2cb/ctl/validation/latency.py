@@ -11,15 +11,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from libo2cb.check.volumes import fstab_devices
 from libo2cb.config import Config, ConfigError
+from libo2cb.ctl.check.volumes import fstab_devices
 from libo2cb.ctl.validation import portals
 from libo2cb.fence import sbd
 from libo2cb.fence.scsi.disk import agents_of, disks_of, named_disks
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block, silent_disks
+from libo2cb.human import counted, listed
+from libo2cb.kernel.disks import block, silent_disks
 from libo2cb.status.check_line import CheckLine, failed, note, passed
-from libo2cb.status.human import counted, listed
 from libo2cb.threads import in_thread
 from libo2cb.volumes import table
 from libo2cb.wording import os_error_text

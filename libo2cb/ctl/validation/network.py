@@ -11,9 +11,9 @@ from contextlib import ExitStack, closing
 from typing import Final, NamedTuple
 
 from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.kernel.syn_probe import MAX_PACKET_BYTES, SynProbe
+from libo2cb.human import listed
+from libo2cb.kernel.network.syn_probe import MAX_PACKET_BYTES, SynProbe
 from libo2cb.status.check_line import CheckLine, failed, passed, skipped
-from libo2cb.status.human import listed
 from libo2cb.wording import os_error_text
 
 _SMALLER: Final = (1500, 1280, 100)

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing
 from typing import Final, NamedTuple
 
-from libo2cb.check.san_login import tcp_controllers
+from libo2cb.ctl.check.san_login import tcp_controllers
 from libo2cb.ctl.validation.network import Path, probe_sizes
 from libo2cb.fence.scsi.iscsi_wait import session_of
-from libo2cb.kernel import block
-from libo2cb.kernel.syn_probe import SynProbe
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.network.syn_probe import SynProbe
 from libo2cb.status.check_line import CheckLine, failed, note
 from libo2cb.wording import os_error_text
 

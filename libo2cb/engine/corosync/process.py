@@ -14,7 +14,7 @@ from typing import Final
 
 from libo2cb.engine.corosync.errors import LIBRARY, CorosyncError
 from libo2cb.errors import ServiceUnavailable
-from libo2cb.kernel.processes import peer_credentials
+from libo2cb.kernel.tasks.processes import peer_credentials
 from libo2cb.wording import shortage
 
 _SUN_PATH: Final = 108

@@ -16,11 +16,11 @@ from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS, Slot, Witness, observe
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.files import store
-from libo2cb.kernel import block
-from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.dlm.calls import COMMS, LOCKSPACES_DIRECTORY
 from libo2cb.kernel.mounts import mountinfo_lines
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.o2cb.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.programs import run_program
 from libo2cb.wording import one_line
 

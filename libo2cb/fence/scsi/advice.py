@@ -4,7 +4,7 @@ from libo2cb.config import Fencing
 from libo2cb.config.fencing import ALL_NODES
 from libo2cb.fence.scsi import nvme, topology
 from libo2cb.fence.scsi.disk import named_disks
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 
 def refusal(fencing: Fencing, device: str) -> str:

@@ -5,7 +5,7 @@ from typing import Final
 
 from libo2cb.fence import shared_disk
 from libo2cb.fence.scsi import iscsi_wait, multipath, nvme
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 _DOWN: Final = frozenset({"blocked", "created-blocked", "offline", "transport-offline", "cancel", "deleted"})
 """The states of a SCSI device to which the kernel sends no command."""

@@ -21,7 +21,7 @@ from libo2cb.fence.scsi.tables import PLAIN_PREEMPT
 from libo2cb.fence.scsi.tools import MAX_ATTEMPTS, NVME_CLI, SG_PERSIST, Answer, Outcome, Persistence, Tool
 from libo2cb.fence.scsi.transport import Transport
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from protocol.frozen import EMPTY, FrozenMap, frozen
 
 T = TypeVar("T")

@@ -9,7 +9,7 @@ from typing import Final
 
 from libo2cb.fence.scsi import nvme
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, Blocked
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from libo2cb.status.reason import RebootHere
 
 SESSIONS: Final = Path("/sys/class/iscsi_session")

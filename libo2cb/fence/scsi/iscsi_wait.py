@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.files import read_or_empty, store
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from libo2cb.programs import run_program
 
 WAIT_SECONDS: Final = 900

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 _VENDOR: Final = "LIO-ORG"
 _IDENTIFIERS: Final = ("naa.6001405", "naa.6e843b6", f"t10.{_VENDOR}")

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from libo2cb.fence.runner import execute
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 FROM_FILE: Final = "file"
 """The value with which multipathd stores whichever key is registered."""

@@ -15,7 +15,7 @@ from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.tools import NVME_CLI, Answer, Outcome, Persistence
 from libo2cb.fence.scsi.transport import Transport
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 _ALL_REGISTRANTS: Final = 5
 """The reservation type "write exclusive, all registrants". It is also the number of its bit in the capabilities."""

@@ -24,7 +24,7 @@ from libo2cb.fence.scsi.tools import (
 )
 from libo2cb.fence.scsi.transport import Transport
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
 """The remedy for a LIO that registers a key, and then answers NOT READY.

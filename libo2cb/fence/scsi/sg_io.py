@@ -23,7 +23,7 @@ from libo2cb.fence.scsi import outstanding, sg_io_helper
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.sg_io_helper import DATA_BYTES, GOOD, REQUEST, RESERVE_IN, RESERVE_OUT
 from libo2cb.fence.scsi.tools import Persistence
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 _COMMAND: Final = struct.Struct(">BB5xHx")  # operation, service action, length of the data
 _REGISTRATION: Final = struct.Struct(">QQ4x?3x")  # old key, new key, APTPL

@@ -6,7 +6,7 @@ daemon could register again. And WRITE SAME and UNMAP are not checked against th
 
 from typing import Final
 
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 FAULTS: Final = (
     "with reservations, tgt refuses a node's writes after each new login, so an outage of 10 s crashes every node that"

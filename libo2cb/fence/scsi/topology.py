@@ -9,7 +9,7 @@ from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.scsi import outstanding
 from libo2cb.fence.scsi.tables import BUILT_IN
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block, silent_disks
+from libo2cb.kernel.disks import block, silent_disks
 
 _VGS_OUTPUT_BYTES: Final = 1 << 20
 

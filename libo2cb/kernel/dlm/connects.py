@@ -17,9 +17,9 @@ from queue import SimpleQueue
 from typing import Final, TypeAlias
 
 from libo2cb.errors import KernelRefusal
-from libo2cb.kernel import tcp
 from libo2cb.kernel.dlm.calls import CLUSTER, Calls
 from libo2cb.kernel.dlm.port import DlmNode
+from libo2cb.kernel.network import tcp
 
 PATIENCE: Final = 0.5
 """Seconds after which a call is taken to wait for a connect."""

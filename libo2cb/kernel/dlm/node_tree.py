@@ -12,7 +12,7 @@ from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.dlm.port import DlmNode
 from libo2cb.kernel.node_tree import ExistingTree, Pins
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 

@@ -7,10 +7,10 @@ import socket
 from contextlib import nullcontext
 from typing import Final
 
-from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.dlm import connects, recoverd
 from libo2cb.kernel.dlm.calls import COMMS, Calls, StampedLine
 from libo2cb.kernel.dlm.tracker import WITHDRAW
+from libo2cb.kernel.o2cb.configfs import RealFs
 
 SYS: Final = "/sys"
 MONITOR: Final = "/dev/dlm-monitor"

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from libo2cb.kernel import procfs
+from libo2cb.kernel.tasks import procfs
 from libo2cb.programs import with_system_path
 
 _SCHED_DEADLINE: Final = 6

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, EngineDown, MembershipEvent
-from libo2cb.kernel.processes import peer_credentials, socket_address
+from libo2cb.kernel.tasks.processes import peer_credentials, socket_address
 from libo2cb.sandbox.engine.wire import MAX_LINE, MAX_PAYLOAD, Json, channel_event, decode, encode, membership_event
 from libo2cb.wording import os_error_text
 

@@ -18,10 +18,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from libo2cb.errors import ConfigurationError, KernelRefusal, ServiceUnavailable
-from libo2cb.kernel.inotify import DirectoryWatch
 from libo2cb.kernel.mount_port import Busy, DeviceId, DeviceKind, Mount, NoDevice, identify
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.kernel.verbose import Scope, verbosef
+from libo2cb.sandbox.inotify import DirectoryWatch
 from libo2cb.sandbox.kernel.home import SandboxHome
 from libo2cb.sandbox.kernel.mount_journal import CLEAR, MOUNT, UMOUNT, MountJournal
 from protocol.frozen import frozen

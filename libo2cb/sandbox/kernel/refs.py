@@ -1,4 +1,4 @@
-"""Region reference counts of a sandbox node. On a real kernel they are semaphores (libo2cb.kernel.semaphores).
+"""Region reference counts of a sandbox node. On a real kernel they are semaphores (libo2cb.kernel.o2cb.semaphores).
 
 All sandbox nodes run on one machine and would share its semaphores. So each node has its own file, replaced by one
 rename under a lock. The counts last for one boot: a file with another boot id is treated as empty.

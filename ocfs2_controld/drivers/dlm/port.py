@@ -10,7 +10,7 @@ from libo2cb.events import Log
 from libo2cb.kernel.dlm.lockspaces import LOG_INTERVAL, DlmLockspaces
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.locks import LockDirectory
-from libo2cb.kernel.port import KernelPort
+from libo2cb.kernel.o2cb.port import KernelPort
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Event, KernelDone, KernelFound, KernelRemoving
 from ocfs2_controld.core.port import DriverPort

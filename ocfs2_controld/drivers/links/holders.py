@@ -1,7 +1,7 @@
 """The services of a filesystem on this node: its references, by name. Pure.
 
 Mounts are counted by the mount table. Every other reference is a holder. A tool's ends with its process at the latest.
-A manual start of a region ends only with UNMOUNT, so it is counted in the kernel (libo2cb.kernel.semaphores) for a
+A manual start of a region ends only with UNMOUNT, so it is counted in the kernel (libo2cb.kernel.o2cb.semaphores) for a
 later run of the daemon. That count has no names: after a restart such holders are unnamed, and an UNMOUNT of any
 unknown name releases one of them.
 """

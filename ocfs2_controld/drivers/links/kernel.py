@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from errno import EEXIST, ENOENT
 
 from libo2cb.errors import KernelRefusal, ModuleNotLoaded, NotThere, O2cbError
-from libo2cb.kernel.port import KernelPort
+from libo2cb.kernel.o2cb.port import KernelPort
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone, KernelFound
 from protocol.frozen import FrozenMap

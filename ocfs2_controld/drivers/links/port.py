@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Iterable
 
-from libo2cb.kernel.port import KernelPort
-from libo2cb.kernel.semaphores import NoRefs, RegionRefs
+from libo2cb.kernel.o2cb.port import KernelPort
+from libo2cb.kernel.o2cb.semaphores import NoRefs, RegionRefs
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Event, KernelDone, KernelFound
 from ocfs2_controld.core.port import DriverPort

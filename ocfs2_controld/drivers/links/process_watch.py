@@ -11,10 +11,10 @@ from contextlib import suppress
 from typing import Final
 
 from libo2cb.errors import O2cbError
-from libo2cb.kernel import procfs
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.kernel.mounts import device_of
-from libo2cb.kernel.processes import Process, program_name
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.tasks import procfs
+from libo2cb.kernel.tasks.processes import Process, program_name
 from ocfs2_controld.core.events import ProcessEnded, Tool
 from ocfs2_controld.drivers.links.holders import TOOLS
 from protocol.frozen import FrozenMap

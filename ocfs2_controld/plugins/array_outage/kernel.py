@@ -9,7 +9,8 @@ from typing import Final, NamedTuple
 from libo2cb.config import ConfigError, Fencing, find_config, load
 from libo2cb.fence.scsi import array
 from libo2cb.fence.scsi.disk import agents_of, disks_of, on_disks
-from libo2cb.kernel import block, gfs2_sysfs
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import mountinfo_lines
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.volumes.write_cache import volatile_cache

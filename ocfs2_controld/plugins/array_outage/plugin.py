@@ -15,7 +15,7 @@ from libo2cb.engine.port import ChannelEvent, Delivered
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi import array, topology
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel.block import device_node
+from libo2cb.kernel.disks.block import device_node
 from libo2cb.status.process import reported_wait
 from libo2cb.status.reason import waiting
 from libo2cb.status.schema import Ocfs2Report

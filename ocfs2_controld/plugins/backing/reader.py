@@ -13,7 +13,8 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, gfs2_sysfs, identifiers
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block, identifiers
 from libo2cb.kernel.mounts import KernelMounts
 from protocol.backing import MAX_DISKS, Backing, BackingDisk
 

@@ -4,10 +4,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from libo2cb.kernel import block, gfs2_sysfs
-from libo2cb.kernel.disk_names import stable_path
-from libo2cb.kernel.labels import DISKS
-from libo2cb.kernel.superblock import SuperblockError, read_superblock
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.disk_names import stable_path
+from libo2cb.kernel.disks.labels import DISKS
+from libo2cb.kernel.disks.superblock import SuperblockError, read_superblock
 from libo2cb.volumes import fstab, pending, table
 from libo2cb.volumes.damage import backing_of
 from ocfs2_controld.core.filesystem import Local

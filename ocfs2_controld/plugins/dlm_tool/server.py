@@ -19,7 +19,7 @@ from libo2cb.daemon.throttle import Throttle
 from libo2cb.events import Event, log
 from libo2cb.fence import still_running
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
-from libo2cb.kernel.processes import peer_credentials, socket_address
+from libo2cb.kernel.tasks.processes import peer_credentials, socket_address
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import Acknowledged
 from ocfs2_controld.core.machines import is_displaced

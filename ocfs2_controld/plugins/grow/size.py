@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, identifiers
+from libo2cb.kernel.disks import block, identifiers
 from protocol.backing import Backing, BackingDisk, difference
 from protocol.grow import Measure
 

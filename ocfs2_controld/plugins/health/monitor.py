@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from libo2cb.kernel.block import device_node
+from libo2cb.kernel.disks.block import device_node
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import PluginContext

@@ -10,7 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, gfs2_sysfs
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.lockspaces import is_volume
 from ocfs2_controld.plugins.health.sample import Filesystem

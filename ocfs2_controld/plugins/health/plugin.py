@@ -11,7 +11,7 @@ from typing import Final
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
 from libo2cb.events import Event, log
 from libo2cb.fence.stuck import fences_members
-from libo2cb.status.human import listed
+from libo2cb.human import listed
 from libo2cb.status.schema import JournalReplay, KernelProblem, Ocfs2Report
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import PortTested, PortTestsOffered

@@ -14,7 +14,7 @@ from itertools import count
 from typing import Final
 
 from libo2cb.engine.port import ChannelMember
-from libo2cb.kernel.syn_probe import SynProbe
+from libo2cb.kernel.network.syn_probe import SynProbe
 from libo2cb.wording import os_error_text
 from ocfs2_controld.plugins.health.problems import PortProbe, Reach
 from ocfs2_controld.plugins.health.sample import Endpoints

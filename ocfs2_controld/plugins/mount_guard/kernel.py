@@ -13,9 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.config import ConfigError
-from libo2cb.kernel import block, gfs2_sysfs, procfs
-from libo2cb.kernel.labels import labels
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.labels import labels
 from libo2cb.kernel.mounts import mountinfo_lines
+from libo2cb.kernel.tasks import procfs
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import CLUSTER_TYPES, FstabLine
 from ocfs2_controld.plugins.backing.reader import devices_of

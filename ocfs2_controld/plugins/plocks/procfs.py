@@ -8,7 +8,8 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from libo2cb.kernel import block, gfs2_sysfs
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import parse_mountinfo
 from ocfs2_controld.plugins.plocks.questions import File, KernelLock, ListLocks
 from protocol.plocks import LAST_BYTE

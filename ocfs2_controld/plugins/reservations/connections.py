@@ -13,7 +13,7 @@ from libo2cb.fence.scsi import doubts, nvme
 from libo2cb.fence.scsi.disk import Connection, Disk, on_disks
 from libo2cb.fence.scsi.rules import UNFENCE, Reading, Registration
 from libo2cb.fence.scsi.sg import SAVE_KEYS
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from libo2cb.status.reason import RebootHere
 from libo2cb.threads import in_thread
 from protocol.frozen import replace

@@ -11,7 +11,8 @@ from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
 from libo2cb.fence.scsi.tools import SG_PERSIST
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel import block, gfs2_sysfs
+from libo2cb.kernel import gfs2_sysfs
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.wording import shown
 from ocfs2_controld.core.state import State

@@ -5,9 +5,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel import block, procfs
-from libo2cb.kernel.hung_reads import ask_each
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import mountinfo_lines
+from libo2cb.kernel.tasks import procfs
+from libo2cb.kernel.tasks.hung_reads import ask_each
 from ocfs2_controld.plugins.health.sample import Sample
 from ocfs2_controld.plugins.stuck.paths import Details
 

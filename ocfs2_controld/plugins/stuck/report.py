@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from libo2cb.status.human import listed
+from libo2cb.human import listed
 from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, StuckNode
 from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.stuck.machine import Machine

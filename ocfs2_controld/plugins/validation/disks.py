@@ -9,7 +9,7 @@ from libo2cb.fence.scsi import abort, doubts, rules, sharing
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.tools import Answer, Outcome
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.kernel.disk_users import users_of
+from libo2cb.kernel.disks.disk_users import users_of
 from ocfs2_controld.plugins.validation.findings import NO_COMMAND, STANDBY, Write
 from ocfs2_controld.plugins.validation.turn import KeyRemoved, RemoveKey
 from protocol.frozen import replace

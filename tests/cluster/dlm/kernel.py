@@ -7,7 +7,7 @@ from socket import inet_aton, inet_ntoa
 from libo2cb.kernel.dlm.journals import Replays
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.kernel.dlm.slots import Slots
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from protocol.frozen import EMPTY, FrozenMap

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.errors import KernelRefusal
-from libo2cb.kernel.processes import peer_credentials
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
+from libo2cb.kernel.tasks.processes import peer_credentials
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from tests.support.waiting import DEADLINE
 

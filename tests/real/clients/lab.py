@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from libo2cb.client.report import Unanswered, ask_report
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox.homes import NodeHome, NodeSettings
 from libo2cb.status.schema import Ocfs2Report
 from tests.process.lab import TRUSTED, Daemon, Lab, Node, Volume

@@ -9,7 +9,7 @@ import pytest
 
 from libo2cb.client.connection import Connection
 from libo2cb.errors import PermissionDenied
-from libo2cb.kernel.processes import socket_address
+from libo2cb.kernel.tasks.processes import socket_address
 from protocol import client
 from tests.process.lab import OCFS2
 from tests.real.clients.lab import SOCKET, ClientLab, ClientNode

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox.homes import read_record
 from tests.process.lab import OCFS2, until
 from tests.real.clients import transcript as scenarios

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from libo2cb.errors import BadSem, NoSem, RegionInUse
-from libo2cb.kernel.semaphores import MAX_VALUE, NoRefs, RegionSemaphores, key_of
+from libo2cb.kernel.o2cb.semaphores import MAX_VALUE, NoRefs, RegionSemaphores, key_of
 from tests.process.lab import Volume
 from tests.real.clients.lab import ClientLab, ClientNode
 from tests.support.waiting import DEADLINE, until

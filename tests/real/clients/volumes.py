@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from tests.process.lab import CLUSTER, Volume
 
 _SIZE: Final = 32 << 20

@@ -25,7 +25,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final, Literal, Self
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from tests.real.corosync import namespaces
 from tests.real.corosync.namespaces import Machine, Machines
 from tests.real.corosync.ring_state import Ring, answered, logged

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 
 PATIENCE = 10.0
 """Seconds for killed processes to be gone."""

@@ -149,7 +149,7 @@ def test_what_would_end_corosync_or_keep_it_from_starting_is_named(tmp_path):
 
 def test_an_edit_that_corosync_accepts_but_that_would_keep_it_from_its_peers_is_named():
     """`corosync -t` passes each of these files. After a restart, corosync stays alone with it, or exits."""
-    program = "from libo2cb.check.corosync import check_corosync as c; print(*(it.what for it in c()), sep='\\n')"
+    program = "from libo2cb.ctl.check.corosync import check_corosync as c; print(*(it.what for it in c()), sep='\\n')"
     link = "interface {\nlinknumber: %d\n%s\n}\ntoken:"
     with Cluster.up(2, Settings(transport="knet", token=3000, totem=("config_version: 5",))) as cluster:
         one, two = (seat.directory / "etc/corosync.conf" for seat in cluster.seats.values())

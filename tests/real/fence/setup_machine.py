@@ -1,9 +1,9 @@
 """A node on a made-up sysfs, for the tests of the fence setups."""
 
-from libo2cb.check import panic
-from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.check import panic
+from libo2cb.ctl.check.fence_disks import check_fence_disks
 from libo2cb.ctl.setup import nvme, reservations, scsi
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence.scsi import iscsi_wait

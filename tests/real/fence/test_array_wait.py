@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.check.array_wait import check_array_wait
 from libo2cb.config import load, parse
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.check.array_wait import check_array_wait
 from libo2cb.ctl.setup import array_wait, changes, nvme, scsi
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import iscsi_wait
 from libo2cb.fence.stuck import advised_seconds
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
 from ocfs2_controld.plugins.array_outage import kernel

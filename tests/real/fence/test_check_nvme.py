@@ -1,7 +1,7 @@
 """What `ocfs2_ctl check` says about an NVMe namespace whose paths expire."""
 
-from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.config import load
+from libo2cb.ctl.check.fence_disks import check_fence_disks
 from tests.real.fence.setup_machine import Machine
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.check.fencing import check_kind, check_partition
+from libo2cb.ctl.check.fencing import check_kind, check_partition
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence import sbd
 from libo2cb.fence.agent import FenceAgent

@@ -4,7 +4,8 @@ import os
 from dataclasses import replace
 
 from libo2cb.config import parse
-from libo2cb.kernel import block, gfs2_sysfs, mounts
+from libo2cb.kernel import gfs2_sysfs, mounts
+from libo2cb.kernel.disks import block
 from ocfs2_controld.plugins.reservations import survey
 from protocol.frozen import FrozenMap
 from tests.real.fence.storage import Storage

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from libo2cb.check.keys import check_keys
 from libo2cb.config import parse
 from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.check.keys import check_keys
 from libo2cb.fence.devices import reservations
 from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.methods import method_for

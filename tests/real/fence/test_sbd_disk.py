@@ -4,11 +4,11 @@ import os
 
 import pytest
 
+from libo2cb.command.common import Failure
 from libo2cb.config import Fencing
 from libo2cb.ctl.setup import sbd as setup
 from libo2cb.ctl.setup.changes import Command, apply
 from libo2cb.fence import sbd
-from libo2cb.tools.common import Failure
 from tests.process.lab import OCFS2, Lab, NodeSettings
 from tests.real.fence.agents import PACKAGES, agent, device, script
 from tests.real.vm.lab import cache

@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from tests.demo.layout import Printer
 from tests.demo.narration import Step
 from tests.real.vm.lab import station

@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from libo2cb.check.volumes import FSTAB_OPTIONS
+from libo2cb.ctl.check.volumes import FSTAB_OPTIONS
 from tests.real.vm.lab.corosync import NAME, O2CB
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import THEIRS, stock

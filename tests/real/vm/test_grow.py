@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from libo2cb.kernel import resize
+from libo2cb.kernel.disks import resize
 from tests.real.vm.lab import heap
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.rig import emulated
@@ -83,7 +83,7 @@ def test_two_nodes_grow_it_in_turn(cluster):
     """With tunefs.ocfs2 the second would damage its heap, and read an old size from the disk."""
     mount_small(cluster, 1100)
     for node, size in ((1, 1200), (2, 4096)):  # the second stops one cluster short of the backup superblock
-        grow = f"from libo2cb.kernel.resize import *; grow_mounted('/dev/vda', '/mnt/0', {size << 20})"
+        grow = f"from libo2cb.kernel.disks.resize import *; grow_mounted('/dev/vda', '/mnt/0', {size << 20})"
         cluster.guests[node].run([sys.executable, "-c", grow]).check()
         assert megabytes(cluster, node) == size
     assert f"has {MEGABYTES} MiB" in cluster.run(1, GROW).check()

@@ -29,7 +29,7 @@ for number in range(200):
 """
 READER = """
 import os, pathlib, time
-from libo2cb.ctl.lock_tables import Table, _Reader
+from libo2cb.ctl.status.lock_tables import Table, _Reader
 while True:
     tables = [Table(it[:-4], 1, (2,)) for it in os.listdir("/sys/kernel/debug/dlm") if it.endswith("_all")]
     (reader := _Reader(pathlib.Path("/"), tables)).run(time.monotonic() + 9)

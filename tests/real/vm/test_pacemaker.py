@@ -40,7 +40,7 @@ SET_UP = f"""set -e
 CREATE = f"""set -e; vgcreate --shared vg /dev/vda; lvcreate -asy -L 64M -n vm vg
     mkfs.ocfs2 -F -q -b 4096 -N 2 -J size=4M --cluster-stack=pcmk --cluster-name={NAME} /dev/vg/vm; lvchange -an vg/vm
 """
-IN_THE_WAY = f"{sys.executable} -m libo2cb.check.stacks"
+IN_THE_WAY = f"{sys.executable} -m libo2cb.ctl.check.stacks"
 ONLINE = "crm_mon -1 | grep 'Online:.*n1 n2'"
 
 

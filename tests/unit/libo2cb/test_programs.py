@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from libo2cb import files, programs
-from libo2cb.bug_report.collect import run_all
-from libo2cb.ctl import history
+from libo2cb.command import helper
+from libo2cb.ctl.history import command as history
+from libo2cb.ctl.report.collect import run_all
 from libo2cb.fence.runner import execute
-from libo2cb.kernel import block
-from libo2cb.tools import helper
+from libo2cb.kernel.disks import block
 
 
 @pytest.fixture

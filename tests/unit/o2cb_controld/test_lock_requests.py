@@ -8,7 +8,7 @@ import pytest
 from libo2cb.daemon import replacement
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.events import Event, Log
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.status import facts as status
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.verdict import Verdict, findings

@@ -3,7 +3,7 @@
 import pytest
 
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.controller import step

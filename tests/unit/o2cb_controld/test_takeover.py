@@ -5,7 +5,7 @@ from errno import EBUSY
 import pytest
 
 from libo2cb.engine.port import ConfiguredNode, EngineDown, EngineUp, Members
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.drivers import DRIVERS

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.o2cb.port import NodeEntry
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.topology import (
     NOTHING,

@@ -4,8 +4,8 @@ import os
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from libo2cb.kernel.inotify import DirectoryWatch
 from libo2cb.kernel.tree import DirectoryEntry, EntryType
+from libo2cb.sandbox.inotify import DirectoryWatch
 from libo2cb.sandbox.kernel.dlm import lease, tree
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.journal import effects, read_from

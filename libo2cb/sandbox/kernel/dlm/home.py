@@ -30,7 +30,7 @@ from pathlib import Path
 from typing import Any
 
 from libo2cb.kernel.dlm.calls import CLUSTERS, LOCKSPACES, STACK
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox.kernel.dlm import lease, tree
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import Monitor

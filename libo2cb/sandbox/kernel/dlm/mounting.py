@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from libo2cb.kernel.superblock import Superblock
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.sandbox.homes import POLL_SECONDS
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.home import DlmHome

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from libo2cb.errors import KernelRefusal
-from libo2cb.kernel.inotify import DirectoryWatch
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
+from libo2cb.sandbox.inotify import DirectoryWatch
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.dlm.model import NAME_BYTES, DlmKernel
 from libo2cb.sandbox.kernel.rules import refuse

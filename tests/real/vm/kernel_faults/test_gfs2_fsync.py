@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from libo2cb.check import barriers
+from libo2cb.ctl.check import barriers
 from tests.failures.volumes import PACKAGES
 from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.gfs2_journal import BLOCK, log_headers

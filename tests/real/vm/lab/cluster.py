@@ -30,10 +30,10 @@ from typing import Final, Self, cast
 from libo2cb.client.join import DaemonRefused, begin_group_join, group_leave
 from libo2cb.client.report import Unanswered, ask_report
 from libo2cb.config import load
-from libo2cb.kernel.configfs import BOOT_ID, RealFs
-from libo2cb.kernel.links import PROBE
-from libo2cb.kernel.processes import Process
-from libo2cb.kernel.superblock import INCOMPAT_LOCAL_MOUNT, INCOMPAT_USERSPACE_STACK, read_superblock
+from libo2cb.kernel.disks.superblock import INCOMPAT_LOCAL_MOUNT, INCOMPAT_USERSPACE_STACK, read_superblock
+from libo2cb.kernel.o2cb.configfs import BOOT_ID, RealFs
+from libo2cb.kernel.o2cb.links import PROBE
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeHome, NodeSettings, write_record
@@ -42,7 +42,7 @@ from libo2cb.sandbox.kernel.mount_journal import MOUNT, UMOUNT, MountJournal
 from libo2cb.sandbox.plan import Plan
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools.mount import kernel_mount
-from libo2cb.tools.mount_options import MountOptions
+from libo2cb.volumes.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
 from tests.invariants.cluster_state import ClusterState
 from tests.invariants.history import Fact, Source

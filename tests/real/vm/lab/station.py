@@ -13,9 +13,9 @@ from typing import Final
 
 from libo2cb.client.join import begin_group_join, group_leave
 from libo2cb.config import DEFAULT_PATH, load
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.tools.mount import kernel_mount
-from libo2cb.tools.mount_options import MountOptions
+from libo2cb.volumes.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
 from tests.real.vm.lab import trace
 from tests.real.vm.lab.agent import SHARE

@@ -8,7 +8,7 @@ import mmap
 
 import pytest
 
-from libo2cb.check import barriers
+from libo2cb.ctl.check import barriers
 from tests.real.vm.lab.gfs2_journal import LOG_HEADER, log_headers
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST

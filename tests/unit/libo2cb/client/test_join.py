@@ -26,7 +26,7 @@ from libo2cb.errors import (
     PermissionDenied,
     ServiceUnavailable,
 )
-from libo2cb.kernel.processes import socket_address
+from libo2cb.kernel.tasks.processes import socket_address
 from libo2cb.kernel.verbose import o2cb_set_verbose
 
 UUID = "94A94C12FF614DD894BF9D0CF62F3987"

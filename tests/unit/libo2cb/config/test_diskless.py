@@ -2,10 +2,10 @@
 
 import pytest
 
-from libo2cb.client.messages import settings
 from libo2cb.config import ConfigError, parse
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.tester import FenceTester
+from libo2cb.peer_check import settings
 from ocfs2_controld.plugins.registry import PLUGINS
 
 HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n'

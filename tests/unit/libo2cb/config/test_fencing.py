@@ -3,7 +3,7 @@
 import pytest
 
 from libo2cb.config import ConfigError, load, parse
-from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.ctl.status.salvage import without_mistakes
 
 HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\n'
 DEVICE = '[[fencing.device]]\nnode = "n1"\nagent = "fence_apc"\n'

@@ -9,7 +9,7 @@ import pytest
 
 from libo2cb.config import MAX_FILE_BYTES, ConfigError, load
 from libo2cb.ctl.__main__ import main
-from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.ctl.status.salvage import without_mistakes
 
 HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n'
 DEVICE = """

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from libo2cb.client.report import Unanswered, ask_report, server_uids
+from libo2cb.command import common
 from libo2cb.ctl import hb_ctl, operands
 from libo2cb.ctl.__main__ import main
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import Lost, O2cbReport, Ocfs2Report
-from libo2cb.tools import common
 from protocol import client
 from tests.unit import samples
 from tests.unit.tool_daemons import DEADLINE, UUID, Node, image, node

@@ -126,9 +126,9 @@ def test_a_missing_subcommand_lists_them(capsys, arguments, one):
     assert SUBCOMMANDS[one] in " ".join(capsys.readouterr().err.split())
 
 
-def test_the_manual_lists_every_subcommand():
-    manual = (ROOT / "docs" / "commands.md").read_text()
-    assert [name for name in LEAVES if f"`{name}" not in manual] == []
+def test_the_manual_shows_every_subcommand_in_use():
+    manual = " ".join(word for page in (ROOT / "docs").glob("*.md") for word in page.read_text().split())
+    assert [name for name in LEAVES if f"ocfs2_ctl {name}" not in manual] == []
 
 
 def test_version_names_the_release_and_the_protocols(capsys):
@@ -150,9 +150,9 @@ def test_only_what_the_subcommand_needs_is_imported(arguments, unneeded):
 
 
 def test_status_and_the_mount_helpers_import_no_sandbox_no_fencing_and_no_check():
-    code = "import sys, libo2cb.ctl.status, libo2cb.tools.mount, libo2cb.tools.umount; print(*sys.modules)"
+    code = "import sys, libo2cb.ctl.status.command, libo2cb.tools.mount, libo2cb.tools.umount; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
-    assert {"libo2cb.sandbox", "libo2cb.fence", "libo2cb.check", "structlog"}.isdisjoint(done.stdout.split())
+    assert {"libo2cb.sandbox", "libo2cb.fence", "libo2cb.ctl.check", "structlog"}.isdisjoint(done.stdout.split())
     assert {"asyncio", "psutil", "ssl", "subprocess", "libo2cb.engine.port"}.isdisjoint(done.stdout.split())
 
 

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from libo2cb.check.reconnect import check_reconnect, other_reconnect
 from libo2cb.config import ConfigError, parse
 from libo2cb.config.scope import reconnect_seconds, unused_keys
+from libo2cb.ctl.check.reconnect import check_reconnect, other_reconnect
 from libo2cb.ctl.setup import proxmox
 from libo2cb.ctl.setup.changes import edit_configuration
 from libo2cb.ctl.setup.stuck import with_reconnect, with_stuck

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from libo2cb.client.report import Unanswered
+from libo2cb.command.common import Failure
 from libo2cb.config import parse
 from libo2cb.ctl import replace
 from libo2cb.status.facts import NoAnswer
-from libo2cb.tools.common import Failure
 from protocol import client
 from tests.support.systemctl_show import QUEUED, STOPPED, showing
 

@@ -5,18 +5,18 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.check.o2cb import check_control_volume
-from libo2cb.check.stacks import check_other_stacks
-from libo2cb.check.volumes import check_volumes
+from libo2cb.command.common import Failure
 from libo2cb.config import ConfigError, load, parse
+from libo2cb.ctl.check.o2cb import check_control_volume
+from libo2cb.ctl.check.stacks import check_other_stacks
+from libo2cb.ctl.check.volumes import check_volumes
 from libo2cb.ctl.setup import o2cb as setup_o2cb
 from libo2cb.ctl.setup.changes import Command, FileChange, apply
 from libo2cb.ctl.usage.setup_o2cb import DEFAULT_MOUNT_POINT
 from libo2cb.daemon import running_stack
 from libo2cb.events import Event, log
-from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
-from libo2cb.kernel.superblock import Superblock
-from libo2cb.tools.common import Failure
+from libo2cb.kernel.disks.gfs2_superblock import Gfs2Superblock
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.volumes import fstab
 from libo2cb.volumes.mount_units import unit_name
 from tests.support.manual import DOCS, ROOT, blocks, rows

@@ -21,13 +21,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from libo2cb.check.barriers import check_barriers
-from libo2cb.check.errors_panic import check_errors_panic
-from libo2cb.check.san_login import check_san_login
-from libo2cb.check.volumes import check_volumes
+from libo2cb.command import common
 from libo2cb.config import load
 from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.check.barriers import check_barriers
+from libo2cb.ctl.check.errors_panic import check_errors_panic
+from libo2cb.ctl.check.san_login import check_san_login
+from libo2cb.ctl.check.volumes import check_volumes
 from libo2cb.ctl.setup import (
     cache_question,
     changes,
@@ -42,12 +43,12 @@ from libo2cb.ctl.setup import (
     volume,
 )
 from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.kernel import block, safe_writes
-from libo2cb.kernel.superblock import Superblock, read_superblock
+from libo2cb.kernel import safe_writes
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.superblock import Superblock, read_superblock
 from libo2cb.status.check_line import CheckLine, Grade
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.schema import ListedNode, RefusedJoin
-from libo2cb.tools import common
 from libo2cb.volumes import fstab, table
 from libo2cb.volumes.mistakes import ordering_mistakes
 from libo2cb.volumes.mount_units import unit_name

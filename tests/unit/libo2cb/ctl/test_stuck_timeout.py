@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.check.stuck import check_stuck
 from libo2cb.config import ConfigError, parse
-from libo2cb.ctl import convert
+from libo2cb.ctl.check.stuck import check_stuck
+from libo2cb.ctl.convert import command as convert
 from libo2cb.ctl.setup.changes import edit_configuration
 from libo2cb.ctl.setup.stuck import with_stuck
 from libo2cb.fence.stuck import advised_seconds
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 BASE = 'engine.kind = "corosync"\nkernel.driver = "dlm"\n'
 FENCES = 'fencing = { kind = "agents", device = [{ agent = "fence_sbd" }] }\n'

@@ -11,9 +11,9 @@ from libo2cb.config import parse
 from libo2cb.daemon import dlm_claim, running_stack
 from libo2cb.errors import ConfigurationError
 from libo2cb.events import Event, log
-from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.dlm.real import RealDlm
 from libo2cb.kernel.locks import LockDirectory
+from libo2cb.kernel.o2cb.configfs import RealFs
 from libo2cb.kernel.tree import TreeKernel
 
 DRIVERS = ("dlm", "classic", "links")

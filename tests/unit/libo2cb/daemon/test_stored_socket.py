@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, socket_address
+from libo2cb.kernel.tasks.processes import connect_to_daemon, peer_credentials, socket_address
 
 DAEMON = """
 import asyncio, os, sys

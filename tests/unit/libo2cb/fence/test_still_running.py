@@ -7,13 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from libo2cb.command import common
 from libo2cb.config import parse
-from libo2cb.ctl import fence_ack, hb_ctl
+from libo2cb.ctl import hb_ctl
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.fence import ack as fence_ack
 from libo2cb.fence import still_running
-from libo2cb.kernel import syn_probe
+from libo2cb.kernel.network import syn_probe
 from libo2cb.status.schema import ListedNode, Lost, O2cbReport, PeerDaemon, TreeNode
-from libo2cb.tools import common
 from ocfs2_controld.core.events import Acknowledged
 from ocfs2_controld.plugins.dlm_tool.server import DlmToolServer
 from protocol.frozen import FrozenMap, replace

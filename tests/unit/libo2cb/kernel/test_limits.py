@@ -24,7 +24,7 @@ from libo2cb.kernel.limits import (
     name_warnings,
     node_limits,
 )
-from libo2cb.kernel.nodes import o2cb_add_node
+from libo2cb.kernel.o2cb.nodes import o2cb_add_node
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from protocol.identity import NodeIdentity

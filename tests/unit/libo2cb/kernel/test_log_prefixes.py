@@ -16,7 +16,7 @@ from re import _parser
 
 import pytest
 
-from libo2cb.history import logs
+from libo2cb.ctl.history import logs
 from libo2cb.tools.mount_dlm import kernel_errors_of
 from ocfs2_controld.plugins.damage.signs import Sign, SignFinder
 from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log, corrupt_device

@@ -2,7 +2,8 @@
 
 import pytest
 
-from libo2cb.kernel import block, gfs2_sysfs, unmounts
+from libo2cb.kernel import gfs2_sysfs, unmounts
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.unmounts import Activity, makes_progress
 
 

@@ -16,7 +16,7 @@ import psutil
 import pytest
 
 from libo2cb import config
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import arguments, cli, power
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, SandboxError, register_process, write_config
 from libo2cb.sandbox.kernel.mounts import SandboxMounts

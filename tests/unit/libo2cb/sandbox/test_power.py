@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import homes, power
 from libo2cb.sandbox.homes import NodeHome, SandboxError, write_record
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from errno import EINVAL, ENOTCONN, EUNATCH
 
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import RefusedJoin
 from libo2cb.status.setup import Setup

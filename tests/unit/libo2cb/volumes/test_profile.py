@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from libo2cb.check.volumes import check_volumes
+from libo2cb.ctl.check.volumes import check_volumes
 from libo2cb.volumes import fstab, profile
 from libo2cb.volumes.mistakes import ordering_mistakes
 from tests.support.manual import DOCS

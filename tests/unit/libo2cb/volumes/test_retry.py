@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.kernel import labels
+from libo2cb.kernel.disks import labels
 from libo2cb.status.schema import CrashLoop, RefusedJoin, Wait
 from libo2cb.volumes import boot, fstab, table
 from libo2cb.volumes.retry import Attempt, Role, Watch, cluster_obstacle, decide, without_backoff

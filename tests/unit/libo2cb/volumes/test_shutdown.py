@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from libo2cb.kernel import block
-from libo2cb.kernel.processes import program_name
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.tasks.processes import program_name
 from libo2cb.programs import Finished
 from libo2cb.volumes import shutdown
 from tests.support.waiting import until

@@ -8,12 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.check.entries import check_mounted
-from libo2cb.check.volumes import check_volumes
-from libo2cb.ctl import status
-from libo2cb.kernel.superblock import Superblock
+from libo2cb.command import common
+from libo2cb.ctl.check.entries import check_mounted
+from libo2cb.ctl.check.volumes import check_volumes
+from libo2cb.ctl.status import command as status
+from libo2cb.kernel.disks.superblock import Superblock
 from libo2cb.status import screens
-from libo2cb.tools import common
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from libo2cb.volumes.mount_units import unit_name

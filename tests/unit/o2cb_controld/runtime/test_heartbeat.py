@@ -6,9 +6,9 @@ import pytest
 
 from libo2cb.config import ConfigError, parse
 from libo2cb.engine.port import ChannelDown, ChannelMember, ChannelMembers, Delivered, Reason
-from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
-from libo2cb.kernel.timeouts import read_timeouts, write_timeouts
+from libo2cb.kernel.o2cb.configfs import RealFs
+from libo2cb.kernel.o2cb.disk_heartbeat import DiskHeartbeat
+from libo2cb.kernel.o2cb.timeouts import read_timeouts, write_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.home import boot
 from libo2cb.sandbox.kernel.tree import SandboxFs

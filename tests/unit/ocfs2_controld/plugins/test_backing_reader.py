@@ -7,8 +7,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from libo2cb.kernel import block
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks.superblock import read_superblock
 from ocfs2_controld.plugins.backing import reader
 from tests.support.manual import ROOT
 

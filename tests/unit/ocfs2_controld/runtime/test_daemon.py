@@ -16,16 +16,16 @@ import pytest
 
 from libo2cb.daemon.stream import Violation
 from libo2cb.errors import KernelRefusal
-from libo2cb.kernel.mounts import Busy, DeviceId, Mount, identify
-from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster
-from libo2cb.kernel.processes import Process
-from libo2cb.kernel.superblock import (
+from libo2cb.kernel.disks.superblock import (
     INCOMPAT_CLUSTER_INFO,
     INCOMPAT_LOCAL_MOUNT,
     INCOMPAT_USERSPACE_STACK,
     SIGNATURE,
     read_superblock,
 )
+from libo2cb.kernel.mounts import Busy, DeviceId, Mount, identify
+from libo2cb.kernel.o2cb.nodes import o2cb_add_node, o2cb_create_cluster
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
 from libo2cb.sandbox.kernel.home import boot, set_fault

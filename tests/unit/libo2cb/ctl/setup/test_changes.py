@@ -2,9 +2,9 @@ import io
 
 import pytest
 
+from libo2cb.command.common import Failure
 from libo2cb.config import load
 from libo2cb.ctl.setup.changes import Command, apply, edit_configuration, edit_file
-from libo2cb.tools.common import Failure
 
 TEXT = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n# grüß\n[fencing]\nkind = "manual"\n'
 

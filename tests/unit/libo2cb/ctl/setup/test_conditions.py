@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from libo2cb.check.fencing import check_second_fencer
 from libo2cb.config import Fencing
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.check.fencing import check_second_fencer
 from libo2cb.ctl.parser import SUBCOMMANDS
 from libo2cb.ctl.setup import conditions
 from libo2cb.engine.port import ConfiguredNode, EngineUp

@@ -3,12 +3,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from libo2cb.command.common import Failure
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup import reservations
 from libo2cb.ctl.setup.config_edit import with_device, with_fencing_key, with_key
 from libo2cb.fence.scsi.tables import SCSI
-from libo2cb.tools.common import Failure
 
 NEW = {"agent": "fence_scsi", "options": {"devices": '/dev/a "ü\\', "aptpl": True}}
 POWER = {"node": "n1", "agent": "fence_pve", "options": {"ssl-insecure": True}}

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
+from libo2cb.command import common
+from libo2cb.command.common import Failure
 from libo2cb.ctl.setup import changes, guard
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from libo2cb.status.facts import Facts
-from libo2cb.tools import common
-from libo2cb.tools.common import Failure
 from tests.unit import samples
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.check import panic
+from libo2cb.ctl.check import panic
 from libo2cb.ctl.setup.leftovers import leftovers
 from libo2cb.volumes import fstab, table
 

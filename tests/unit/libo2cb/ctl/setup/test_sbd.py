@@ -7,17 +7,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from libo2cb.check import fence_disks
+from libo2cb.command.common import Failure
 from libo2cb.config import Fencing, parse
 from libo2cb.config.system_files import systemd_assignments, systemd_values
-from libo2cb.ctl import fence_setup_sbd
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.check import fence_disks
+from libo2cb.ctl.fence import setup_sbd as fence_setup_sbd
 from libo2cb.ctl.setup import changes, conditions, sbd
 from libo2cb.ctl.setup.changes import Command, FileChange
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence import sbd as program
 from libo2cb.fence import sbd_settings, shared_disk
-from libo2cb.tools.common import Failure
 from tests.real.fence.agents import script
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 

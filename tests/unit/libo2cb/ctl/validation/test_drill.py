@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from libo2cb.command.common import Failure
 from libo2cb.ctl.validation import drill as command
 from libo2cb.ctl.validation import drill_conditions, drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.journal import Drill, Entry, Journal, Kind
-from libo2cb.tools.common import Failure
 from protocol.validation import Account
 from tests.support.waiting import until
 

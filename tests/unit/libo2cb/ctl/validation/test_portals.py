@@ -11,7 +11,7 @@ import pytest
 
 from libo2cb.ctl.validation import portals
 from libo2cb.ctl.validation.portals import Connection
-from libo2cb.kernel import syn_probe
+from libo2cb.kernel.network import syn_probe
 from tests.support.own_network import in_a_namespace
 
 SO_ATTACH_FILTER = 26

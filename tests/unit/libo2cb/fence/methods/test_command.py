@@ -13,7 +13,7 @@ from libo2cb.config import Fencing
 from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.runner import MAX_OUTPUT_BYTES, TEXT_CHARACTERS, FenceResult
-from libo2cb.kernel.processes import Process
+from libo2cb.kernel.tasks.processes import Process
 from tests.support.waiting import until
 
 DB3 = Target("db 3", 3, "10.0.0.13", "0b0a0d0c-1111-4222-8333-444455556666")

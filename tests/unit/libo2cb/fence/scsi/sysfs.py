@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 
 
 class Sysfs:

@@ -1,10 +1,10 @@
 import pytest
 
-from libo2cb.check.disk_names import check_disk_names
-from libo2cb.check.fencing import check_reservations
 from libo2cb.config import Fencing
+from libo2cb.ctl.check.disk_names import check_disk_names
+from libo2cb.ctl.check.fencing import check_reservations
 from libo2cb.fence.scsi.advice import refusal
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 

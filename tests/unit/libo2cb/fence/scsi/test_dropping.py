@@ -2,11 +2,11 @@
 
 import pytest
 
+from libo2cb.command.common import Failure
 from libo2cb.ctl.setup.drop import without_disks
 from libo2cb.fence.scsi import initiators
 from libo2cb.fence.scsi.dropping import forget_dropped, still_needed_by, why_not_drop
 from libo2cb.fence.scsi.rules import Cluster, Node, Reading, Registration, observe
-from libo2cb.tools.common import Failure
 
 TEXT = """\
 [engine]\r

@@ -4,15 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.check.paths import paths_without_multipath
 from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.check.paths import paths_without_multipath
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import further_paths, rules
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.sg import Scsi
 from libo2cb.fence.scsi.tools import SG_PERSIST, Answer, Outcome
-from libo2cb.kernel import block, identifiers
+from libo2cb.kernel.disks import block, identifiers
 from libo2cb.volumes import fstab, table
 from protocol.frozen import replace
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs

@@ -6,7 +6,7 @@ from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi.nvme import Nvme, expiring_controllers, parse
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from tests.real.fence.agents import script
 
 HOST = "00000001000040008000000000000000"

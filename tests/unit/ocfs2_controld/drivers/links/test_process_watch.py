@@ -13,8 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from libo2cb.errors import BadSem
-from libo2cb.kernel.processes import Process
-from libo2cb.kernel.superblock import read_superblock
+from libo2cb.kernel.disks.superblock import read_superblock
+from libo2cb.kernel.tasks.processes import Process
 from libo2cb.sandbox import power
 from libo2cb.sandbox.kernel.home import boot, clear
 from libo2cb.sandbox.kernel.refs import FILE, LOCK, SandboxRefs

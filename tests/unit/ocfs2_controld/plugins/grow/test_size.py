@@ -1,6 +1,6 @@
 """Which device of a node has to have the new size."""
 
-from libo2cb.kernel import block
+from libo2cb.kernel.disks import block
 from ocfs2_controld.plugins.grow import size
 from protocol.grow import Measure
 

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from libo2cb.engine.port import ChannelMember, ConfiguredNode
-from libo2cb.kernel import syn_probe
+from libo2cb.kernel.network import syn_probe
 from ocfs2_controld.core.events import PortTested
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.drivers.dlm.driver import DLM

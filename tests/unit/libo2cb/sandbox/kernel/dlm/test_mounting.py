@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
 from libo2cb.kernel.dlm.node_tree import DlmTree
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.kernel.superblock import read_superblock
 from libo2cb.sandbox import homes
 from libo2cb.sandbox.kernel.dlm import mounting
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm

@@ -1,1 +1,0 @@
-"""`ocfs2_ctl report`: `contents` lists what goes into the archive, `collect` gathers it, `secrets` censors it."""

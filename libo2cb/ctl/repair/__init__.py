@@ -1,8 +1,0 @@
-"""The parts of `ocfs2_ctl fsck`.
-
-daemons.py    asks the daemons of all nodes about a volume
-obstacles.py  who may be using it (pure)
-exclusion.py  keeps all nodes from mounting it
-notices.py    tells all nodes of a check, and of a repair
-passes.py     runs the filesystem's own fsck, and judges the result
-"""
