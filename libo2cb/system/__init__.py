@@ -2,6 +2,10 @@
 
 The units and scripts are valid files with Debian's paths. `install` replaces those paths for another layout.
 
+    install.py      where each file goes
+    man_pages.py    writes the man pages and completions
+    config_page.py  makes controld.toml(5) from the manual
+
 The units keep this order, and a shutdown goes backwards:
 
 1. corosync-qdevice, sbd, iSCSI, NVMe over fabrics and multipathd come before the mounts.
