@@ -22,7 +22,7 @@ OF_INTERLOCK: tuple[Mutation, ...] = tuple(
         ("a-released-entry-stays", "invariant 19", _LEDGER, "known.dropped | {failed}", "known.dropped"),
         ("a-waiting-joiner-is-recovered", "invariant 24", _LINKS, " and not _waits_for_link(other, member, fs)", ""),
         ("an-earlier-start-overrules", "invariant 24", _LINKS, " and not is_overruled", ""),
-        ("the-devices-are-not-awaited", "invariant 24", _RULES, "if state.fencing.self_check.awaited and", "if 0 and"),
+        ("the-devices-are-not-awaited", "invariant 24", _RULES, "if _awaits_devices(state, members, fs):", "if 0:"),
         ("their-answer-is-ignored", "invariant 27", _DRIVER, "if type(message) is NotFenced and", "if False and"),
         ("an-old-table-condemns", "invariant 24", _MERGE, " or _is_unrecovered(x, members, fs, known)", ""),
         ("low-expected-votes-are-natural", "invariant 23", _MEMBERSHIP, " or is_set_low)", ")"),

@@ -55,6 +55,27 @@ def test_only_the_fenced_node_resets(method, departure, quorum):
     assert not it.cluster.nodes[2].power or it.cluster.life(2) != fenced
 
 
+@pytest.mark.parametrize("restarted", [(1,), (2,), (1, 2)], ids=str)
+@pytest.mark.parametrize("departure", [("power loss", 1, False), ("shut down", 1)], ids=["failed", "shut down"])
+@pytest.mark.parametrize(
+    ("method", "quorum"),
+    [(Method.PORT, QuorumDevice), (Method.SCSI, QuorumDevice), (Method.PORT, TwoNodesWithoutWaiting)],
+)
+def test_only_the_fenced_node_resets_if_daemons_are_down_as_the_network_heals(method, departure, quorum, restarted):
+    """A daemon without a table does not ask its devices before its Statement, and its START may look like the later."""
+    it = both_have_mounted(method, departure, quorum)
+    survivor, fenced = it.cluster.life(1), it.cluster.life(2)
+    for number in restarted:
+        it.cluster.kill_ocfs2(number)
+    it.on_heal()
+    for number in restarted:
+        it.cluster.start_ocfs2(number)
+    it.on_seconds(100)
+    assert it.cluster.nodes[1].kernel.runs(uuid("F"))
+    assert it.cluster.life(1) == survivor
+    assert not it.cluster.nodes[2].power or it.cluster.life(2) != fenced
+
+
 def test_silent_devices_delay_the_state_exchange_only_for_a_moment():
     it = both_have_mounted(Method.PORT, ("shut down", 1), QuorumDevice)
     it.cluster.held.add("n2 ask")
