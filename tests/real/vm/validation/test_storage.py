@@ -181,6 +181,7 @@ def test_tgt_fails_and_no_node_is_left_fenced():
         result = validate(cluster, 1)
         for cause in ("does not support PREEMPT AND ABORT", "tgt refuses a node's writes after each new login"):
             assert sum(cause in it for it in result.having("wrong", "devices")) == 2
+        assert len(result.having("wrong", "devices")) == 4
         assert ["lacks the command" in it for it in result.having("skipped", "storage")] == [True] * 2
         cluster.mount_all()
         cluster.umount_all()
