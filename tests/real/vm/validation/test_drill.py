@@ -92,12 +92,13 @@ def test_with_the_module_the_drill_also_keeps_direct_and_forced_records():
 
 
 @pytest.mark.apart
-def test_two_nodes_on_tgt_are_validated_and_then_pass_the_drill():
+def test_two_nodes_on_tgt_fail_the_validation_although_their_fence_passes_the_drill():
     """Tgt has no COMPARE AND WRITE, so the drill is the only test of its fence."""
     with empty_cluster(Plan(0, FASTEST, 2, "scsi", ("ocfs2",), paths=1, tgt=True)) as cluster:
         unmount(cluster)
         result = validate(cluster, 2)
-        assert (result.exit, result.having("wrong")) == (0, [])
+        assert result.exit == 2
+        assert ["tgt refuses a node's writes" in line for line in result.having("wrong")] == [True, True]
         assert ["lacks the command" in line for line in result.having("skipped", "storage")] == [True, True]
         mount(cluster)
         passes(cluster, 1, "cut off from the storage")
