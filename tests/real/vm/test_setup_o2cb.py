@@ -98,6 +98,6 @@ def test_five_commands_give_a_classic_cluster_a_shared_volume_group(vms, tmp_pat
             "o2cb.service",
         )
         assert re.findall(rf"(?:Unmounted|Stopped) .*?({'|'.join(order)})", console) == list(order), console
-        assert "FAIL" not in checked
+        assert re.findall(r"(?m)^FAIL +(\w+)", checked) == ["module"], "these machines lack only the kernel's headers"
         assert len(re.findall(r"(?m)^\w{32} +\S+ +n1 n2$", checked)) == 2, "the regions that both nodes use"
         assert "ordering cycle" not in n2.console
