@@ -37,6 +37,7 @@ from tests.real.vm.lab import cache
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import DLM, StockCluster, stock
+from tests.releases.records import remove_new_keys
 from tests.simulation import older
 
 OURS, THEIRS = "ours", "dlm_controld"
@@ -196,6 +197,7 @@ def run_daemons_from(cluster: StockCluster, source: Path) -> None:
     """Replace the daemons of all nodes with those in a directory. Nothing may be mounted."""
 
     def start(number: int) -> None:
+        cluster.run(number, remove_new_keys()).check()
         for daemon in DLM.daemons:
             cluster.run(number, f"ours replace {daemon} from {source}").check()
             cluster.until(f"{daemon} of n{number} is ready", partial(cluster.ready, number, daemon))

@@ -20,6 +20,7 @@ from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.dlm_audit import calls_of
 from tests.real.vm.lab.guest import GuestDied
 from tests.releases import PREVIOUS
+from tests.releases.records import remove_new_keys
 from tests.simulation import older
 
 LAST_RELEASE: Final = PREVIOUS.commit
@@ -515,7 +516,7 @@ def update_from_the_last_release(context: RoundContext) -> None:
     (boot,) = cluster.boot_up([old.number])
     boot.release = cache.entry(f"release-{LAST_RELEASE}", lambda new: older.unpack(new, LAST_RELEASE))
     config = "/etc/ocfs2/controld.toml"
-    cluster.run(boot.number, f"sed -i.new -E '/^(detour|safe_writes) =/d' {config}").check()  # unknown to that release
+    cluster.run(boot.number, remove_new_keys(config)).check()
     cluster.in_background(boot, cluster.join)
     context.checker.await_writes([boot])
     cluster.run(boot.number, f"mv {config}.new {config}").check()

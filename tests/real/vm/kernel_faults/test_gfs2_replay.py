@@ -19,6 +19,7 @@ from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage
 from tests.releases import PREVIOUS
+from tests.releases.records import remove_new_keys
 from tests.simulation import older
 from tests.support import replayed_files
 from tests.support.stock_guests import despite_the_hold, typed
@@ -171,6 +172,7 @@ def test_a_node_of_the_last_release_is_held_back_too_and_shows_why():
     source = cache.entry(f"release-{PREVIOUS.commit}", lambda new: older.unpack(new, PREVIOUS.commit))
     with stock(Rig(2, 0, 1, suite=FASTEST, packages=("gfs2-utils",), fencing='kind = "manual"')) as cluster:
         cluster.stop(2, OCFS2, "USR1")
+        cluster.run(2, remove_new_keys()).check()
         cluster.run(2, f"ours replace {OCFS2} from {source}").check()
         cluster.until("the older daemon is ready", lambda: cluster.ready(2, OCFS2))
         cluster.run(1, f"{MKFS} -J 8 /dev/vda && {MOUNT} && date | dd of=/mnt/0/file conv=fsync").check()
