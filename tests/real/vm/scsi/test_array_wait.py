@@ -29,7 +29,7 @@ def set_up_under_a_mount(machines, second, stuck):
     for block in ("corosync", "install"):
         everywhere(machines, *typed(block))
     for node, block in zip(machines.nodes, ("format", "volume"), strict=True):
-        assert f"I/O to {POINT} fails" in machines.type(node, *typed(block)).check()
+        assert "taken not to survive a crash" in machines.type(node, *typed(block)).check()
     setup = f"{typed('fencing')[0]} {second} --wait-for-array"
     everywhere(machines, setup)
     for node in machines.nodes:
@@ -45,7 +45,7 @@ def end_the_wait_and_turn_it_on_again(machines):
     assert all("Nothing needs to change" in output for output in everywhere(machines, setup))
     both(machines.nodes, lambda node: run(node, of_storage_page("end-wait-iscsi")))
     expect(machines, TIMEOUTS, "120 30")
-    everywhere(machines, setup, "ocfs2_ctl fence test")
+    everywhere(machines, f"{setup} --no-wait-for-array", "ocfs2_ctl fence test")
     expect(machines, TIMEOUTS, "120 30")
     everywhere(machines, f"{setup} --wait-for-array")
     expect(machines, TIMEOUTS, "900 150")
