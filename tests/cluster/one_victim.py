@@ -15,6 +15,14 @@ class OneVictim(Alarms):
     def is_survivor(self, node):
         return node.number not in {self.victim, *self._also_lost}
 
+    def start_successor(self):
+        """A daemon that is told to end during a blocking STOP exits late. systemd starts the next one at once."""
+        for number, node in self.nodes.items():
+            if self.is_survivor(node) and node.ocfs2 is None:
+                self.start_ocfs2(number)
+                return True
+        return False
+
     def go_on(self, number, daemon):
         """An expired timer comes before the unread messages, which is the worse order."""
         super().go_on(number, daemon)

@@ -76,6 +76,7 @@ from tests.simulation.validation import ValidationRun
         pytest.param(AmnesiaRun, 124307403, id="a script fences a node, and nobody with a record of that meets it"),
         pytest.param(AmnesiaRun, 130204119, id="all members' daemons die amid a join, and another node asks to join"),
         pytest.param(AmnesiaRun, 130404318, id="a script fences a node, and then the only one with a record of that"),
+        pytest.param(with_one_victim(RemovalRun), 186654464, id="a daemon is replaced during a blocking STOP"),
         pytest.param(with_one_victim(RemovalRun), 235, id="a daemon is expelled before it knows its node id"),
         pytest.param(
             with_one_victim(ReservationsRun), 130100102, id="a lock waits for its ring while links are listed"
