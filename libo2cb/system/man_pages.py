@@ -82,7 +82,7 @@ def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[s
     if subcommands:
         vars(subcommands)["container"]._group_actions.remove(subcommands)  # noqa: SLF001 (each has a page of its own)
     description = parser.description or ""
-    examples = (parser.epilog or "").removeprefix("examples:\n").partition("\n\n")[0]
+    examples, _, remark = (parser.epilog or "").removeprefix("examples:\n").partition("\n\n")
     parser.description = parser.epilog = None
     made = Manpage(parser)
     made.prog = parser.prog.replace(" ", "-")
@@ -92,7 +92,7 @@ def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[s
         made.add_section("subcommands", "=", "\n".join(listed))
     made.add_section("examples", "=", f".nf\n{escaped(textwrap.dedent(examples))}\n.fi")
     if parser.prog == ctl.COMMAND:
-        made.add_section("flags of ocfs2_hb_ctl", "=", escaped(f"They also work. {ctl.COMMAND} -I --help lists them."))
+        made.add_section("flags of ocfs2_hb_ctl", "=", escaped(remark))
     yield made.prog, finished(made, f"sbin/{made.prog}", purpose)
 
 
