@@ -23,6 +23,7 @@ def is_found(kind, violation):
     [
         pytest.param(kind, id=f"{name}-{style}", marks=pytest.mark.long if name in IN_CI else pytest.mark.apart)
         for name, driver in RUNS.items()
+        if name != "amnesia"  # its runs end with every node back, so that no fence is left to wait for
         for style, kind in styles_of(driver).items()
     ],
 )
