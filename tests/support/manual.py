@@ -135,7 +135,7 @@ def typed(name: str) -> list[str]:
 def without_the_module(line: str) -> str:
     """A command of the manual for a machine that cannot build ocfs2_safe_writes, such as User-Mode Linux."""
     if line.startswith("apt-get install"):
-        return line.removesuffix(" linux-headers-$(uname -r)")
+        return line.removesuffix(" linux-headers-$(uname -r)").removesuffix(" dkms linux-headers-amd64")
     return line.replace("setup volume", "setup volume --without-safe-writes")
 
 

@@ -20,7 +20,7 @@ from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.stock import USE_TSC, Rig
 from tests.real.vm.lab.system import System
 from tests.real.vm.o2cb.lab import CONTROL, GFS2_OPTIONS, O2cbCluster
-from tests.support.manual import typed
+from tests.support.manual import typed, without_the_module
 
 PACKAGES: Final = (
     *(name for name in debian.PACKAGES if name not in {"corosync", "dlm-controld"}),
@@ -36,7 +36,7 @@ def installed(packages: tuple[str, ...]) -> Path:
 
     Beside a running O2CB that command enables nothing.
     """
-    package, command = built(debian.SUITE), typed("o2cb")[0].partition("#")[0].strip()
+    package, command = built(debian.SUITE), without_the_module(typed("o2cb")[0].partition("#")[0].strip())
 
     def make(new: Path) -> None:
         with fresh(debian.SUITE, packages) as chroot:
