@@ -23,7 +23,18 @@ from tests.simulation.scheduler import STEPS
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("libo2cb", "protocol", "o2cb_controld", "ocfs2_controld")
-TESTS = ("invariants", "cluster", "simulation", "transcripts", "mutation", "unit", "kernel", "support", "releases")
+TESTS = (
+    "invariants",
+    "cluster",
+    "simulation",
+    "transcripts",
+    "mutation",
+    "unit",
+    "kernel",
+    "support",
+    "releases",
+    "search",
+)
 LIMIT = 240
 """CPU seconds for one trial; on a busy machine it may take longer by the clock."""
 PATIENCE = 20

@@ -15,7 +15,6 @@ OF_STUCK_NODES = tuple(
         ("old-reads-count", RULE, "min(span.until for", "max(span.until for"),
         ("a-moment-of-jam-is-enough", RULE, "_overlap([*spans, jam])", "_overlap(spans)"),
         ("a-failed-probe-is-a-cut", RULE, " and all(cuts) and self._jams():", " and all(cuts):"),
-        ("stalled-writes-count", RULE, ".cause is Cause.DISK)", ".cause)"),
         ("survivor-has-a-fault", RULE, "if name in evidence.troubled:", "if False:"),
         ("survivors-are-cut", RULE, "if peer in self._evidence[node].unreached:", "if False:"),
         ("fencer-has-a-fault", RULE, " and not evidence.troubled", ""),

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.search.mutate import apply_mutations
 from tests.transcripts.cluster_commands import Interpreter
 
 ALL_STOP = (
@@ -16,7 +17,9 @@ ONLY_THE_JOINER_STARTS = (
 
 
 @pytest.mark.parametrize("restarts", [0, 1, 2])
-def test_a_joiner_outlasts_the_return_of_a_node_that_has_missed_its_start(restarts):
+@pytest.mark.parametrize("removed", [[], ["an-old-table-condemns"]], ids=["whole", "by its counter alone"])
+def test_a_joiner_outlasts_the_return_of_a_node_that_has_missed_its_start(monkeypatch, restarts, removed):
+    apply_mutations(monkeypatch, removed)
     scene = Interpreter()
     story = (ALL_STOP, ONLY_THE_JOINER_STARTS, *["kill n3 ocfs2; start n3 ocfs2"] * restarts, "heal")
     scene.play(*story)

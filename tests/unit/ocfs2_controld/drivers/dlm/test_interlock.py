@@ -10,9 +10,11 @@ from ocfs2_controld.drivers.dlm.driver import DLM
 from tests.cluster import sabotage
 from tests.cluster.invariants import InvariantViolation
 from tests.cluster.simulated import uuid
+from tests.search.mutate import apply_mutations
 from tests.support.reports import report
 from tests.support.scenarios import ONLY_A_TABLE_WITHOUT_N2
 from tests.transcripts.cluster_commands import Interpreter
+from tests.transcripts.cluster_transcripts import HERE, regenerate
 
 F = uuid("F")
 MANUAL = "set driver dlm; set fencing manual"
@@ -212,3 +214,9 @@ def test_a_restarted_daemon_that_meets_only_an_outdated_table_keeps_its_node(sto
     it = play("set driver dlm; set join delay 30; set restart 30", records, story, "wait 5")
     assert 2 in powered(it)
     assert refusals(it) == set()
+
+
+def test_the_merge_has_a_failed_members_entry_removed_without_the_ledgers_help(monkeypatch):
+    apply_mutations(monkeypatch, ["a-released-entry-stays"])
+    transcript = (HERE / "dlm/failure_that_the_winning_table_lacks.txt").read_text()
+    assert regenerate(transcript) == transcript
