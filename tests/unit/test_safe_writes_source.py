@@ -1,0 +1,40 @@
+"""What the kernel modules declare about themselves agrees with their code. tests/real/vm/safe_writes loads them."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import libo2cb.system
+
+SYSTEM = Path(libo2cb.system.__file__).parent
+FILESYSTEMS = ("ocfs2", "gfs2")
+OPTIONAL = {"gfs2_iomap_end"}
+"""Without these a module loads, and lacks one cure."""
+
+
+def source(fstype):
+    return (SYSTEM / "safe_writes" / f"{fstype}_safe_writes.c").read_text()
+
+
+def needs(fstype):
+    return re.findall(r'(?m)^MODULE_INFO\(needs, "(.+)"\);$', source(fstype))
+
+
+@pytest.mark.parametrize("fstype", FILESYSTEMS)
+def test_each_probed_function_of_the_filesystem_is_needed_without_an_alternative(fstype):
+    probed = set(re.findall(rf'\.symbol_name = "({fstype}_\w+)"', source(fstype)))
+    assert probed
+    assert probed <= set(needs(fstype))
+
+
+@pytest.mark.parametrize("fstype", FILESYSTEMS)
+def test_the_needs_name_exactly_the_functions_that_the_module_looks_for(fstype):
+    wanted = set(re.findall(rf'(?:\.symbol_name = |find_function\()"({fstype}_\w+)"', source(fstype)))
+    assert set("|".join(needs(fstype)).split("|")) == wanted - OPTIONAL
+
+
+def test_dkms_installs_each_module_that_is_built():
+    built = re.findall(r"(\w+)\.o\b", (SYSTEM / "safe_writes/Kbuild").read_text())
+    installed = re.findall(r"(?m)^BUILT_MODULE_NAME\[\d\]=(\w+)$", (SYSTEM / "config/dkms.conf").read_text())
+    assert built == installed == [f"{fstype}_safe_writes" for fstype in FILESYSTEMS]
