@@ -61,8 +61,8 @@ def parse(text: str) -> dict[str, str]:
             name, values = sections.pop()
             if name == "node":
                 name += f".{next(nodes)}"
-            elif name == "interface":
-                name += f".{values.get('linknumber', values.get('ringnumber', 0))}"
+            elif name == "interface":  # corosync 3 ignores the ringnumber of corosync 2
+                name += f".{values.get('linknumber', 0)}"
             sections[-1][1].update((f"{name}.{setting}", text_value) for setting, text_value in values.items())
     return sections[0][1] if len(sections) == 1 else {}
 

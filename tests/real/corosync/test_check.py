@@ -161,6 +161,8 @@ def test_an_edit_that_corosync_accepts_but_that_would_keep_it_from_its_peers_is_
             ("version: 5", "version: 4", "has config_version 4, and a member runs with 5"),
             (r"crypto_\w+: \w+", "", "totem.crypto_cipher is aes256, but corosync.conf has none"),
             ("token:", link % (0, "mcastport: 5500"), "mcastport of link 0 is 5405, but corosync.conf has 5500"),
+            # corosync 3 does not know the ringnumber of corosync 2, and takes such a section for link 0.
+            ("token:", link.replace("link", "ring") % (1, "mcastport: 5407"), "link 0 is 5405, but corosync.conf has"),
             ("nodeid: 1", "nodeid: 7", "nodeid of n1 is 1, but corosync.conf has 7"),
             ("10.99.0.2", "10.99.0.9", "ring0_addr of n2 is 10.99.0.2, but corosync.conf has 10.99.0.9"),
             # Other spellings of the same, and what a reload may add.
