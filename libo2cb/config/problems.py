@@ -1,9 +1,7 @@
 """Configuration errors, located in the file and worded for the person who edits it."""
 
 import difflib
-import json
 import re
-import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, get_args
@@ -80,6 +78,8 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
     found = detail["input"]
     if isinstance(found, str):
         found = found[:_MAX_QUOTED] + ("..." if len(found) > _MAX_QUOTED else "")
+    if key[:2] == ("fencing", "command") and detail["type"] not in {"value_error", "missing"}:
+        return 'must be a list with each word in quotes, such as  command = ["/path/to/program", "--port", "623"]'
     match detail["type"]:
         case "extra_forbidden":
             return _unknown(key, root)
@@ -93,8 +93,6 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
             return f'{found} is set up by a command, which writes kind = "agents": ocfs2_ctl fence setup {found}'
         case "model_type":
             return f"must be a table: write [{key[0]}]"
-        case "tuple_type" if isinstance(found, str):
-            return f"must be a list: write  {key[-1]} = {_list(found)}"
         case "int_type" | "float_type" if isinstance(found, str):
             number = re.sub(r"\s*(s|secs?|seconds?)$", "", found.strip())
             number = re.sub(r"^0+(?=\d)", "", number)
@@ -104,15 +102,6 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
             return f"must be a string in quotes, not {found!r}"
         case _:
             return f"{detail['msg'][:1].lower()}{detail['msg'][1:]}, not {shown(repr(found), _MAX_QUOTED)}"
-
-
-def _list(text: str) -> str:
-    """Format a command that was written as one string as a TOML list of arguments."""
-    try:
-        words = shlex.split(text)
-    except ValueError:  # unclosed quote
-        words = text.split()
-    return json.dumps(words, ensure_ascii=False)
 
 
 def _normalized_key(key: str | int) -> str:

@@ -9,6 +9,9 @@ from libo2cb.wording import shown
 _LINE: Final = 160
 """Maximum number of characters shown of a line."""
 _STATEMENT: Final = re.compile(r"\s*(\[[\w.-]+\]|[\w.-]+\s*=)")
+_KEY: Final = re.compile(r"[\w.-]+\s*=")
+_TABLE: Final = re.compile(r"\s*\[+\s*[A-Za-z][\w.]*\s*\]*")
+_OF_FENCING: Final = re.compile(r"(?i)fenc|command|options")
 _TYPOGRAPHIC: Final = re.compile("[\u00ab\u00bb\u2018-\u201f\uff01-\uff5e]")
 """Quotation marks and fullwidth characters, which look like those of ASCII."""
 _OPEN_BRACE: Final = re.compile(r"[^=\n]*=\s*\{[^}\n]*\n")
@@ -51,7 +54,21 @@ def diagnosis(message: str, text: str) -> tuple[str, int | None]:
     if _TYPOGRAPHIC.search(without_comments(line)):
         what += " (typographic quotes and fullwidth characters do not count: retype them)"
     where = f"at column {found['column']} of" if found["line"] and at == stopped_at else "at the end of"
-    return f"{what}, {where}  {shown(line.strip(), _LINE)}", at
+    return f"{what}, {where}{_quoted(lines[:at])}", at
+
+
+def _quoted(lines: list[str]) -> str:
+    """Return what may be shown of the last of these lines. Any word of a fence command or device can be a password."""
+    found = [*statements("\n".join(lines))]
+    begin, statement = found[-1]
+    tables = [text for _, text in found[:-1] if _TABLE.match(text)]
+    line = without_comments(lines[-1]).strip()
+    is_in_fencing = bool(tables) and _OF_FENCING.search(tables[-1]) is not None
+    is_table = begin == len(lines) and _TABLE.fullmatch(line) is not None
+    if is_table or not (is_in_fencing or _OF_FENCING.search(without_comments(statement))):
+        return f"  {shown(line, _LINE)}"
+    key = _KEY.match(line) if begin == len(lines) else None
+    return f"  {shown(key[0], _LINE)} ..." if key else " that line"
 
 
 def _describe_duplicate(text: str) -> str:

@@ -77,3 +77,27 @@ def test_a_flag_of_the_daemons_means_what_it_says_and_belongs_in_the_options(fla
     assert (options.get(flag) not in {None, "0"}) == on
     with pytest.raises(ConfigError, match="inside the options"):
         parse(f"{text}{flag} = {typed}")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '[fencing]\ncommand = ["/bin/off", "-p" "hush"]',
+        '[fencing]\ncommand = [\n  "/bin/off",\n  "-p", hush,\n]',
+        '[fencing]\ncommand = ["/bin/off", "admin:hush@pdu]',
+        '[fencing]\ncommand = ["/bin/off"]\n"-p", "hush"]',
+        "[fencing]\ncommand = /bin/off -p hush",
+        '[fencing]\ncomand: ["/bin/off", "hush"]',
+        "[fencing]\ntimeout = 5s # the password is hush",
+        '[fencing]\nkind = "command"\ncommand = "/bin/off -p hush"',
+        '[fencing]\nkind = "command"\ncommand = ["/bin/off", ["-p", "hush"]]',
+        '[fencing]\nkind = "command"\ncommand = { program = "/bin/off -p hush" }',
+        "[[fencing.device]]\n[fencing.device.options]\npasswort = hush",
+        'command = ["/bin/off", hush]',
+        'fencing = { kind = "command", command = ["/bin/off" "hush"] }',
+    ],
+)
+def test_no_message_about_a_mistake_shows_a_word_of_a_fence_command(text):
+    with pytest.raises(ConfigError, match=r"line \d") as raised:
+        parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\n{text}\n')
+    assert "hush" not in str(raised.value)

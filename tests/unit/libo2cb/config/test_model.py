@@ -99,7 +99,7 @@ def test_the_sandbox_is_never_chosen_silently() -> None:
             REAL + '[fencing]\nkind = "command"\ncommand = ["a",\n  7]\n',
             8,
             "fencing.command.1",
-            "a string in quotes, not 7",
+            "a list with each word in quotes",
         ),
         (
             '[engine]\nkind = "sandbox"\n[kernel]\ndriver="links"\n[fencing]\nkind="none"\n',

@@ -126,7 +126,7 @@ def test_string_values_are_preserved(tmp_path: Path, word: str) -> None:
             '["/usr/sbin/fence", "--off"]',
             '"/usr/sbin/fence --off"',
             11,
-            'write  command = ["/usr/sbin/fence", "--off"]',
+            "must be a list with each word in quotes",
         ),
         ('["/usr/sbin/fence", "--off"]', '"/usr/sbin/fence", "--off"', 11, "a list is enclosed as a whole"),
         ('", "--off"]', '" "--off"]', 11, "a list is missing a comma"),
