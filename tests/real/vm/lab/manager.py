@@ -100,8 +100,6 @@ class Unit:
     def start(self, strace: Sequence[str] | None, *, anew: bool, source: str = "") -> None:
         """Start it; under strace from its first call on, where options for that are given."""
         assert not self.pid, f"{self.name} runs"
-        if source and "safe_writes" not in Path(source, "libo2cb/config/model.py").read_text():
-            subprocess.run(("sed", "-i", "/safe_writes/d", "/etc/ocfs2/controld.toml"), check=True)  # the way back
 
         def run() -> object:
             os.environ["NOTIFY_SOCKET"] = f"/run/{self.name}.notify"
