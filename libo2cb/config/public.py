@@ -30,9 +30,10 @@ def publish(config: Config, path: Path) -> None:
             store(_copy_of(path), json.dumps(tables | {"fencing": fencing}))
 
 
-def publish_safe_writes(path: Path, *, value: bool | None) -> None:
+def publish_safe_writes(path: Path, *, value: bool) -> None:
     """Bring kernel.safe_writes up to date in the copy, if there is one. It changes without a restart of the daemons."""
-    if published := read_json(_copy_of(path), Config.model_validate):
+    published = read_json(_copy_of(path), Config.model_validate)
+    if published and published.kernel.safe_writes != value:
         kernel = published.kernel.model_copy(update={"safe_writes": value})
         publish(published.model_copy(update={"kernel": kernel}), path)
 
@@ -48,5 +49,10 @@ def load_public(path: Path) -> Config:
     return published or Config.model_validate(_DEFAULTS)
 
 
+def run_file(kind: str, path: Path) -> Path:
+    """Return the name, without a suffix, of a file in the run directory that belongs to this configuration file."""
+    return DIRECTORY / f"{kind}-{zlib.crc32(os.fsencode(path.resolve())):08x}"
+
+
 def _copy_of(path: Path) -> Path:
-    return DIRECTORY / f"public-{zlib.crc32(os.fsencode(path.resolve())):08x}.json"
+    return run_file("public", path).with_suffix(".json")

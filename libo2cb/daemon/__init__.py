@@ -12,6 +12,7 @@ Starting:
     cli.py                    the command line, and the release number
     pidfile.py, dlm_claim.py  keep a second daemon and dlm_controld out
     running_stack.py          refuses another engine or driver than the kernel runs
+    last_config.py            the last good configuration, for a restart under mounts
     program.py                checks that a configured program can be run
 
 Sockets:
