@@ -20,6 +20,7 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.two_nodes import survivor
 from libo2cb.kernel import safe_writes
+from libo2cb.volumes.safe_writes import needed, node_volumes
 from protocol.json_messages import decode_versioned, read
 
 CHANNEL: Final = "ocfs2_check"
@@ -73,9 +74,12 @@ def answers_peer_check(config: Config) -> bool:
 
 
 def reboot_obstacles(config: Config) -> str:
-    """Why this node could not mount OCFS2 writable after a reboot, with the remedy; empty if it could."""
-    found = safe_writes.obstacles_after_reboot() if config.kernel.safe_writes and not config.node.diskless else ()
-    return "; ".join(f"{it.why}, so after a reboot it could not mount OCFS2 writable; do: {it.do}" for it in found)
+    """Why this node could not mount its volumes writable after a reboot, with the remedy; empty if it could."""
+    sentences = []
+    for fstype in needed(config, node_volumes()):
+        for obstacle in safe_writes.obstacles_after_reboot(fstype):
+            sentences.append(f"{obstacle.after_reboot}; do: {obstacle.do}")
+    return "; ".join(sentences)
 
 
 def nodelist(nodes: Sequence[ConfiguredNode]) -> dict[str, str]:

@@ -117,13 +117,13 @@ class Kernel(ConfigTable):
         root: where the tree is: the mount point of configfs, or the sandbox's directory (needed there). With "dlm" it
             always names a sandbox's directory.
         dirty_limit_mib: how much unwritten data of each OCFS2 volume the page cache may hold; 0 for no limit.
-        safe_writes: whether writable mounts of OCFS2 need the module ocfs2_safe_writes; None until that is said.
+        safe_writes: whether a writable mount needs its filesystem's module, ocfs2_safe_writes or gfs2_safe_writes.
     """
 
     driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Choice]
     root: AbsolutePath | None = None
     dirty_limit_mib: Annotated[int, Field(ge=0, le=1_048_576)] = 256
-    safe_writes: bool | None = None
+    safe_writes: bool = True
 
     @model_validator(mode="after")
     def _complete(self) -> Self:

@@ -165,12 +165,10 @@ def _set_up(
     request = replace(request, cache_survives=survives)
     with _unless_overtaken(config, disk, found):
         plan, wanted, entry, adopts = volume.plan(request, node, found)
-    needs_module = config.kernel.safe_writes
-    if type_of(wanted.volume) == "ocfs2":
-        waived = options.without_safe_writes
-        needs_module = safe_writes.decide(needs_module, waived=waived, is_writable=not entry.is_read_only)
-    if survives not in {None, config.fencing.cache_survives} or needs_module != config.kernel.safe_writes:
-        plan.insert(0, _record(find_config(options.config), survives=survives, needs_module=needs_module))
+    needs_module = safe_writes.decide(options, config, type_of(wanted.volume), is_writable=not entry.is_read_only)
+    changed_need = None if needs_module == config.kernel.safe_writes else needs_module
+    if survives not in {None, config.fencing.cache_survives} or changed_need is not None:
+        plan.insert(0, _record(find_config(options.config), survives=survives, needs_module=changed_need))
     of_options = []
     if type_of(wanted.volume) == "gfs2":
         of_options = [*errors_panic.remarks(config.fencing, entry), *([barriers.WHY] if wanted.drops_barriers else [])]

@@ -23,7 +23,10 @@ Mounts:
 The rest:
 
     modules.py       the running kernel's modules
-    safe_writes.py   whether our module ocfs2_safe_writes works, and why not
+    module_files.py  the files of any kernel's modules
+    headers.py       the kernels that may boot next, and the packages of their headers
+    secure_boot.py   whether the kernel accepts what DKMS has signed
+    safe_writes.py   whether our two modules work, and why not
     log_prefixes.py  the beginnings of the kernel's messages
     verbose.py       traces what the library does
 """

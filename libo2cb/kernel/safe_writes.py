@@ -1,108 +1,205 @@
-"""The module ocfs2_safe_writes: whether it works, why not, and which kernels lack it.
+"""The modules ocfs2_safe_writes and gfs2_safe_writes: whether one works, why not, and whether it will after a reboot.
 
-Without it, OCFS2 loses direct, forced and exported writes in a node's failure, and appends at any time.
+Without them, both filesystems lose acknowledged writes in a node's failure, and appends at any time. A module is named
+by its filesystem's type. Whatever cannot be found out counts as good.
 """
 
 import os
-import re
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from libo2cb.files import read_or_empty
+from libo2cb.kernel import headers, module_files, secure_boot
+from libo2cb.kernel.modules import MODPROBE_SECONDS
+from libo2cb.programs import run_program
+
 NAME: Final = "ocfs2_safe_writes"
+RISKS: Final = {
+    "ocfs2": "OCFS2 can lose acknowledged writes of databases, raw disk images and NFS clients",
+    "gfs2": "GFS2 can lose fsynced and appended writes, and show the data of deleted files",
+}
+"""What each filesystem does without its module."""
 WAIVER_FLAG: Final = "--without-safe-writes"
-RISK: Final = "OCFS2 can lose acknowledged writes of databases, raw disk images and NFS clients"
 MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
 WAIVE: Final = "accept that risk with safe_writes = false under [kernel] in controld.toml"
 BUILD: Final = "/usr/lib/ocfs2-controld/build-module"
+REBOOT: Final = "reboot this node when it suits, after ocfs2_ctl ok-to-stop"
 ROOT: Path = Path("/")
-_PINS: Final = ("etc/kernel/next-boot-pin", "etc/kernel/proxmox-boot-pin")
-"""The files in which Proxmox VE names the kernel that it boots in place of the newest."""
+_FAILED_BUILDS: Final = "var/lib/ocfs2-controld/failed-builds"
+"""BUILD keeps an empty file there for each kernel for which its last build has failed."""
+_OTHER_KERNEL: Final = "use another kernel until ocfs2-controld is updated"
 
 
 class Obstacle(NamedTuple):
-    """Why the module does not work, or would not with some kernel, and the remedy."""
+    """Why a filesystem's module does not work, or would not with some kernel, and the remedy."""
 
+    fstype: str
     why: str
     do: str
+    has_build_failed: bool = False
+
+    @property
+    def risk(self) -> str:
+        """What the filesystem does without the module."""
+        return RISKS[self.fstype]
+
+    @property
+    def after_reboot(self) -> str:
+        """The cause and the effect, for a kernel that does not run yet."""
+        return f"{self.why}, so after a reboot {self.fstype.upper()} could not be mounted writable"
 
 
-def directory() -> Path:
+def name(fstype: str) -> str:
+    """Return the name of a filesystem's module."""
+    return f"{fstype}_safe_writes"
+
+
+def directory(fstype: str = "ocfs2") -> Path:
     """Return the module's directory in sysfs, which exists once it is loaded."""
-    return ROOT / "sys/module" / NAME
+    return ROOT / "sys/module" / name(fstype)
 
 
-def works() -> bool:
+def works(fstype: str = "ocfs2") -> bool:
     """Whether the module protects a file that is opened now. This read fires one of its probes, and never blocks."""
-    return _text(directory() / "parameters/working") == "Y"
+    return read_or_empty(directory(fstype) / "parameters/working") == "Y"
 
 
-def obstacle() -> Obstacle | None:
-    """Return why the module does not work in the running kernel; None if it does."""
-    if works():
-        return None
-    if directory().exists():
-        switch_on = "sysctl kernel.ftrace_enabled=1; echo 1 >/sys/kernel/debug/kprobes/enabled"
-        return Obstacle(f"the module {NAME} is loaded, but the kernel's probes are switched off", switch_on)
-    if unbuilt := _unbuilt(os.uname().release):
-        return unbuilt
-    if _needs_signature():
-        why = f"the module {NAME} is not loaded, and this kernel accepts only signed modules, as with Secure Boot"
-        enroll = "run `mokutil --import /var/lib/dkms/mok.pub`, choose a password, and reboot"
-        return Obstacle(why, f"{enroll}; at the console, select Enroll MOK and type that password")
-    return Obstacle(f"the module {NAME} is not loaded", f"modprobe {NAME}; if that fails, dmesg says why")
+def load(fstype: str) -> None:
+    """Load a filesystem and its module, if that is possible."""
+    if not directory(fstype).exists():
+        with suppress(OSError):
+            run_program(("modprobe", "--all", "--use-blacklist", fstype, name(fstype)), MODPROBE_SECONDS)
 
 
-def obstacles_after_reboot() -> list[Obstacle]:
-    """Return one for each kernel that a boot may choose, and for which the module is not built.
+def obstacle(fstype: str, *, was_tried: bool = False) -> Obstacle | None:
+    """Return why the module does not work in the running kernel; None if it does, or will at the first mount.
 
-    Those are all that are newer than the running one, or else the newest; and one that is pinned. The others are kept
-    only for an emergency.
+    Args:
+        was_tried: the caller has tried to load it. Otherwise GFS2's is not missed as long as GFS2 itself is not loaded.
     """
-    images = (image.name.partition("-")[2] for image in (ROOT / "boot").glob("vmlinu[xz]-*"))
-    # A leftover such as vmlinuz-6.1.0-9-amd64.dpkg-tmp has no modules.
-    installed = {release: _order(release) for release in images if (ROOT / "lib/modules" / release).is_dir()}
-    running, newest = _order(os.uname().release), max(installed.values(), default=())
-    candidates = {release for release, order in installed.items() if order > running or order == newest}
-    candidates |= installed.keys() & {_text(ROOT / pin) for pin in _PINS}
-    return [unbuilt for release in sorted(candidates) if (unbuilt := _unbuilt(release))]
-
-
-def header_packages(release: str) -> tuple[str, ...]:
-    """Return the package with a kernel's headers, and the one that brings those of its successors."""
-    if release.endswith("-pve"):
-        return f"proxmox-headers-{release}", "proxmox-default-headers"
-    # 6.1.0-40-rt-amd64 and 6.12.57+deb13-cloud-amd64 have the flavours rt-amd64 and cloud-amd64.
-    flavour = re.fullmatch(r"(?:\d[^-]*-)+(\D.*)", release)
-    return f"linux-headers-{release}", *([f"linux-headers-{flavour[1]}"] if flavour else [])
-
-
-def _unbuilt(release: str) -> Obstacle | None:
-    if f"/{NAME}.ko" in _text(ROOT / "lib/modules" / release / "modules.dep"):
+    if works(fstype):
         return None
-    what = f"the module {NAME} is not built for the kernel {release}"
-    lacking = [] if (ROOT / "usr/sbin/dkms").exists() else ["dkms"]
-    if not (ROOT / "lib/modules" / release / "build/Makefile").exists():
-        do = f"apt-get install {' '.join((*lacking, *header_packages(release)))}"
-        return Obstacle(f"{what}, whose headers are not installed", f"{do} (if apt lacks them, replace that kernel)")
-    if lacking:
-        return Obstacle(f"{what}, because DKMS is not installed", "apt-get install dkms")
-    return Obstacle(what, f"run {BUILD}, which shows any error; if it fails, use another kernel")
+    module = f"the module {name(fstype)}"
+    if directory(fstype).exists():
+        switch_on = "sysctl kernel.ftrace_enabled=1; echo 1 >/sys/kernel/debug/kprobes/enabled"
+        return Obstacle(fstype, f"{module} is loaded, but the kernel's probes are switched off", switch_on)
+    if known := _obstacle_with(fstype, os.uname().release):
+        return known
+    if fstype == "gfs2" and not was_tried and not (ROOT / "sys/module/gfs2").exists():
+        return None
+    if secure_boot.needs_signature(ROOT) and not secure_boot.is_enrolled(ROOT):
+        why = f"{module} is not loaded, and this kernel accepts only signed modules, as with Secure Boot"
+        return Obstacle(fstype, why, secure_boot.how_to_enroll(ROOT))
+    return Obstacle(fstype, f"{module} is not loaded", f"modprobe {name(fstype)}; if that fails, dmesg says why")
 
 
-def _needs_signature() -> bool:
-    lockdown = _text(ROOT / "sys/kernel/security/lockdown")
-    is_locked_down = bool(lockdown) and "[none]" not in lockdown
-    return is_locked_down or _text(ROOT / "sys/module/module/parameters/sig_enforce") == "Y"
+def obstacles_after_reboot(fstype: str) -> list[Obstacle]:
+    """Return one for each kernel that a boot may choose, and with which the module would not work."""
+    found = []
+    for release in headers.boot_kernels(ROOT):
+        if known := _obstacle_with(fstype, release):
+            found.append(known)
+    return found
 
 
-def _order(release: str) -> tuple[int, ...]:
-    """Return the numbers of a release without those of its flavour: (6, 1, 0, 40) for 6.1.0-40-amd64."""
-    version = re.match(r"[\d.-]*", release)
-    return tuple(map(int, re.findall(r"\d+", version[0] if version else "")))
+def obstacle_after_update(fstype: str) -> Obstacle | None:
+    """Return why the module will not be built for the kernels that apt is going to bring; None if it will."""
+    twins = headers.lacking_twins(ROOT)
+    if not twins:
+        return None
+    series = " and ".join(twin.kernels for twin in twins)
+    why = f"the updates of {series} bring kernels without the headers from which the module {name(fstype)} is built"
+    return Obstacle(fstype, why, how_to_get_headers(fstype))
 
 
-def _text(file: Path) -> str:
-    with suppress(OSError):
-        return file.read_text("ascii", "replace").strip()
-    return ""
+def is_outdated(fstype: str) -> bool:
+    """Whether another module is loaded than the one that is installed for the running kernel."""
+    if not directory(fstype).exists():
+        return False
+    file = module_files.find(ROOT, os.uname().release, name(fstype))
+    installed = module_files.describe(file).get("srcversion") if file else None
+    return installed is not None and installed != [read_or_empty(directory(fstype) / "srcversion")]
+
+
+def outdated(fstype: str) -> str:
+    """Return the sentence for a module of which `is_outdated` holds."""
+    return f"an older {name(fstype)} is loaded than is installed, so its new corrections do not act yet"
+
+
+def how_to_get_headers(fstype: str, *releases: str) -> str:
+    """Return the one command after which the module can be built for these kernels, and for all that matter."""
+    running = os.uname().release
+    is_our_kernel = (ROOT / "lib/modules" / running).is_dir()  # in a chroot, it belongs to another system
+    if is_our_kernel and not directory(fstype).exists():
+        releases = (running, *releases)
+    releases += tuple(headers.boot_kernels(ROOT))
+    command = f"apt-get install {' '.join(headers.lacking(ROOT, releases))}"
+    if all(headers.has_headers(ROOT, release) for release in releases):
+        return command
+    return f"{command} (if apt lacks a kernel's headers, replace that kernel)"
+
+
+def _obstacle_with(fstype: str, release: str) -> Obstacle | None:
+    """Return what the files of a kernel say against the module."""
+    if f"# CONFIG_{fstype.upper()}_FS is not set" in read_or_empty(ROOT / "boot" / f"config-{release}"):
+        return Obstacle(fstype, f"the kernel {release} has no {fstype.upper()}", "use the standard kernel instead")
+    file = module_files.find(ROOT, release, name(fstype))
+    if file is None or module_files.is_empty(file):
+        return _unbuilt(fstype, release)
+    is_proven = release == os.uname().release and directory(fstype).exists() and not is_outdated(fstype)
+    if is_proven:
+        return None
+    fields = module_files.describe(file)
+    return _unfit(fstype, release, fields.get("needs", [])) or _rejected(fstype, release, fields)
+
+
+def _unbuilt(fstype: str, release: str) -> Obstacle:
+    what = f"the module {name(fstype)} is not built for the kernel {release}"
+    if not headers.has_headers(ROOT, release):
+        return Obstacle(fstype, f"{what}, whose headers are not installed", how_to_get_headers(fstype, release))
+    if not headers.has_dkms(ROOT):
+        return Obstacle(fstype, f"{what}, because DKMS is not installed", how_to_get_headers(fstype))
+    do = f"run {BUILD}, which shows any error; if it fails, {_OTHER_KERNEL}"
+    if (ROOT / _FAILED_BUILDS / release).exists():
+        return Obstacle(fstype, f"{what}, because its build has failed", do, has_build_failed=True)
+    return Obstacle(fstype, what, do)
+
+
+def _unfit(fstype: str, release: str, needs: list[str]) -> Obstacle | None:
+    """Look for the functions that the module attaches to. Each of `needs` is a name, or several with | between them."""
+    filesystem = module_files.find(ROOT, release, fstype) if needs else None
+    present = module_files.symbols(filesystem) if filesystem else set()
+    if not present:
+        return None
+    for alternatives in needs:
+        functions = alternatives.split("|")
+        if present.isdisjoint(functions):
+            why = (
+                f"{fstype.upper()} of the kernel {release} lacks {functions[0]}, which the module {name(fstype)} needs"
+            )
+            return Obstacle(fstype, why, _OTHER_KERNEL)
+    return None
+
+
+def _rejected(fstype: str, release: str, fields: dict[str, list[str]]) -> Obstacle | None:
+    if not fields or not secure_boot.needs_signature(ROOT):
+        return None
+    what = f"Secure Boot rejects the module {name(fstype)} for the kernel {release}"
+    enroll = secure_boot.how_to_enroll(ROOT)
+    if "sig_id" not in fields:
+        sign = f"apt-get install openssl; {BUILD} --remove; {BUILD}"
+        return Obstacle(fstype, f"{what}, which is not signed", f"{sign}; unless its key is enrolled, {enroll}")
+    if fields.get("sig_key") not in _accepted_keys() and secure_boot.is_enrolled(ROOT) is False:
+        return Obstacle(fstype, f"{what}, whose key is not enrolled", enroll)
+    return None
+
+
+def _accepted_keys() -> list[list[str] | None]:
+    """Return the keys of those of our modules that this kernel has loaded, from wherever it knows them."""
+    found = []
+    for fstype in RISKS:
+        file = module_files.find(ROOT, os.uname().release, name(fstype))
+        if file and directory(fstype).exists() and not is_outdated(fstype):
+            found.append(module_files.describe(file).get("sig_key"))
+    return found

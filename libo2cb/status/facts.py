@@ -6,6 +6,7 @@ command/common.py collects the facts, verdict.py judges them, and screens.py ren
 from dataclasses import field
 
 from libo2cb.drivers import traits
+from libo2cb.kernel.safe_writes import Obstacle
 from libo2cb.status.lock_waits import LockWait
 from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner, short_name
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
@@ -83,7 +84,9 @@ class Facts:
         lock_tables: each lockspace that was searched for waits, and why not to the end; empty if it was.
         lock_waits: those that were found.
         masked: corosync and the mount units of cluster volumes, as far as they are masked.
-        module_obstacle: why the module ocfs2_safe_writes does not work although this node needs it, and the remedy.
+        masked_points: the mount points of those units.
+        module_obstacles: why a module that this node needs does not work.
+        reboot_obstacles: why one that works now would not after a reboot.
     """
 
     o2cb: O2cbReport | None = None
@@ -105,7 +108,9 @@ class Facts:
     lock_waits: tuple[LockWait, ...] = ()
     kept_volumes: tuple[tuple[str, str, str], ...] = ()
     masked: tuple[str, ...] = ()
-    module_obstacle: tuple[str, str] | None = None
+    masked_points: tuple[str, ...] = ()
+    module_obstacles: tuple[Obstacle, ...] = ()
+    reboot_obstacles: tuple[Obstacle, ...] = ()
 
     @property
     def unmounted(self) -> list[str]:

@@ -74,6 +74,8 @@ def _reasons(facts: Facts) -> Iterator[str]:
         yield f"{listed(missing)} {'is' if len(missing) == 1 else 'are'} missing"
     if idle := [name for name, state in states.items() if state is NodeState.NO_DAEMON]:
         yield f"ocfs2_controld does not respond on {listed(idle)}"
+    for obstacle in facts.reboot_obstacles:
+        yield f"{obstacle.after_reboot} (do: {obstacle.do})"
     yield from _unable_to_fence(facts, states)
     yield from _detour_reasons(member_detours(facts))
     if facts.classic:  # its filesystems do not depend on quorum

@@ -1,67 +1,159 @@
-"""Refuses a writable mount of OCFS2 while kernel.safe_writes is true and the module ocfs2_safe_writes does not work.
+"""Which volumes need one of the modules of kernel/safe_writes.py, and the refusal of their writable mounts without it.
 
-The wrapper of mount.ocfs2 runs this with its own arguments. The exit code is 0 if the mount may go on, and 32 if it is
-refused. A refusal comes before the mount joins its group, so no other node notices it.
+The helpers mount.ocfs2 and mount.gfs2 run this with their own arguments. The exit code is 0 if the mount may go on, and
+32 if it is refused. A refusal comes before the mount joins its group, so no other node notices it.
 """
 
 import argparse
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.config import Config, ConfigError, find_config, load
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config, ConfigError, find_config, load, public
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.kernel import safe_writes
+from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.disks.superblock import SuperblockError, read_superblock
 from libo2cb.kernel.mounts import MOUNTINFO, mountinfo_lines
-from libo2cb.volumes import mount_options
+from libo2cb.kernel.tasks import procfs
+from libo2cb.kernel.tasks.processes import program_name
+from libo2cb.volumes import mount_options, table
+from libo2cb.volumes.fstab import CLUSTER_TYPES, LOCKLESS, FstabLine
 from libo2cb.volumes.mount_options import MountOptions
 from libo2cb.wording import one_line
 
 EXIT_REFUSED: Final = 32
 
 
-def is_exposed(config: Config, mount_point: str) -> bool:
-    """Whether a writable OCFS2 volume there holds the site's data.
+def node_volumes() -> list[FstabLine]:
+    """Return the cluster volumes that are mounted, and those that are configured and not mounted."""
+    mounts = table.mounted()
+    found = [mount for mount in mounts.values() if mount.is_cluster_volume]
+    mounted = {mount.mount_point for mount in found if not mount.is_read_only}
+    with suppress(ConfigError):  # `check` reports an fstab that cannot be read
+        for entry in table.read_table():
+            if entry.is_cluster_volume and entry.mount_point not in mounted:
+                found.append(entry)
+    return found
 
-    O2CB's control volume does not. GFS2 and LVM depend on it, and have to work without the module.
-    """
-    return Path(mount_point) != config.engine.volume
+
+def needed(config: Config, volumes: Sequence[FstabLine]) -> list[str]:
+    """Return the types of the filesystems whose modules this node needs. `volumes` are those of `node_volumes`."""
+    if not config.kernel.safe_writes or config.node.diskless or in_sandbox(config):
+        return []
+    if not volumes and _is_stated(config):
+        return ["ocfs2"]  # its volumes may be mounted by Pacemaker or libvirt, and not be here just now
+    return [fstype for fstype in exposed(config, volumes) if _is_covered(config, fstype)]
 
 
-def refusal(config: Config, directory: str, how: MountOptions) -> str:
+def exposed(config: Config, volumes: Iterable[FstabLine]) -> list[str]:
+    """Return the types of those volumes that are shared, writable, and hold the site's data."""
+    types = {volume.meant_type for volume in volumes if _is_exposed(config, volume)}
+    return [fstype for fstype in CLUSTER_TYPES if fstype in types]
+
+
+def served(config: Config, volumes: Sequence[FstabLine]) -> list[FstabLine]:
+    """Return those of these volumes that are shared and writable, and that no other cluster stack serves."""
+    types = [fstype for fstype in exposed(config, volumes) if not _has_other_stack(config, fstype)]
+    return [volume for volume in volumes if volume.meant_type in types and _is_exposed(config, volume)]
+
+
+def _is_exposed(config: Config, volume: FstabLine) -> bool:
+    # The kernel shows a volume for a single node in this way.
+    is_local = "heartbeat=none" in volume.options and not volume.values("cluster_stack")
+    return not (volume.is_read_only or volume.lockless or is_local or _is_control_volume(config, volume.mount_point))
+
+
+def _is_control_volume(config: Config, mount_point: str) -> bool:
+    """Whether O2CB's control volume is there. GFS2 and LVM depend on it, and have to work without OCFS2's module."""
+    return Path(mount_point) == config.engine.volume
+
+
+def _is_stated(config: Config) -> bool:
+    return "safe_writes" in config.kernel.model_fields_set
+
+
+def _is_covered(config: Config, fstype: str) -> bool:
+    """Whether the key applies to a filesystem. Its default must not stop the mounts of another cluster stack."""
+    return _is_stated(config) or not _has_other_stack(config, fstype)
+
+
+def _has_other_stack(config: Config, fstype: str) -> bool:
+    has_dlm = traits(config.kernel.driver).lockspaces
+    if fstype == "gfs2" and not has_dlm:
+        return True
+    if fstype == "ocfs2" and has_dlm:
+        is_o2cb_online = any(safe_writes.ROOT.glob("sys/kernel/config/cluster/*/node"))
+        if is_o2cb_online or engine_kind(config.engine.kind).classic_volumes:
+            return True
+    return any(map(_is_dlm_controld, procfs.pids()))
+
+
+def _is_dlm_controld(pid: int) -> bool:
+    """Any user can give a process that name, and would so let mounts go on without the module."""
+    with suppress(OSError):
+        return program_name(pid) == "dlm_controld" and b"\nUid:\t0\t" in (procfs.PROC / f"{pid}/status").read_bytes()
+    return False
+
+
+def refusal(config: Config, fstype: str, device: str, directory: str, how: MountOptions) -> str:
     """Return why this mount is refused, with the remedy; empty if it is not."""
-    if not config.kernel.safe_writes or how.read_only or not is_exposed(config, directory):
+    is_read_only = how.read_only or "spectator" in how.data or "norecovery" in how.data
+    if not config.kernel.safe_writes or in_sandbox(config) or is_read_only or _is_control_volume(config, directory):
         return ""
-    obstacle = safe_writes.obstacle()
-    if obstacle is None or (how.remount and _is_writable(directory)):
+    obstacle = safe_writes.obstacle(fstype, was_tried=True)
+    if obstacle is None or (how.remount and _is_writable(fstype, directory)):
         return ""
-    what = f"{directory} is not mounted writable, because {obstacle.why}. Without it, {safe_writes.RISK}"
+    if not _is_covered(config, fstype) or _is_for_one_node(fstype, device, how):
+        return ""
+    what = f"{directory} is not mounted writable, because {obstacle.why}. Without it, {obstacle.risk}"
     return f"{what}. Do: {obstacle.do}. Or mount it with -o ro; or {safe_writes.WAIVE}"
 
 
-def _is_writable(directory: str) -> bool:
+def _is_writable(fstype: str, directory: str) -> bool:
     """Whether the volume there takes writes already. To refuse a change of its other options would protect nothing."""
-    lines = mountinfo_lines(Path(MOUNTINFO).read_bytes(), ("ocfs2",))
+    lines = mountinfo_lines(Path(MOUNTINFO).read_bytes(), (fstype,))
     return any(line.mount.mount_point == directory and b"rw" in line.options for line in lines)
 
 
+def _is_for_one_node(fstype: str, device: str, how: MountOptions) -> bool:
+    """Whether the mount takes no cluster locks, so that no daemon serves it."""
+    if any(option in how.data for option in LOCKLESS):
+        return True
+    if fstype == "gfs2":
+        volume = read_gfs2_superblock(device)
+        return volume is not None and volume.local and "lockproto=lock_dlm" not in how.data
+    with suppress(SuperblockError):
+        return read_superblock(device).local
+    return False
+
+
 def main(argv: Sequence[str] | None = None) -> int:
-    """Judge a command line of mount.ocfs2, and return the exit code."""
-    parser = argparse.ArgumentParser("mount.ocfs2", add_help=False)
+    """Judge the command line of a mount helper, and return the exit code."""
+    parser = argparse.ArgumentParser("mount", add_help=False)
+    parser.add_argument("--type", choices=CLUSTER_TYPES, default="ocfs2")
     parser.add_argument("device")
     parser.add_argument("directory")
     for flag in ("-o", "-t", "-N"):
         parser.add_argument(flag, default="")
     options, _ = parser.parse_known_intermixed_args(argv)
     try:
-        config = load(find_config(None))
+        path = find_config(None)
+    except ConfigError:
+        return 0  # without a configuration, our daemons serve nothing
+    try:
+        config = load(path)
     except ConfigError as error:
         sys.stderr.write(f"{error}\n")
-        return 1
+        config = public.load_public(path)
     directory = os.path.abspath(options.directory)  # noqa: PTH100 (mount(8) has resolved the links)
-    if why := refusal(config, directory, mount_options.parse([options.o])):
-        sys.stderr.write(f"mount.ocfs2: {one_line(why)}\n")
+    if why := refusal(config, options.type, options.device, directory, mount_options.parse([options.o])):
+        sys.stderr.write(f"mount.{options.type}: {one_line(why)}\n")
         return EXIT_REFUSED
     return 0
 

@@ -478,7 +478,13 @@ def test_a_warning_that_names_the_flag_for_the_wait_names_the_variable_too():
 @pytest.mark.parametrize("needed", [False, True])
 def test_the_variable_for_the_module_either_installs_its_headers_or_waives_it(example, tmp_path, needed):
     wanted = role.request(example | {"safe_writes": needed}, str(tmp_path))
-    assert (wanted["safe_writes"], "--without-safe-writes" in wanted["volumes"][0]["arguments"]) == (needed, not needed)
+    assert wanted["modules"] == ["ocfs2"] * needed
+    assert wanted["waives_modules"] == ("--without-safe-writes" in wanted["volumes"][0]["arguments"]) == (not needed)
+
+
+def test_a_site_with_only_gfs2_gets_the_headers_too(example, tmp_path):
+    volumes = [{"device": "/dev/a", "path": "/srv/web", "type": "gfs2"}]
+    assert role.request(example | {"volumes": volumes}, str(tmp_path))["modules"] == ["gfs2"]
 
 
 @pytest.mark.parametrize("survives", [False, True])

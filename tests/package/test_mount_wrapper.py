@@ -59,14 +59,16 @@ ON_O2CB = NEEDS.replace('.kind = "corosync"', ' = { kind = "o2cb", volume = "/co
         (NEEDS, "N", "/dev/a /b -o rw,remount", "/b is not mounted writable"),
         (NEEDS, "N", "/dev/a /b -o ro -o errors=remount-ro", "/b is not mounted writable"),
         (NEEDS.encode("utf-16"), "N", "/dev/a /b", "/b is not mounted writable"),
-        (f"{NEEDS}\nmistake", "N", "/dev/a /b", "controld.toml has safe_writes = true"),
+        (f"{NEEDS}\nmistake", "N", "/dev/a /b", "/b is not mounted writable"),
         (ON_O2CB, "N", "/dev/a /b", "/b is not mounted writable"),
         (ON_O2CB, "N", "/dev/a /control", ""),
         (NEEDS, "Y", "/dev/a /b", ""),
         (NEEDS, "N", "/dev/a /b -o rw,ro,nofail", ""),
         (f"{NEEDS}\nmistake", "N", "/dev/a /b -oremount,ro", ""),
         (NEEDS.replace("true }", "false } # safe_writes = true"), "N", "/dev/a /b", ""),
-        (NEEDS.replace(", safe_writes = true", ""), "N", "/dev/a /b", ""),
+        (NEEDS.replace(", safe_writes = true", ""), "N", "/dev/a /b", "/b is not mounted writable"),
+        (ON_O2CB.replace(", safe_writes = true", ""), "N", "/dev/a /b", ""),
+        (NEEDS.replace("safe_writes = true", 'root = "/sandbox"'), "N", "/dev/a /b", ""),
     ],
 )
 def test_a_writable_mount_is_refused_only_where_the_module_is_needed_and_does_not_work(
@@ -84,3 +86,30 @@ def test_a_writable_mount_is_refused_only_where_the_module_is_needed_and_does_no
     environment = {"PATH": "/none", "OCFS2_CONTROLD_CONFIG": str(tmp_path / "config")}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, refusal in done.stderr) == (32 if refusal else 7, True), done.stderr
+
+
+@pytest.mark.parametrize(
+    ("config", "works", "options", "is_refused"),
+    [
+        (NEEDS, "N", "rw,noatime", True),
+        (NEEDS.replace(", safe_writes = true", ""), "N", "rw,remount", True),
+        (NEEDS, "Y", "rw", False),
+        (NEEDS, "N", "ro", False),
+        (NEEDS, "N", "rw,spectator", False),
+        (NEEDS, "N", "rw,lockproto=lock_nolock", False),
+        (NEEDS.replace("true", "false"), "N", "rw", False),
+    ],
+)
+def test_the_helper_for_gfs2_refuses_in_the_same_way(tmp_path, config, works, options, is_refused):
+    script(tmp_path / "mount", 'echo "$@"')
+    (tmp_path / "config").write_text(config)
+    (tmp_path / "working").write_text(f"{works}\n")
+    text = (SOURCE / "libo2cb/system/helpers/mount.gfs2").read_text().replace("/bin/mount", str(tmp_path / "mount"))
+    text = text.replace("/sys/module/gfs2_safe_writes/parameters", str(tmp_path)).replace("/sbin/modprobe", "false")
+    text = text.replace("/usr/lib/ocfs2-controld/bin/python3", sys.executable)
+    command = ("/bin/sh", "-c", text, "mount.gfs2", "/dev/a", "/b", "-n", "-o", options)
+    environment = {"PATH": "/none", "OCFS2_CONTROLD_CONFIG": str(tmp_path / "config")}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert ("/b is not mounted writable, because the module gfs2_safe_writes" in done.stderr) == is_refused
+    passed = f"--internal-only --types gfs2 /dev/a /b -n -o {options}\n"
+    assert (done.returncode, done.stdout) == ((32, "") if is_refused else (0, passed))

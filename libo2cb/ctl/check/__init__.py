@@ -10,4 +10,6 @@ fence method goes into that method's `check_setup` instead. output.py prints the
     The array    paths.py, array_wait.py, boot_login.py, san_login.py, disk_names.py
     Volumes      volumes.py, entries.py, mounts.py, layers.py, copies.py, barriers.py, errors_panic.py
     Their users  direct_writes.py, images.py, libvirt.py
+
+update.py is what the package checks before an update.
 """

@@ -53,6 +53,7 @@ from libo2cb.status.check_line import CheckLine, Grade, failed, note, passed, sk
 from libo2cb.status.facts import Facts
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
+from libo2cb.volumes.safe_writes import node_volumes
 
 
 def run(options: argparse.Namespace) -> int:
@@ -243,7 +244,7 @@ def _check_mounted_volumes(config: Config, entries: Sequence[FstabLine]) -> Iter
     yield from check_boot_login(volume_devices())
     yield from check_san_login(volume_devices())
     if not config.node.diskless:
-        yield from check_safe_writes(config, entries, mounts)
+        yield from check_safe_writes(config, node_volumes(), mounts)
     protected = safe_writes.works()
     if not protected:
         yield from direct_writes.check_writers(mounts)

@@ -1,24 +1,43 @@
 """Decides the key kernel.safe_writes for `setup volume`."""
 
+import argparse
+
 from libo2cb.command.common import Failure
+from libo2cb.config import Config
 from libo2cb.kernel import safe_writes
-from libo2cb.kernel.safe_writes import RISK, WAIVER_FLAG
+from libo2cb.kernel.safe_writes import WAIVER_FLAG, Obstacle
+from libo2cb.volumes.safe_writes import exposed, node_volumes
 
 
-def decide(recorded: bool | None, *, waived: bool, is_writable: bool) -> bool | None:
-    """Return the value that the key is to have on a node that gets an OCFS2 volume; None if it stays absent.
+def decide(options: argparse.Namespace, config: Config, fstype: str, *, is_writable: bool) -> bool:
+    """Return the value that the key is to have on a node that gets a volume of this type.
 
-    A waiver that is recorded holds until the module works, so the flag is needed only once on a node.
+    A waiver that is recorded holds until all of the node's volumes have their modules, so the flag is needed only once.
 
     Raises:
-        Failure: the volume needs the module, and that does not work.
+        Failure: the volume needs its module, and that does not work. Or it is the first volume, and the node would lose
+            its module with the next boot or the next kernel.
     """
-    if waived:
+    if options.without_safe_writes:
         return False
-    obstacle = safe_writes.obstacle()
+    if not is_writable:
+        return config.kernel.safe_writes
+    if not options.dry_run:
+        safe_writes.load(fstype)
+    volumes = node_volumes()
+    if not config.kernel.safe_writes:
+        types = {fstype, *exposed(config, volumes)}
+        return all(safe_writes.works(each) and not _later_obstacle(each) for each in types)
+    obstacle = safe_writes.obstacle(fstype, was_tried=not options.dry_run)
+    if obstacle is None and not volumes:
+        obstacle = _later_obstacle(fstype)
     if obstacle is None:
         return True
-    if recorded is False or not is_writable:
-        return recorded
     waiver = f"To accept that risk on this node, read {safe_writes.MANUAL}, and add {WAIVER_FLAG}"
-    raise Failure(f"nothing was changed, because {obstacle.why}. Without it, {RISK}. Do: {obstacle.do}. {waiver}")
+    what = f"nothing was changed, because {obstacle.why}. Without it, {obstacle.risk}"
+    raise Failure(f"{what}. Do: {obstacle.do}. {waiver}")
+
+
+def _later_obstacle(fstype: str) -> Obstacle | None:
+    after_reboot = safe_writes.obstacles_after_reboot(fstype)
+    return after_reboot[0] if after_reboot else safe_writes.obstacle_after_update(fstype)

@@ -20,7 +20,7 @@ from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.status import lock_tables, watch
 from libo2cb.ctl.status.directories import unwritable
 from libo2cb.ctl.status.salvage import without_mistakes
-from libo2cb.daemon import running_config, running_stack
+from libo2cb.daemon import last_config, running_config, running_stack
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import O2cbError
@@ -36,6 +36,7 @@ from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.volumes import pending, table, write_cache
 from libo2cb.volumes.lockless import lockless_mounts
 from libo2cb.volumes.mount_units import unit_name
+from libo2cb.volumes.safe_writes import needed, node_volumes
 
 
 def run(options: argparse.Namespace) -> int:
@@ -99,7 +100,7 @@ def gatherer(
     try:
         config = common.public_configuration(option)
     except ConfigError as error:
-        left = without_mistakes(error)
+        left = last_config.find(error.path) or without_mistakes(error)
         if left is None and not error.path.exists():
             raise
         mistakes = tuple(str(error).splitlines())
@@ -116,20 +117,32 @@ def _with_mounts(config: Config, facts: Facts) -> Facts:
         facts = with_keepers(facts) if facts.dlm else facts
         facts = _with_services(replace(facts, lockless_mounts=tuple(lockless_mounts())))
         mounts = table.mounted()
-        if config.kernel.safe_writes and not config.node.diskless:
-            facts = replace(facts, module_obstacle=safe_writes.obstacle())
         if not config.fencing.cache_survives:
             facts = replace(facts, mount_notes=tuple(write_cache.status_notes(mounts.values())))
+        facts = _with_modules(config, facts)
         if config.engine.kind == "corosync" and _is_masked("corosync.service"):
             facts = replace(facts, masked=("corosync",))
         with suppress(ConfigError):  # `check` reports an fstab that cannot be read
             expected = table.expected_mounts(table.read_table(), mounts)
             facts = replace(facts, expected_mounts=tuple((entry.mount_point, mounted) for entry, mounted in expected))
-            masked = (unit_name(entry.mount_point) for entry, _ in expected if entry.masked)
-            facts = replace(facts, masked=(*facts.masked, *masked))
+            points = tuple(entry.mount_point for entry, _ in expected if entry.masked)
+            facts = replace(facts, masked=(*facts.masked, *map(unit_name, points)), masked_points=points)
             tried = {mount.mount_point: mount.why for mount in pending.load()}
             return replace(facts, pending_mounts=tuple((it, tried[it]) for it in facts.unmounted if it in tried))
     return facts
+
+
+def _with_modules(config: Config, facts: Facts) -> Facts:
+    now, later, notes = [], [], []
+    for fstype in needed(config, node_volumes()) if config.kernel.safe_writes else ():
+        if obstacle := safe_writes.obstacle(fstype):
+            now.append(obstacle)
+            continue
+        later += safe_writes.obstacles_after_reboot(fstype)
+        if safe_writes.is_outdated(fstype):
+            notes.append(f"{safe_writes.outdated(fstype)}; {safe_writes.REBOOT}")
+    facts = replace(facts, module_obstacles=tuple(now), reboot_obstacles=tuple(later))
+    return replace(facts, mount_notes=(*facts.mount_notes, *notes))
 
 
 def _is_masked(unit: str) -> bool:

@@ -8,8 +8,8 @@ failed node is not fenced yet, or a volume is recovering. It is also no while
 automatic fencing is broken, unless a reboot of that node is the remedy.
 A member whose corosync would exit at that change counts as gone too.
 
-With kernel.safe_writes = true, the answer is also no if that node's next boot
-may choose a kernel for which the module ocfs2_safe_writes is not built.
+The answer is also no if that node's next boot may choose a kernel with which a
+module that it needs, ocfs2_safe_writes or gfs2_safe_writes, would not work.
 
 Exit status: 0 yes, 2 no, 3 not known because a daemon or corosync does not
 answer, 1 on an error.

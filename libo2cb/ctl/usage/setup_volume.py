@@ -16,10 +16,11 @@ its dependencies on another cluster stack, on corosync and on the daemons. Its
 other options stay. An existing mount unit is enabled, but never rewritten. One
 that would not work, or would break another mount, is refused before the format.
 
-A writable OCFS2 volume is refused unless the module ocfs2_safe_writes works. The
-setup then sets kernel.safe_writes to true, so that later mounts need it too.
---without-safe-writes sets it to false, which holds until a setup without that
-flag finds the module working.
+A writable volume is refused unless its filesystem's module works, which is
+ocfs2_safe_writes or gfs2_safe_writes. A node's first volume is also refused
+until the headers of later kernels come with them. --without-safe-writes sets
+kernel.safe_writes to false, which holds until a setup without that flag finds
+the modules working.
 
 OCFS2 gets barrier=1, unless its line has barrier=0. GFS2 gets an option that
 turns barriers off, if the disk has no volatile write cache. A new line for GFS2
@@ -77,7 +78,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--without-safe-writes",
         action="store_true",
-        help="OCFS2: mount on this node without the module ocfs2_safe_writes, although some programs then lose writes",
+        help="mount on this node without our kernel modules, although some programs then lose writes",
     )
     add_cache_answer(parser)
     add_confirmation(parser)

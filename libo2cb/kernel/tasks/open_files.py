@@ -26,7 +26,7 @@ def writers(fstype: str, flags: int = 0, *, only_unprotected: bool = False) -> I
     """The processes that have files on this type of filesystem open for writing with these flags, by pid.
 
     Args:
-        only_unprotected: leave out the files that the module ocfs2_safe_writes protects.
+        only_unprotected: leave out the files that ocfs2_safe_writes or gfs2_safe_writes protects.
     """
     # Their ids are unique across namespaces. libvirt gives QEMU a mount namespace of its own.
     mounts = _mount_ids(os.getpid(), fstype)

@@ -23,7 +23,7 @@ PROC: Final = Path("/proc")
 TOO_LONG: Final = "/(a path that is too long to show)"
 _KTHREADD: Final = 2
 _FDINFO: Final = re.compile(rb"^flags:\s*([0-7]+)\nmnt_id:\s*(\d+)$", re.MULTILINE)
-_PROTECTED: Final = b"\nocfs2_safe_writes:\t1\n"
+_PROTECTED: Final = b"_safe_writes:\t1\n"
 
 
 class OpenFile(NamedTuple):
@@ -44,7 +44,7 @@ class OpenFile(NamedTuple):
 
 
 class Opening(NamedTuple):
-    """The flags with which a file is open, the id of its mount, and whether ocfs2_safe_writes protects it."""
+    """The flags with which a file is open, the id of its mount, and whether its filesystem's module protects it."""
 
     flags: int
     mount_id: int

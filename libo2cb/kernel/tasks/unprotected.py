@@ -1,4 +1,4 @@
-"""Finds what has opened files on OCFS2 before the module ocfs2_safe_writes was loaded, and so is not protected by it.
+"""Finds what has opened files on a volume before its filesystem's module was loaded, and so is not protected by it.
 
 A process shows that in its descriptors. Loop devices and the NFS server have none, and are judged by their age. sysfs
 numbers its inodes in the order of their creation, which tells what is older than the module. No volume is touched.
@@ -17,6 +17,8 @@ from libo2cb.kernel.tasks.open_files import writers
 from libo2cb.kernel.tasks.processes import Process, program_name
 
 _EXPORTS: Final = "var/lib/nfs/etab"
+_OF_A_VOLUME: Final = {"ocfs2": "sys/fs/ocfs2/*/filecheck", "gfs2": "sys/fs/gfs2/*/id"}
+"""An entry of the directory that each mounted volume has in sysfs."""
 
 
 class Opener(NamedTuple):
@@ -27,16 +29,16 @@ class Opener(NamedTuple):
     do: str
 
 
-def openers(mount_points: Collection[str]) -> Iterator[Opener]:
-    """Yield the unprotected writers. The module is loaded, and these are the mount points of OCFS2."""
+def openers(fstype: str, mount_points: Collection[str]) -> Iterator[Opener]:
+    """Yield the unprotected writers. The module is loaded, and these are the mount points of its filesystem."""
     pids: dict[tuple[str, tuple[str, ...]], list[int]] = {}
-    for writer in writers("ocfs2", only_unprotected=True):
+    for writer in writers(fstype, only_unprotected=True):
         pids.setdefault((writer.program, writer.files), []).append(writer.pid)
     for (program, files), numbers in pids.items():  # a database's processes share one entry
         yield Opener(f"{program} (pid {numbers[0]})", files, "restart it once; migrate a guest, or stop and start it")
-    module = safe_writes.directory().stat()
+    module = safe_writes.directory(fstype).stat()
     yield from _loop_devices(mount_points, module)
-    if _has_older_volume(module) and (exports := _exports(mount_points)) and _is_nfs_server_older(module):
+    if _has_older_volume(fstype, module) and (exports := _exports(mount_points)) and _is_nfs_server_older(module):
         yield Opener("the NFS server", exports, "systemctl restart nfs-server")
 
 
@@ -51,9 +53,9 @@ def _loop_devices(mount_points: Collection[str], module: os.stat_result) -> Iter
                 yield Opener(f"/dev/{attached.parent.name}", (file,), do)
 
 
-def _has_older_volume(module: os.stat_result) -> bool:
+def _has_older_volume(fstype: str, module: os.stat_result) -> bool:
     with suppress(OSError):
-        return any(it.parent.stat().st_ino < module.st_ino for it in safe_writes.ROOT.glob("sys/fs/ocfs2/*/filecheck"))
+        return any(it.parent.stat().st_ino < module.st_ino for it in safe_writes.ROOT.glob(_OF_A_VOLUME[fstype]))
     return False
 
 

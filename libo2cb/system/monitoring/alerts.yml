@@ -67,7 +67,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cluster of {{ $labels.instance }} is degraded"
-          description: "A node, a vote or a network link is missing, or one more failure would lose quorum."
+          description: "A node, a vote, a network link or the next boot's kernel module is missing, or one more failure would lose quorum. `ocfs2_ctl status` on that node says which."
       - alert: Ocfs2NodeRecovered
         expr: increase(ocfs2_recoveries_total[30m]) > 0
         labels: {severity: warning}

@@ -127,9 +127,10 @@ class Machine:
             file.write_text(f"{value}\n")
 
     def module_says(self, answer):
-        file = safe_writes.directory() / "parameters/working"
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(f"{answer}\n")
+        for fstype in safe_writes.RISKS:
+            file = safe_writes.directory(fstype) / "parameters/working"
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(f"{answer}\n")
 
     def line(self):
         return fstab.parse(self.fstab.read_text())[-1]
@@ -209,7 +210,7 @@ def test_ocfs2_is_refused_without_a_working_module_unless_that_is_waived(machine
     machine.module_says("N")
     refusal = machine.refuses("--format")
     assert ("probes are switched off" in refusal, "add --without-safe-writes" in refusal) == (True, True)
-    assert load(machine.config).kernel.safe_writes is None
+    assert "safe_writes" not in machine.config.read_text()
     assert [key_after("--without-safe-writes"), key_after()] == [False, False]
     machine.module_says("Y")
     assert [key_after(), key_after("--without-safe-writes"), key_after()] == [True, False, True]
@@ -217,16 +218,18 @@ def test_ocfs2_is_refused_without_a_working_module_unless_that_is_waived(machine
     assert machine.run("--yes")[0] == 1
 
 
-@pytest.mark.parametrize("fstype", ["gfs2", "ocfs2"])
-def test_gfs2_and_a_read_only_line_need_no_module(machine, fstype):
+def test_gfs2_needs_its_own_module(machine):
     machine.module_says("N")
-    if fstype == "gfs2":
-        gfs2_on(machine, "LVM", "write through")
-    else:
-        machine.make(*ocfs2())
-        machine.fstab.write_text(f"{machine.device} {machine.point} ocfs2 ro\n")
+    gfs2_on(machine, "LVM", "write through")
+    assert "the module gfs2_safe_writes is loaded, but" in machine.refuses()
+
+
+def test_a_read_only_line_needs_no_module(machine):
+    machine.module_says("N")
+    machine.make(*ocfs2())
+    machine.fstab.write_text(f"{machine.device} {machine.point} ocfs2 ro\n")
     code, output = machine.run("--yes")
-    assert (code, load(machine.config).kernel.safe_writes) == (0, None), output
+    assert (code, "safe_writes" in machine.config.read_text()) == (0, False), output
 
 
 def gfs2_on(machine, kind, *caches):
@@ -611,7 +614,7 @@ def test_json_says_whether_anything_changes(machine, monkeypatch):
     planned = result("--format", "--dry-run")
     assert (planned["changed"], planned["dry_run"], machine.calls()) == (True, True, [])
     done = result("--format", "--yes")
-    assert (done["changed"], done["error"], done["changes"][1]["command"][0]) == (True, None, "mkfs.ocfs2")
+    assert (done["changed"], done["error"], done["changes"][0]["command"][0]) == (True, None, "mkfs.ocfs2")
     assert {"file": str(machine.fstab), "command": None} in done["changes"]
     machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
     assert [result("--format", how)["changed"] for how in ("--yes", "--dry-run")] == [False, False]

@@ -1,34 +1,93 @@
-"""What check, status and ok-to-stop say of the module. tests/real/vm/test_safe_writes_gate.py has a real one."""
+"""What check, status, ok-to-stop and the setup say of the modules. real/vm/test_safe_writes_gate.py has real ones."""
 
-from dataclasses import replace
+from argparse import Namespace
 
 import pytest
 
 from libo2cb import peer_check as messages
+from libo2cb.command.common import Failure
 from libo2cb.config import parse
-from libo2cb.ctl.check.safe_writes import check_safe_writes
-from libo2cb.kernel import safe_writes
+from libo2cb.ctl.check import safe_writes as check
+from libo2cb.ctl.setup.safe_writes import decide
+from libo2cb.ctl.status import command as status
+from libo2cb.status.redundancy import degraded, strict_exit_code
 from libo2cb.status.verdict import exit_code, findings
-from libo2cb.volumes import fstab, mount_wrapper
-from tests.support.safe_writes import Kernels
+from libo2cb.volumes.safe_writes import needed, node_volumes
+from tests.support.safe_writes import RUNNING, TYPES, Kernels, assembled
 from tests.unit import samples
 
-OCFS2, GFS2, READ_ONLY = "/dev/a /srv/vm ocfs2 rw", "/dev/a /srv/vm gfs2 rw", "/dev/a /srv/vm ocfs2 ro"
+OCFS2, GFS2, READ_ONLY = "/dev/a /srv/vm ocfs2 rw", "/dev/b /srv/web gfs2 rw", "/dev/a /srv/vm ocfs2 ro"
+NEXT = "6.1.0-10-amd64"
 
 
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
-    monkeypatch.setattr(mount_wrapper, "is_installed", lambda: True)
-    return Kernels(tmp_path, monkeypatch)
+    made = Kernels(tmp_path, monkeypatch)
+    made.file("sys/module/gfs2/refcnt")
+    return made
 
 
-def config(key):
+def config(key="", engine='kind = "corosync"'):
     line = key and f"kernel.safe_writes = {key}"
-    return parse(f'engine.kind = "corosync"\nkernel.driver = "dlm"\n{line}')
+    return parse(f'engine = {{ {engine} }}\nkernel.driver = "dlm"\n{line}')
 
 
-def grades(key, line):
-    return " ".join(it.grade for it in check_safe_writes(config(key), fstab.parse(line), ()))
+def lines(key=""):
+    return list(check.check_safe_writes(config(key), node_volumes(), ()))
+
+
+def grades(key):
+    return " ".join(it.grade for it in lines(key))
+
+
+def facts():
+    return status._with_modules(config(), samples.healthy())
+
+
+def set_up(fstype="ocfs2", key=""):
+    return decide(Namespace(without_safe_writes=False, dry_run=False), config(key), fstype, is_writable=True)
+
+
+def add_series_without_headers(machine):
+    machine.headers(RUNNING)
+    machine.package(f"linux-image-{RUNNING}")
+    machine.package("linux-image-amd64", depends=f"linux-image-{RUNNING}")
+
+
+@pytest.mark.parametrize(
+    ("key", "fstab", "types"),
+    [
+        ("", OCFS2, ["ocfs2"]),
+        ("", GFS2, ["gfs2"]),
+        ("true", GFS2, ["gfs2"]),
+        ("", f"{GFS2}\n{OCFS2}", ["ocfs2", "gfs2"]),
+        ("false", f"{GFS2}\n{OCFS2}", []),
+        ("", f"{READ_ONLY}\n{GFS2},spectator", []),
+        ("", f"{GFS2},lockproto=lock_nolock", []),
+        ("", "", []),
+        ("true", "", ["ocfs2"]),
+    ],
+)
+def test_a_node_needs_the_modules_of_its_writable_volumes(machine, key, fstab, types):
+    machine.file("etc/fstab", fstab)
+    assert needed(config(key), node_volumes()) == types
+
+
+def test_a_mount_counts_without_a_line_in_fstab_unless_it_is_for_one_node(machine):
+    machine.file("etc/fstab", OCFS2)
+    machine.file("proc/mounts", f"{OCFS2},heartbeat=none 0 0\n{GFS2} 0 0")
+    assert needed(config(), node_volumes()) == ["gfs2"]
+    machine.file("proc/mounts", f"{OCFS2},heartbeat=none,cluster_stack=cman 0 0")
+    assert needed(config(), node_volumes()) == ["ocfs2"]
+
+
+def test_the_volumes_of_o2cb_need_the_module_only_if_the_key_is_written(machine):
+    machine.file("etc/fstab", f"{OCFS2}\n{GFS2}")
+    on_o2cb = 'kind = "o2cb", volume = "/control"'
+    assert needed(config(engine=on_o2cb), node_volumes()) == ["gfs2"]
+    assert needed(config("true", engine=on_o2cb), node_volumes()) == ["ocfs2", "gfs2"]
+    machine.file("sys/kernel/config/cluster/old/node/n1/num")
+    assert needed(config(), node_volumes()) == ["gfs2"]
 
 
 @pytest.mark.parametrize(
@@ -37,24 +96,80 @@ def grades(key, line):
         ("true", OCFS2, "wrong", "fine wrong"),
         ("true", "", "wrong", "fine wrong"),
         ("", OCFS2, "wrong", "fine wrong"),
-        ("", GFS2, "note", "fine note"),
-        ("", READ_ONLY, "note", "fine note"),
+        ("", GFS2, "wrong", "fine wrong"),
+        ("", "", "note", "fine note"),
+        ("", READ_ONLY, "", ""),
         ("false", OCFS2, "note", "fine note"),
-        ("false", GFS2, "", "fine note"),
+        ("false", GFS2, "note", "fine note"),
     ],
 )
-def test_the_check_fails_where_the_module_is_needed(machine, key, line, not_loaded, before_a_reboot):
-    assert grades(key, line) == not_loaded
+def test_the_check_fails_where_a_module_is_needed(machine, key, line, not_loaded, before_a_reboot):
+    machine.file("etc/fstab", line)
+    assert grades(key) == not_loaded
+    machine.load(fstype="gfs2" if line == GFS2 else "ocfs2")
+    assert (grades(key), messages.reboot_obstacles(config(key))) == (before_a_reboot[:4], "")
+    machine.install(NEXT, built=False)
+    assert grades(key) == before_a_reboot
+    assert (f"linux-headers-{NEXT}" in messages.reboot_obstacles(config(key))) == ("wrong" in before_a_reboot)
+
+
+@pytest.mark.parametrize("fstype", TYPES)
+def test_headers_that_do_not_follow_are_named_before_a_new_kernel_has_come(machine, monkeypatch, capsys, fstype):
+    machine.load(fstype=fstype)
+    add_series_without_headers(machine)
+    with pytest.raises(Failure, match=r"Do: apt-get install linux-headers-amd64\. "):
+        set_up(fstype)
+    assert set_up(fstype, key="false") is False, "a waiver holds meanwhile"
+
+    machine.file("etc/fstab", OCFS2 if fstype == "ocfs2" else GFS2)
+    assert set_up(fstype), "a node that is in service can be set up again"
+    assert [(it.grade, it.do) for it in lines()[1:]] == [("wrong", "apt-get install linux-headers-amd64")]
+    monkeypatch.setattr(check, "DEFAULT_PATH", machine.file("controld.toml", "mistake"))
+    check.main()
+    assert capsys.readouterr().out.endswith("do: apt-get install linux-headers-amd64\n")
+
+    machine.package("linux-headers-amd64")
+    assert (grades(""), set_up(fstype, key="false")) == ("fine", True)
+
+
+def test_a_waiver_stays_while_another_volume_lacks_its_module(machine):
+    machine.file("etc/fstab", GFS2)
     machine.load()
-    assert (grades(key, line), messages.reboot_obstacles(config(key))) == ("fine", "")
-    machine.install("6.1.0-10-amd64", built=False)
-    assert grades(key, line) == before_a_reboot
-    assert ("linux-headers-6.1.0-10-amd64" in messages.reboot_obstacles(config(key))) == (key == "true")
+    assert set_up("ocfs2", key="false") is False
 
 
-def test_status_asks_for_action_with_the_cause_and_the_remedy(machine):
-    machine.load("N")
-    found = findings(replace(samples.healthy(), module_obstacle=safe_writes.obstacle()))
+@pytest.mark.parametrize(("fstype", "line"), [("ocfs2", OCFS2), ("gfs2", GFS2)])
+def test_status_asks_for_action_with_the_cause_and_the_remedy(machine, fstype, line):
+    machine.file("etc/fstab", line)
+    machine.load("N", fstype)
+    found = findings(facts())
     assert ([it.code for it in found], exit_code(found)) == (["safe_writes_missing"], 2)
-    assert found[0].mentions("probes are switched off")
-    assert found[0].mentions("safe_writes = false")
+    assert found[0].head == f"this node refuses writable mounts of {fstype.upper()}"
+    assert "probes are switched off" in str(found[0].lines)
+    assert "safe_writes = false" in str(found[0].lines)
+
+
+def test_a_next_kernel_without_the_module_degrades_the_node_and_a_failed_build_needs_action(machine):
+    machine.file("etc/fstab", OCFS2)
+    machine.load()
+    before = degraded(facts())
+    machine.install(NEXT, built=False)
+    [reason] = set(degraded(facts())) - set(before)
+    assert f"apt-get install linux-headers-{NEXT}" in reason
+    assert (findings(facts()), strict_exit_code(facts())) == ((), 1)
+
+    machine.headers(NEXT)
+    machine.file(f"var/lib/ocfs2-controld/failed-builds/{NEXT}")
+    assert [it.code for it in findings(facts())] == ["safe_writes_missing"]
+    machine.file("etc/kernel/proxmox-boot-pin", RUNNING)
+    assert (findings(facts()), degraded(facts())) == ((), before)
+
+
+def test_an_older_loaded_module_asks_for_a_reboot_and_holds_nothing_up(machine):
+    machine.file("etc/fstab", OCFS2)
+    machine.load()
+    machine.module(RUNNING, "ocfs2_safe_writes", assembled(["srcversion=NEW"]))
+    assert [(it.grade, "reboot" in it.do) for it in lines()[1:]] == [("note", True)]
+    assert ["reboot" in note for note in facts().mount_notes] == [True]
+    assert (findings(facts()), degraded(facts())) == ((), degraded(samples.healthy()))
+    assert (messages.reboot_obstacles(config()), set_up()) == ("", True)

@@ -1,6 +1,7 @@
 """Prints, as JSON, what the role has to know of a host. It changes nothing, and prints no secret.
 
-Its argument is what the inventory wants of the host, as JSON in base64. It needs only Python's standard library.
+Its arguments are in base64: what the inventory wants of the host, as JSON, and the source of headers.py. It needs only
+Python's standard library.
 """
 
 import base64
@@ -213,16 +214,12 @@ def installed_versions(*packages: str) -> dict[str, tuple[str, bool]]:
     return {row[0]: (row[2], row[1] == "installed") for row in rows if row[1] not in {"not-installed", "config-files"}}
 
 
-def module_packages(release: str) -> list[str]:
-    """What it takes to build ocfs2_safe_writes for this kernel and its successors; nothing if that is loaded."""
-    if Path("/sys/module/ocfs2_safe_writes").exists():
+def module_packages(types: Collection[str], source: str) -> list[str]:
+    """What apt-get has to install, so that the modules for these filesystems are built for each kernel that matters."""
+    if not types:
         return []
-    if Path("/lib/modules", release, "build/Makefile").exists():
-        return ["dkms"]
-    if release.endswith("-pve"):
-        return ["dkms", f"proxmox-headers-{release}", "proxmox-default-headers"]
-    flavour = re.fullmatch(r"(?:\d[^-]*-)+(\D.*)", release)
-    return ["dkms", f"linux-headers-{release}", *([f"linux-headers-{flavour[1]}"] if flavour else [])]
+    are_loaded = all(Path(f"/sys/module/{fstype}_safe_writes").exists() for fstype in types)
+    return (output(sys.executable, "-I", "-c", source, *([] if are_loaded else ["--running"])) or "").split()
 
 
 def status() -> dict[str, Any] | None:
@@ -240,7 +237,7 @@ def status() -> dict[str, Any] | None:
     }
 
 
-def survey(wanted: dict[str, Any]) -> dict[str, Any]:
+def survey(wanted: dict[str, Any], headers: str) -> dict[str, Any]:
     """See the module's docstring."""
     config = tomllib.loads((content(CONTROLD) or b"").decode("utf-8-sig"))
     fences = config.get("fencing", {}).get("kind", "manual") != "manual"
@@ -253,8 +250,9 @@ def survey(wanted: dict[str, Any]) -> dict[str, Any]:
     for path, disk in disks.items():
         fence_disks.setdefault(disk["kind"], []).append(path)
     needed = ["corosync", *(TOOLS[kind] for kind in fence_disks), *(["gfs2-utils"] if wanted["gfs2"] else [])]
-    needed += module_packages(os.uname().release) if wanted["safe_writes"] else []
     versions = installed_versions(PACKAGE, *needed)
+    lacking = [name for name in needed if not versions.get(name, ("", False))[1]]
+    lacking += module_packages(wanted["modules"], headers)
     version, is_complete = versions.get(PACKAGE, ("", False))
     key, running = content(KEY), running_corosync()
     interfaces = json.loads(output("ip", "-json", "address") or "[]")
@@ -267,13 +265,14 @@ def survey(wanted: dict[str, Any]) -> dict[str, Any]:
         "key": "" if key is None else hashlib.sha256(key).hexdigest()[:16],
         "running": running,
         "lockspaces": sorted(each.name for each in Path("/sys/kernel/dlm").glob("*")),
-        "lacking": [name for name in needed if not versions.get(name, ("", False))[1]],
+        "lacking": lacking,
         "version": version,
         "complete": is_complete,
         "updating": UPDATING.exists(),
         "newer": bool(version) and output("dpkg", "--compare-versions", version, "gt", wanted["version"]) is not None,
         "fences": fences,
         "diskless": config.get("node", {}).get("diskless", False),
+        "names_safe_writes": "safe_writes" in config.get("kernel", {}),
         "disks": disks,
         "volumes": {
             os.path.normpath(it["path"]): found for it in wanted["volumes"] if (found := backing(it["device"]))
@@ -285,4 +284,4 @@ def survey(wanted: dict[str, Any]) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    json.dump(survey(json.loads(base64.b64decode(sys.argv[1]))), sys.stdout)
+    json.dump(survey(json.loads(base64.b64decode(sys.argv[1])), base64.b64decode(sys.argv[2]).decode()), sys.stdout)

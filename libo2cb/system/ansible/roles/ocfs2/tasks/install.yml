@@ -20,6 +20,19 @@
         mode: "0644"
       when: "'ocfs2-controld' in ocfs2_packages and (ocfs2_survey.stdout | from_json).version != ''"
 
+    # The package refuses to update a node that needs a module and cannot build it, and `setup volume` comes later.
+    - name: Waive the kernel modules before the update
+      ansible.builtin.replace:
+        path: /etc/ocfs2/controld.toml
+        regexp: '^(\s*\[kernel\].*)$'
+        replace: '\1\nsafe_writes = false'
+        backup: true
+      vars:
+        ocfs2_found: "{{ ocfs2_survey.stdout | from_json }}"
+      when: >-
+        'ocfs2-controld' in ocfs2_packages and ocfs2_wanted.waives_modules and ocfs2_found.version != ''
+        and not ocfs2_found.names_safe_writes
+
     # The module apt would first install python3-apt, and cannot finish an installation that was interrupted.
     # An unreachable source, such as Proxmox VE's without a subscription, matters only if the installation needs it.
     - name: "Run apt-get: {{ ocfs2_plan.title }}"
