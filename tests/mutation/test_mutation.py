@@ -1,5 +1,6 @@
 """Tests of the mutation catalog and its runner, and the short run of the mutations."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -76,6 +77,16 @@ def test_a_trial_that_times_out_or_cannot_start_is_undecided() -> None:
             finding = tried(copy, replace(edit, old=f"{old}\n", new=f"{new}\n{old}\n"), Trial((0, 0), limit=2))
             assert finding.verdict is Verdict.UNDECIDED
             assert finding.by.startswith(why)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["a-former-key-is-a-strangers", "run-on-without-quorum"])
+def test_a_mutation_that_only_crashes_is_undecided(name: str) -> None:
+    (edit,) = (each for each in MUTATIONS if each.name == name)
+    with tree() as copy:
+        text = (copy / edit.file).read_text()
+        broken = re.sub(r'(?m)^(    """.*"""\n)(?=    [a-z]\w* )', r"\1    no_such_name()\n", text)
+        assert tried(copy, replace(edit, old=text, new=broken), Trial((0, 0))).verdict is Verdict.UNDECIDED
 
 
 @pytest.mark.slow

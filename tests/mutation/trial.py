@@ -24,6 +24,8 @@ from tests.simulation.scheduler import STEPS, Run
 from tests.transcripts import cluster_transcripts, ordering_node
 
 FINE = "nothing"
+CRASHES = (AttributeError, ImportError, NameError, SyntaxError, TypeError)
+"""These show that a mutation no longer fits the code, and not that a test has noticed its mistake."""
 HERE = Path(__file__).parents[2]
 UNITS = (
     "o2cb_controld/test_lock_requests",
@@ -79,15 +81,32 @@ def _transcript(name: str) -> str:
     text = path.read_text()
     try:
         return "" if regenerate(text) == text else "the output differs from the transcript"
-    except Exception as e:  # noqa: BLE001 (any exception catches the mutation)
+    except CRASHES:
+        raise
+    except Exception as e:  # noqa: BLE001 (any other exception catches the mutation)
         return f"{type(e).__name__}: {e}"
 
 
+class _Crashes:
+    """A plugin for pytest that collects them."""
+
+    def __init__(self):
+        self.found = []
+
+    def pytest_exception_interact(self, call):
+        if call.excinfo.errisinstance(CRASHES):
+            self.found.append(call.excinfo.value)
+
+
 def _unit(name: str) -> str:
-    output = io.StringIO()
+    output, crashes = io.StringIO(), _Crashes()
     path = HERE / "tests" / "unit" / f"{name}.py"
     with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
-        code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", "-m", "not slow", str(path)])
+        code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", "-m", "not slow", str(path)], plugins=[crashes])
+    if crashes.found:
+        raise crashes.found[0]
+    if code not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED) or " error in " in output.getvalue():
+        raise RuntimeError(f"the tests of {name} cannot run: pytest ended with {code}")
     failed = [line for line in output.getvalue().splitlines() if line.startswith(("FAILED", "ERROR"))]
     return "" if code == pytest.ExitCode.OK else (failed or [f"pytest ended with {code}"])[0].split("::")[-1]
 
@@ -95,7 +114,9 @@ def _unit(name: str) -> str:
 def _seed(kind: type[Run], seed: int, steps: int) -> str:
     try:
         kind(seed, steps=steps).go()
-    except Exception as e:  # noqa: BLE001 (any exception catches the mutation)
+    except CRASHES:
+        raise
+    except Exception as e:  # noqa: BLE001 (any other exception catches the mutation)
         return f"{type(e).__name__}: {e}"
     return ""
 
