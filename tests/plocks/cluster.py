@@ -16,7 +16,7 @@ from ocfs2_controld.plugins.plocks.manager import GRANTED, LockManager
 from ocfs2_controld.plugins.plocks.records import CLOSE, LOCK
 from ocfs2_controld.plugins.plocks.table import EntryKind, LockTable
 from protocol.plocks import HEAD, LockRecord, Verb, decode, encode
-from tests.plocks.kernel import FIRST_OFD, FSID, PlockKernel, drain
+from tests.plocks.kernel import ADDRESS, FIRST_OFD, FSID, PlockKernel, drain
 
 KILL_POINTS = (0, 1, 2, 3)
 """Where a daemon is killed in a step: before the journal, after it, after its first reply, or before it sends.
@@ -413,7 +413,8 @@ class LockCluster:
                 assert not node.kernel.is_deadlocked(owner), "a deadlock within a node is not reported"
             assert node.manager.table.count_undecided() == len(node.kernel.calls), "a waiter belongs to no process"
             for number, locks in node.manager.table.locks.get(FSID, {}).items():
-                recorded |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}
+                for x in locks:
+                    recorded |= {(n, x.owner - ADDRESS, number, at, x.exclusive) for at in range(x.start, x.end + 1)}
         assert recorded == set(held), "daemons and processes differ on what is held"
 
 

@@ -20,6 +20,8 @@ from protocol.plocks import LAST_BYTE
 
 FSID = 7
 _OPERATIONS = {"r": LOCK, "w": LOCK, "R": LOCK, "W": LOCK, "u": UNLOCK, "c": UNLOCK, "g": GET, "C": LOCK}
+ADDRESS = 0xFFFF_8880_0000_0000
+"""Added to an owner's number, the address by which the kernel names it."""
 CHILD = 100
 """Added to an owner, the pid of a child that shares its open file."""
 FIRST_OFD = 10
@@ -36,15 +38,16 @@ def drain(steps, kernel=None):
     return count
 
 
-def record(kind, owner, start=0, end=0, number=0, *, fsid=FSID):
+def record(kind, owner, start=0, end=0, number=0, *, fsid=FSID, address=ADDRESS):
     """A request. r, w: F_SETLK; R, W: F_SETLKW; u: unlock; c: close; g: F_GETLK for writing. The pid is the owner.
 
-    C is an F_SETLKW for writing, by a child of the owner.
+    C is an F_SETLKW for writing, by a child of the owner. With `address` 0 it is a request of Linux 6.1's lockd.
     """
     if kind == "c":
         start, end = 0, LAST_BYTE
     how = (_OPERATIONS[kind], kind in "wWgC", kind in "RWC", CLOSE * (kind == "c"))
-    return RECORD.pack(*VERSION, *how, owner + CHILD * (kind == "C"), 0, 0, fsid, number, start, end, owner)
+    pid = owner + CHILD * (kind == "C")
+    return RECORD.pack(*VERSION, *how, pid, 0, 0, fsid, number, start, end, address + owner)
 
 
 @dataclass
@@ -160,7 +163,8 @@ class PlockKernel:
         return raw
 
     def write(self, answer):
-        *_, wait, _, _, _, result, _, number, _, _, owner = RECORD.unpack(answer)
+        *_, wait, _, _, _, result, _, number, _, _, _ = RECORD.unpack(answer)
+        owner = _owner(answer)
         raw = next((r for r in self.read if (REQUEST.unpack(r) == REQUEST.unpack(answer) if wait else not r[14])), None)
         if raw is None:
             return
@@ -199,4 +203,4 @@ class PlockKernel:
 
 
 def _owner(raw):
-    return REQUEST.unpack(raw)[-1]
+    return REQUEST.unpack(raw)[-1] - ADDRESS

@@ -45,7 +45,7 @@ JOURNAL: Final = "plocks.journal"
 POLL_SECONDS: Final = 1.0
 """The time between two checks of what waits for a daemon, for room, or for an unmount."""
 QUIET_SECONDS: Final = 60.0
-"""The least time between two log lines about limits."""
+"""The least time between two log lines about refused locks."""
 MAX_SEARCHED: Final = 16
 """The most volumes whose locks one search for a deadlock lists. Those on which this node has locks come first."""
 
@@ -359,9 +359,12 @@ class PlockPlugin(Plugin):
             self._log(log(Event.VIOLATION, "error", peer=self._state.engine.name(node), cause=service.garbled[node]))
         self._logged_garbled = set(service.garbled)
         quota = service.device.table.quota
-        if quota.exceeded and monotonic() - self._limit_logged_at >= QUIET_SECONDS:
+        why = quota.exceeded
+        if service.manager:
+            why, service.manager.refusal = why or service.manager.refusal, ""
+        if why and monotonic() - self._limit_logged_at >= QUIET_SECONDS:
             self._limit_logged_at = monotonic()
-            self._log(log(Event.NOTE, "warning", cause=f"POSIX locks fail with ENOLCK: {quota.exceeded}"))
+            self._log(log(Event.NOTE, "warning", cause=f"POSIX locks fail with ENOLCK: {why}"))
         quota.exceeded = ""
 
 

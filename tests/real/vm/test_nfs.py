@@ -57,24 +57,16 @@ def exported(file, version):
     return file.replace("/mnt/0", f"/mnt/nfs{version}")
 
 
-@pytest.mark.parametrize("version", [3, 4])
-def test_locks_through_nfs_exclude_those_on_another_node(cluster, version):
+def test_locks_through_nfs_exclude_those_on_another_node(cluster):
     file = plock_scenarios.new_file()
-    direct, client = Locker(cluster, 2, file), Locker(cluster, 2, exported(file, version))
+    direct, client = Locker(cluster, 2, file), Locker(cluster, 2, exported(file, 4))
     assert [client("w 0 4"), client("r 4 2"), direct("m 0 8")] == ["ok", "ok", "wwwwrr.."]
     assert [direct("w 3 1"), direct("r 4 1"), direct("w 8 1"), client("w 8 1")] == ["EAGAIN", "ok", "ok", "EAGAIN"]
-    # lockd does not mark its test as a POSIX lock, so OCFS2 refuses it before the daemon is asked.
-    assert client("g 8 1").startswith("w 8 1 " if version == 4 else "ENOLCK")
+    assert client("g 8 1").startswith("w 8 1 ")
 
     direct.waits("W 0 1")
     assert [client("u 0 4"), direct.answer()] == ["ok", "ok"]
     client.send("W 8 1")
-    if version == 3:
-        # lockd denies a request that it had to defer, and the client does not wait after a denial.
-        assert client.answer() == "ENOLCK"
-        client.kill()
-        direct.kill()
-        return
     assert direct("m 4 2") == "rr"
     assert not client.news()
     assert [direct("u 8 1"), client.answer(), direct("w 8 1")] == ["ok", "ok", "EAGAIN"]
@@ -86,11 +78,16 @@ def test_locks_through_nfs_exclude_those_on_another_node(cluster, version):
 
 
 @pytest.mark.parametrize("version", [3, 4])
-def test_two_clients_exclude_each_other_except_with_nfs3_on_linux_6_1(cluster, version):
-    """There the DLM takes lockd's pid for the owner of each lock, so that all clients are one owner to the daemon."""
+def test_two_clients_never_get_the_same_exclusive_lock(cluster, version):
+    """With NFSv3, Linux 6.1 takes lockd's pid for the owner of each lock, so the daemon refuses them all."""
     file = exported(plock_scenarios.new_file(), version)
     first, second = (Locker(cluster, node, file) for node in cluster.on)
-    assert [first("w 0 1"), second("w 0 1")] == ["ok", "ok" if version == 3 else "EAGAIN"]
+    answers = [first("w 0 1"), second("w 0 1")]
+    if version == 3:
+        assert "ok" not in answers
+        cluster.until("the log says why", lambda: "NFSv3" in str(cluster.lines(1, "ocfs2_controld", "note")))
+    else:
+        assert answers == ["ok", "EAGAIN"]
     first.kill()
     second.kill()
 

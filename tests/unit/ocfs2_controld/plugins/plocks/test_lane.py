@@ -18,7 +18,7 @@ from protocol.plocks import LockRecord, Verb, encode, unpack_record
 from tests.engine.adapters import running_corosync
 from tests.engine.recorder import PATIENCE
 from tests.plocks.cluster import LockCluster
-from tests.plocks.kernel import FSID, drain, record
+from tests.plocks.kernel import ADDRESS, FSID, drain, record
 from tests.plocks.proofs import CHASING
 from tests.support.waiting import eventually
 
@@ -243,9 +243,9 @@ def test_an_unlocked_range_is_given_once(monkeypatch):
 def test_a_lane_has_a_limited_number_of_remote_waiters(monkeypatch):
     own = lane_of_n1()
     file = LockCluster([], [], before="1:W0 2:W0").nodes[1].manager.volumes[FSID].files[0]
-    assert lane.Lane.fits(file, 1)
+    assert lane.Lane.fits(file, ADDRESS + 1)
     monkeypatch.setattr(lane, "MAX_RANGES", 0)
-    assert not lane.Lane.fits(file, 1)
+    assert not lane.Lane.fits(file, ADDRESS + 1)
     assert not own.handle_ask(2, 1, 2, 3, 0)
 
 

@@ -2,7 +2,7 @@
 
 import errno
 import random
-from itertools import permutations
+from itertools import pairwise, permutations
 
 import pytest
 
@@ -78,6 +78,54 @@ def test_a_busy_node_keeps_a_file_for_one_turn_and_no_longer():
     cluster.do(("tick", 1))
     run(cluster, 1, "u0 W0", but=("tick",))
     assert holders(cluster) == [2]
+
+
+def one_millisecond(cluster, *relocking):
+    """Let it pass. The holder then locks again if it is one of these nodes. Returns the holder."""
+    for node in cluster.nodes.values():
+        node.now += 0.001
+    for holder in set(holders(cluster)).intersection(relocking):
+        run(cluster, holder, "u0 W0", but=("tick",))
+    return holders(cluster)[0]
+
+
+@pytest.mark.parametrize("pause", [15, 30, 200])
+def test_an_occasional_lock_waits_only_for_the_next_unlock_of_a_busy_node(pause):
+    cluster = LockCluster([], [])
+    run(cluster, 1, "W0")
+    for _ in range(3):
+        for _ in range(pause):
+            one_millisecond(cluster, 1)
+        run(cluster, 2, "W0", but=("tick",))
+        assert one_millisecond(cluster, 1) == 2
+        run(cluster, 2, "u0", but=("tick",))
+
+
+@pytest.mark.parametrize("nodes", [(1, 2), (1, 2, 3)])
+def test_busy_nodes_hand_a_file_over_once_in_a_turn_and_none_starves(nodes):
+    cluster = LockCluster(*[[] for _ in nodes])
+    run(cluster, 1, "W0")
+    for _ in range(100):
+        one_millisecond(cluster, 1)
+    for node in nodes[1:]:
+        run(cluster, node, "W0", but=("tick",))
+    history = [one_millisecond(cluster, *nodes) for _ in range(600)]
+    changes = sum(before != after for before, after in pairwise(history))
+    assert changes == pytest.approx(0.6 / TURN, abs=2)
+    assert min(map(history.count, nodes)) >= 100
+
+
+@pytest.mark.parametrize("kind", "rwRW")
+def test_linux_6_1_gets_no_lock_for_a_client_of_nfs3_but_may_unlock(kind):
+    manager = alone()
+    drain(manager.handle_request(record("w", 1, 9, 9), 0.0))  # the fast path only serves a file that it knows
+    raw = record(kind, 2, address=0)
+    assert manager.try_fast_path(raw, 0.0) == managers.DECLINED
+    drain(manager.handle_request(raw, 0.0))
+    assert [lock.start for lock in manager.table.file(FSID, 0)] == [9]
+    assert not manager.table.undecided
+    assert manager.refusal == managers.NFS3_REFUSAL
+    assert manager.try_fast_path(record("u", 2, address=0), 0.0) == managers.GRANTED
 
 
 def test_a_long_held_lock_does_not_shorten_the_turn():

@@ -25,7 +25,7 @@ from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable
 from protocol.identity import Life
 from tests.engine.hubs import running_hub
-from tests.plocks.kernel import record
+from tests.plocks.kernel import ADDRESS, record
 from tests.support.full_disk import fill_file_system
 from tests.support.waiting import eventually
 from tests.unit.ocfs2_controld import plugin_support
@@ -70,7 +70,7 @@ class Node:
         """Pid, node and result of the next reply, or of the next one for this owner."""
         while True:
             reply = RECORD.unpack(await asyncio.get_running_loop().sock_recv(self.kernel, RECORD.size))
-            if owner in (None, reply[-1]):
+            if owner in (None, reply[-1] - ADDRESS):
                 return reply[7:10]
 
     async def call(self, *what, fs=FS):
@@ -193,6 +193,17 @@ def test_bad_messages_limits_and_a_full_run_directory_are_reported_and_lose_no_l
     asyncio.run(scenario())
 
 
+def test_a_lock_for_a_client_of_nfs3_is_refused_on_linux_6_1_and_the_log_says_why():
+    async def scenario():
+        async with pair() as (a, _):
+            a.kernel.send(record("w", 10, fsid=lockspace_id(FS), address=0))
+            assert await a.answer() == (10, 0, ENOLCK)
+            await eventually(lambda: "mount with NFSv4" in a.logged(Event.NOTE))
+            assert await a.call("w", 11) == 0
+
+    asyncio.run(scenario())
+
+
 def test_without_space_for_the_first_journal_local_locks_fail_until_space_is_freed(monkeypatch):
     async def scenario():
         with monkeypatch.context() as full:
@@ -222,7 +233,7 @@ def test_after_an_internal_error_new_locks_fail_and_held_locks_remain_until_unlo
             a.ask("W", 12, 0, 0)
             b.ask("W", 20, 0, 0)
             with monkeypatch.context() as buggy:
-                plant_bug(buggy, "handle_request", lambda _, raw, __: RECORD.unpack(raw)[-1] == 666)
+                plant_bug(buggy, "handle_request", lambda _, raw, __: RECORD.unpack(raw)[-1] == ADDRESS + 666)
                 a.ask("w", 666, 0, 0, 666)
                 assert [await a.answer(), await a.answer()] == [(12, 0, ENOLCK), (666, 0, ENOLCK)]
             assert "ZeroDivisionError" in a.failure()
