@@ -84,10 +84,9 @@ def _is_covered(config: Config, fstype: str) -> bool:
 
 
 def _has_other_stack(config: Config, fstype: str) -> bool:
-    has_dlm = traits(config.kernel.driver).lockspaces
-    if fstype == "gfs2" and not has_dlm:
-        return True
-    if fstype == "ocfs2" and has_dlm:
+    if not traits(config.kernel.driver).lockspaces:
+        return fstype == "gfs2"  # the other drivers serve only OCFS2, one of them beside dlm_controld
+    if fstype == "ocfs2":
         is_o2cb_online = any(safe_writes.ROOT.glob("sys/kernel/config/cluster/*/node"))
         if is_o2cb_online or engine_kind(config.engine.kind).classic_volumes:
             return True
