@@ -30,6 +30,7 @@ from tests.real.corosync.cpg_listeners import CpgListener
 from tests.real.corosync.crowd import uuid_of
 from tests.real.corosync.crowds import Crowd
 from tests.real.corosync.lab import RealLab, Settings
+from tests.support.kernel_journal import read_journal
 
 FULL: Final = {1: 30, 10: 30, 100: 10, 1000: 3}
 QUICK: Final = {1: 5, 10: 3, 100: 2}
@@ -123,7 +124,7 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
 
 def gone(node: Node, since: int, count: int) -> tuple[int, int]:
     """When the last link to n3 was removed after `since`, and when its node entry was."""
-    calls = [it for it in journal.effects(journal.read(node.home.log / "kernel.jsonl")) if it["mono"] > since - 10**9]
+    calls = [it for it in journal.effects(read_journal(node.home.log / "kernel.jsonl")) if it["mono"] > since - 10**9]
     ours = {f"demo/heartbeat/{uuid_of(number)}/n3" for number in range(1, count + 1)}
     unlinked = [it["mono"] for it in calls if it["call"] == "unlink" and it["path"] in ours]
     assert len(unlinked) == count, f"{len(unlinked)} of {count} links went"

@@ -19,11 +19,12 @@ from libo2cb.sandbox.kernel.dlm import lease, programs, tree
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel
-from libo2cb.sandbox.kernel.journal import Entry, read
+from libo2cb.sandbox.kernel.journal import Entry
 from libo2cb.sandbox.kernel.tree import boot, clear_fault, clear_stop, set_fault, set_stop
 from tests.kernel.conftest import answer, killed_at
 from tests.kernel.dlm_lab import CLUSTER, DlmLab, Program, dlm_lab
 from tests.kernel.dlm_replay import kernels
+from tests.support.kernel_journal import read_journal
 
 F = "kernel/dlm/F"
 
@@ -43,7 +44,7 @@ def lab(home: Path) -> Iterator[DlmLab]:
 
 
 def lines(home: Path) -> list[Entry]:
-    return read(home / "log" / "dlm.jsonl")
+    return read_journal(home / "log" / "dlm.jsonl")
 
 
 def replayed(home: Path) -> DlmKernel:

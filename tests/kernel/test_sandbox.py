@@ -19,6 +19,7 @@ from libo2cb.sandbox.kernel import journal
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear, clear_fault, set_fault
 from tests.kernel.conftest import answer, killed_at
 from tests.kernel.replay import Tree, replay, snapshot
+from tests.support.kernel_journal import read_journal
 
 R = "c/heartbeat/F1"
 
@@ -44,7 +45,7 @@ def _boot(home: Path) -> None:
 
 
 def lines(home: Path) -> list[journal.Entry]:
-    return journal.read(home / "log" / "kernel.jsonl")
+    return read_journal(home / "log" / "kernel.jsonl")
 
 
 def test_tree_is_readable_as_plain_files(home: Path) -> None:

@@ -3,10 +3,10 @@
 import pytest
 
 from libo2cb.errors import AlreadyThere, BadValue, NoRoom, NotAllowed, NotEmpty, NotThere, Pinned
-from libo2cb.kernel.o2cb.heartbeat import create_region, node_down, node_up, remove_region
 from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.kernel.tree import EntryType
 from tests.kernel.conftest import CLUSTER, ON_CONFIGFS, REGION, Lab, answer, collected_if, make_node
+from tests.kernel.heartbeat import create_region, node_down, node_up, remove_region
 
 C = CLUSTER
 N1 = f"{C}/node/n1"

@@ -28,6 +28,7 @@ from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, clear_fault, clear_stop, set_fault, set_stop
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, TreeNode, parse
 from protocol import client, lists, ordering
+from tests.support.kernel_journal import read_journal
 from tests.support.waiting import DEADLINE, NotWithinError, until
 
 if TYPE_CHECKING:  # lab.py makes nodes, and a node knows its lab
@@ -317,7 +318,7 @@ class Node:
 
     def calls(self, *names: str) -> list[str]:
         """The changes to the kernel's tree in order, such as "rmdir demo/node/n3"; these calls, or all."""
-        done = journal.effects(journal.read(self.home.log / "kernel.jsonl"))
+        done = journal.effects(read_journal(self.home.log / "kernel.jsonl"))
         return [f"{e['call']} {e['path']}".rstrip() for e in done if not names or e["call"] in names]
 
     def refuse(self, call: str, path: str, code: int) -> None:

@@ -23,6 +23,7 @@ from tests.invariants.loading import load
 from tests.process.conftest import Up
 from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Lab, Node, Tool, Volume, until
 from tests.support.dlm_claim import would_start
+from tests.support.kernel_journal import read_journal
 
 pytestmark = pytest.mark.process
 DLM = NodeSettings(driver="dlm", fencing="manual", grace=300.0, join=120.0)
@@ -44,7 +45,7 @@ def members(node: Node, lockspace: str) -> list[int]:
 
 def changes(node: Node) -> list[str]:
     """The changes to fs/dlm so far."""
-    done = journal.effects(journal.read(node.home.log / "dlm.jsonl"))
+    done = journal.effects(read_journal(node.home.log / "dlm.jsonl"))
     return [f"{e['call']} {e['path']}" for e in done if e["call"] != "open_monitor"]
 
 

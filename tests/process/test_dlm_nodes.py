@@ -18,11 +18,11 @@ from libo2cb.kernel.locks import LockDirectory
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
-from libo2cb.sandbox.kernel.journal import read
 from protocol import framing, ordering
 from protocol.identity import Life, NodeIdentity, Ring
 from protocol.ordering import Forget, Forgotten, Locked, LockIn, Queued, Unlocked
 from tests.process.lab import O2CB, Lab, Node, until
+from tests.support.kernel_journal import read_journal
 from tests.support.records import Received, RecordReceiver
 
 pytestmark = pytest.mark.process
@@ -99,7 +99,7 @@ class Dlm:
 
     def calls(self) -> list[str]:
         """The changes to comms, in order."""
-        entries = read(self.n1.home.root / "log" / "dlm.jsonl")
+        entries = read_journal(self.n1.home.root / "log" / "dlm.jsonl")
         return [
             f"{e['call']} {e['path'].rpartition('/')[2]}"
             for e in entries
@@ -108,7 +108,7 @@ class Dlm:
 
     def broken(self) -> list[str]:
         """The calls that a real kernel would have accepted, but that would have broken the cluster."""
-        return [e["breaks"] for e in read(self.n1.home.root / "log" / "dlm.jsonl") if "breaks" in e]
+        return [e["breaks"] for e in read_journal(self.n1.home.root / "log" / "dlm.jsonl") if "breaks" in e]
 
 
 @pytest.fixture

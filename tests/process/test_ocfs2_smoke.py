@@ -15,12 +15,12 @@ from libo2cb.client.join import DaemonRefused, GroupJoin, group_leave
 from libo2cb.client.report import ask
 from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeSettings
-from libo2cb.sandbox.kernel import journal
 from libo2cb.status.schema import Ocfs2Report
 from protocol import client
 from tests.process.conftest import Up
 from tests.process.lab import Lab
 from tests.process.node import CLUSTER, OCFS2, TRUSTED, Node, Volume, exit_code
+from tests.support.kernel_journal import read_journal
 from tests.support.waiting import DEADLINE, until
 
 pytestmark = pytest.mark.process
@@ -223,7 +223,7 @@ def test_node_that_others_have_recovered_resets_itself() -> None:
         until("n3 is off", lambda: not lab.is_on("n3"))
         assert not power.live_processes(n3.home)
         assert "put_out" in [line["event"] for line in n3.lines(OCFS2)]
-        assert "power_off" in [call["call"] for call in journal.read(n3.home.log / "kernel.jsonl")]
+        assert "power_off" in [call["call"] for call in read_journal(n3.home.log / "kernel.jsonl")]
 
 
 @pytest.mark.long

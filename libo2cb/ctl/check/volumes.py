@@ -34,16 +34,11 @@ from libo2cb.volumes.fstab import FSTAB_OPTIONS, FstabLine, Mistake, device_path
 from libo2cb.volumes.index import Seen, Volume, VolumeIndex, tag_of
 from protocol.frozen import EMPTY
 
-__all__ = ["FSTAB_OPTIONS", "FstabLine", "Volume", "block_devices", "check_volumes", "parse_fstab", "read_all"]
+__all__ = ["FSTAB_OPTIONS", "FstabLine", "Volume", "block_devices", "check_volumes", "read_all"]
 
 
 class Silent(Unreadable):
     """A read of it does not return, as when all its paths are down."""
-
-
-def parse_fstab(text: str) -> list[FstabLine]:
-    """The entries of type ocfs2."""
-    return [line for line in fstab_rules.parse(text) if line.fstype == "ocfs2"]
 
 
 def fstab_devices(fstab: Iterable[FstabLine]) -> list[str]:

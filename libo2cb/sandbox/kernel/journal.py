@@ -78,15 +78,6 @@ class Journal:
         return dict(json.loads(tail[begin:whole])) if whole else None
 
 
-def read(path: Path) -> list[Entry]:
-    """Return all complete lines of a journal, including undone ones; empty if the file is missing."""
-    try:
-        text = path.read_bytes()
-    except FileNotFoundError:
-        return []
-    return [json.loads(line) for line in text[: text.rfind(b"\n") + 1].splitlines()]
-
-
 def read_from(path: Path, offset: int, upto: int) -> tuple[list[Entry], int]:
     """Return the lines from a byte offset through sequence number `upto`, and the offset after them."""
     entries: list[Entry] = []

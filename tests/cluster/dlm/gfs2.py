@@ -11,12 +11,13 @@ from libo2cb.kernel.dlm.calls import Calls
 from libo2cb.kernel.dlm.port import Lockspace
 from libo2cb.kernel.dlm.slot_guard import SlotGuard
 from libo2cb.kernel.tree import DirectoryEntry, EntryType
-from libo2cb.sandbox.kernel.dlm import slots, tree
+from libo2cb.sandbox.kernel.dlm import tree
 from libo2cb.sandbox.kernel.dlm.model import UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import SlotTable, Space
 from ocfs2_controld.core.events import Event
 from ocfs2_controld.drivers.dlm.kernel import LockspaceCalls
 from protocol.frozen import EMPTY, FrozenMap
+from tests.cluster.dlm import slots
 from tests.cluster.dlm.invariants import DlmInvariantCluster
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.dlm.simulated import _never

@@ -7,7 +7,7 @@ fs/dlm rejects very little. Where it would accept a call and then corrupt a volu
 For that the caller must report node failures (`lose`, `fence`, `heal`), which a real kernel does not know about. A
 START before all members have stopped cannot be detected on one node; barrier.py checks that.
 
-Recovery is instantaneous here, and never fails. slots.py divides it into steps, for the simulation of GFS2.
+Recovery is instantaneous here, and never fails. The simulation of GFS2 divides it into steps.
 """
 
 import errno

@@ -128,7 +128,7 @@ class Space:
         gfs2: it belongs to a GFS2 volume, as on Linux 7.0. Only then do its member entries have release_recover here.
         withdrawn: its leave asks the other members for recovery.
         to_replay: the nodes whose member entries were removed with release_recover set.
-        slots: only where the caller takes recovery through its steps (slots.py). The sandbox does not store it.
+        slots: only where the caller takes recovery through its steps. The sandbox does not store it.
     """
 
     id: int = 0

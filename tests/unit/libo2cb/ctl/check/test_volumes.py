@@ -9,7 +9,7 @@ from tempfile import NamedTemporaryFile
 
 import pytest
 
-from libo2cb.ctl.check.volumes import check_volumes, identities, parse_fstab, read_all
+from libo2cb.ctl.check.volumes import check_volumes, identities, read_all
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.kernel.disks.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.disks.superblock import NotOcfs2, Superblock
@@ -42,7 +42,7 @@ LINE = "/m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster.service"
 )
 def test_a_second_volume_is_graded_next_to_a_valid_one(second, text, found):
     lines = check_volumes(
-        {"/dev/a": VM, "/dev/b": second}, parse_fstab(text), (), driver="dlm", cluster="prod", nodes=3
+        {"/dev/a": VM, "/dev/b": second}, fstab.parse(text), (), driver="dlm", cluster="prod", nodes=3
     )
     assert [f"{line.grade} {line.topic}" for line in lines if line.grade != "fine"] == found
 

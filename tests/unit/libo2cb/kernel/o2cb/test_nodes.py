@@ -26,9 +26,9 @@ from libo2cb.kernel.o2cb.nodes import (
 )
 from libo2cb.kernel.o2cb.port import NodeEntry
 from libo2cb.kernel.tree import TreeKernel
-from libo2cb.sandbox.kernel import journal
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_fault, set_fault
 from protocol.identity import NodeIdentity
+from tests.support.kernel_journal import read_journal
 
 N1 = NodeIdentity(1, "10.0.0.1", 7777, "n1")
 N2 = NodeIdentity(2, "10.0.0.2", 7777, "n2")
@@ -43,7 +43,7 @@ def kernel(tmp_path: Path) -> TreeKernel:
 
 
 def calls(home: Path) -> list[tuple[str, str, int]]:
-    return [(e["call"], e["path"], e["errno"]) for e in journal.read(home / "log" / "kernel.jsonl")[2:]]
+    return [(e["call"], e["path"], e["errno"]) for e in read_journal(home / "log" / "kernel.jsonl")[2:]]
 
 
 def test_a_node_is_made_in_the_kernels_order(kernel: TreeKernel, tmp_path: Path) -> None:

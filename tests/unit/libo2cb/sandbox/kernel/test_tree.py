@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.sandbox.kernel.journal import read
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_stop, set_fault, set_stop
+from tests.support.kernel_journal import read_journal
 
 CALLS = """
 import sys
@@ -48,7 +48,7 @@ def test_a_caller_is_stopped_after_the_effect_and_with_the_lock_free(home: Path)
     assert [entry.name for entry in fs.listdir("c/node")] == ["n1"]
     fs.mkdir("c/heartbeat/of_another")
     goes_on(pid)
-    assert [e["path"] for e in read(home / "log" / "kernel.jsonl") if e["call"] == "mkdir"] == [
+    assert [e["path"] for e in read_journal(home / "log" / "kernel.jsonl") if e["call"] == "mkdir"] == [
         "c",
         "c/node/n1",
         "c/heartbeat/of_another",

@@ -1,7 +1,7 @@
 """The first steps of a lockspace's recovery, in which its members agree on their slots. Pure.
 
-The simulation calls these beside the calls of model.py, because only it knows when all members have got that far. Each
-returns the next state of the lockspace, and what the kernel logs of it.
+The simulation calls these beside those of the sandbox's model, because only it knows when all members have got that
+far. Each returns the next state of the lockspace, and what the kernel logs of it.
 """
 
 from collections.abc import Collection
