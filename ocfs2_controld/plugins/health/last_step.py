@@ -6,7 +6,8 @@ accepts unlocks during the step. So it ends soon after the members have dropped 
 those of all filesystems at once, which is why nothing but a long step causes a drop.
 
 The search holds the table's lock nearly all the time. On a machine with several processors each unlock would wait for a
-whole pass, and the drop would take time with the square too. So the searching thread is slowed meanwhile.
+whole pass, and the drop would take time with the square too. So the searching thread is slowed while any
+member drops.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -18,7 +19,7 @@ from protocol.health import OF_GFS2, Kind, Problem
 DROP_AFTER_SECONDS: Final = 3.0
 """A shorter step costs less than an empty cache does."""
 MAX_SLOW_SECONDS: Final = 600.0
-"""A drop of millions of files has ended by then. Slowing the search of the locks that stay would only prolong it."""
+"""A drop of millions of files has ended by then, unless it hangs. Slowing the search would then only prolong it."""
 
 
 @frozen
@@ -68,7 +69,11 @@ def next_drop(steps: Sequence[LastStep], served: Collection[str]) -> Drop | None
     return Drop(cause, frozenset(step.lockspace for step in steps if cause.gfs2 or not step.gfs2))
 
 
-def slows_search(steps: Sequence[LastStep], local: int, processors: int) -> bool:
-    """Return whether this node's search is to be slowed now. A single processor never searches during an unlock."""
+def slows_search(steps: Sequence[LastStep], local: int, processors: int, *, dropping: bool) -> bool:
+    """Return whether this node's search is to be slowed now. A single processor never searches during an unlock.
+
+    Args:
+        dropping: the drop of this node or of another is still running.
+    """
     own = (step.seconds for step in steps if step.node == local)
-    return processors > 1 and any(DROP_AFTER_SECONDS <= seconds < MAX_SLOW_SECONDS for seconds in own)
+    return dropping and processors > 1 and any(DROP_AFTER_SECONDS <= seconds < MAX_SLOW_SECONDS for seconds in own)

@@ -31,7 +31,19 @@ from ocfs2_controld.plugins.health.relief import Relief
 from ocfs2_controld.plugins.health.replays import Replay
 from ocfs2_controld.status.reasons import title
 from protocol import health
-from protocol.health import DISK_FAULTS, OF_GFS2, Joining, Kind, Message, Ping, Probed, ProbeMe, Problem, Problems
+from protocol.health import (
+    DISK_FAULTS,
+    OF_GFS2,
+    Dropping,
+    Joining,
+    Kind,
+    Message,
+    Ping,
+    Probed,
+    ProbeMe,
+    Problem,
+    Problems,
+)
 
 MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
@@ -143,7 +155,10 @@ class KernelHealth(Plugin):
     def _sampled(self, problems: tuple[Problem, ...], replayed: list[Replay]) -> None:
         self._judged(problems, replayed)
         ours = {name for name, local in self._state.locals.items() if local.region}
-        self._relief.update(self._state, last_steps(self.situation().problems, ours), self._monitor.searching())
+        steps = last_steps(self.situation().problems, ours)
+        self._relief.update(self._state, steps, self._monitor.searching())
+        if steps and self._relief.is_dropping:
+            self._send(Dropping())
 
     # Other nodes.
 
@@ -175,6 +190,8 @@ class KernelHealth(Plugin):
                 self._log_holds(sender, message.problems)
                 self._follow_disks(sender, self._remote.get(sender, (0.0, ()))[1], message.problems)
                 self._remote[sender] = time.monotonic(), message.problems
+            case Dropping() if sender != local:
+                self._relief.peer_is_dropping()
             case Joining():
                 self._joins.announced(sender, message.lockspace)
             case Ping() if sender == local:

@@ -4,6 +4,7 @@ A drop reaches every filesystem, so it can hang on another volume that is frozen
 that waits there would keep the daemon from exiting, so a child process makes the drop.
 """
 
+import math
 import os
 import time
 from asyncio import Task
@@ -11,6 +12,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm import recoverd
@@ -21,6 +23,9 @@ from libo2cb.wording import os_error_text
 from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.health.last_step import Drop, LastStep, next_drop, slows_search
+
+PEER_DROP_SECONDS: Final = 6.0
+"""For how long another node's word counts that it is dropping its caches. It repeats that with each sample."""
 
 
 class Relief:
@@ -35,6 +40,7 @@ class Relief:
         self._processors = os.cpu_count() or 1
         self._served: set[str] = set()
         self._dropping: Task[None] | None = None
+        self._peer_drops_until = -math.inf
         self._last: tuple[float, CacheDrop] | None = None
         self._slowing: dict[int, Task[None]] = {}
 
@@ -46,13 +52,24 @@ class Relief:
     def update(self, state: State, steps: Sequence[LastStep], searching: Collection[int]) -> None:
         """Act on the present steps. `searching` are the pids of this node's recovery threads that compute."""
         self._served &= {step.lockspace for step in steps}
-        if (self._dropping is None or self._dropping.done()) and (drop := next_drop(steps, self._served)):
+        if not self.is_dropping and (drop := next_drop(steps, self._served)):
             self._dropping = self._context.spawn(self._drop(drop, state))
-        slowed = set(searching) if slows_search(steps, state.engine.local, self._processors) else set()
+        dropping = self.is_dropping or time.monotonic() < self._peer_drops_until
+        is_slowed = slows_search(steps, state.engine.local, self._processors, dropping=dropping)
+        slowed = set(searching) if is_slowed else set()
         for pid in self._slowing.keys() - slowed:
             self._slowing.pop(pid).cancel()
         for pid in slowed - self._slowing.keys():
             self._slowing[pid] = self._context.spawn(self._slow(pid))
+
+    @property
+    def is_dropping(self) -> bool:
+        """Whether this node's drop is still running."""
+        return self._dropping is not None and not self._dropping.done()
+
+    def peer_is_dropping(self) -> None:
+        """Keep the search slow for another node's drop, whose unlocks wait for this node's table too."""
+        self._peer_drops_until = time.monotonic() + PEER_DROP_SECONDS
 
     def last_drop(self) -> CacheDrop | None:
         """Return the last drop of this daemon, for status."""

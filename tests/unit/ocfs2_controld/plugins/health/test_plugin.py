@@ -23,6 +23,7 @@ from ocfs2_controld.plugins.health import monitor, ports
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.plugin import KernelHealth
 from protocol.frozen import FrozenMap
+from protocol.health import Kind, Problem
 from tests.engine.hubs import running_hub
 from tests.support.waiting import eventually
 from tests.unit import samples
@@ -163,5 +164,20 @@ def test_a_join_is_not_tested_while_the_regular_probes_find_the_port_open_in_bot
             assert (await it.two.tested()).why.partition(" at ")[0] == why
             assert len(tests) == bool(why)
             await eventually(lambda: why or 2 in it.one.plugin._joins._announced)
+
+    asyncio.run(play())
+
+
+def test_a_node_tells_the_others_while_it_drops_its_caches(monkeypatch):
+    async def play():
+        async with two_nodes() as it:
+            heard = []
+            for node in (it.one, it.two):
+                monkeypatch.setattr(node.plugin._relief, "peer_is_dropping", lambda n=node.number: heard.append(n))
+            it.one.has(1, 2)
+            it.one.plugin._relief._dropping = asyncio.Future()
+            it.one.plugin._sampled((Problem(Kind.RECOVERY_LAST_STEP, ("vm",), seconds=4),), [])
+            await eventually(lambda: heard)
+            assert set(heard) == {2}
 
     asyncio.run(play())

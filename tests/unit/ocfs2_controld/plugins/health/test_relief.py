@@ -20,6 +20,7 @@ from libo2cb.programs import start_alone
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
 from ocfs2_controld.core.plugin import PluginSpec
+from ocfs2_controld.plugins.health import relief
 from ocfs2_controld.plugins.health.last_step import LastStep, last_steps, next_drop, slows_search
 from ocfs2_controld.plugins.health.relief import Relief
 from ocfs2_controld.runtime.plugin_host import PluginSlot
@@ -53,7 +54,7 @@ def test_pages_go_only_for_gfs2_and_one_drop_serves_all_steps_that_it_helps():
     [(4, 1, 2, True), (2, 1, 2, False), (4, 2, 2, False), (4, 1, 1, False), (600, 1, 2, False)],
 )
 def test_only_the_own_search_is_slowed_and_only_beside_a_second_processor(seconds, node, processors, slows):
-    assert slows_search([LastStep(seconds, "vm", node, gfs2=False)], 1, processors) == slows
+    assert slows_search([LastStep(seconds, "vm", node, gfs2=False)], 1, processors, dropping=True) == slows
 
 
 class Node:
@@ -146,12 +147,19 @@ def has_policy(pid, policy):
     return eventually(lambda: os.sched_getscheduler(pid) == policy)
 
 
-def test_the_search_is_slowed_until_the_step_ends(tmp_path, thread):
+@pytest.mark.parametrize("end", ["the step", "the drop", "a peer's drop"])
+def test_the_search_is_slowed_until_the_step_or_the_last_drop_ends(tmp_path, thread, monkeypatch, end):
     async def play():
         async with running(tmp_path) as node:
             await node.sees(GFS2, searching=[thread])
             await has_policy(thread, os.SCHED_BATCH)
-            await node.sees(searching=[thread])
+            if end == "a peer's drop":
+                node.relief.peer_is_dropping()
+                await node.sees(GFS2, searching=[thread])
+                assert node.relief._slowing.keys() == {thread}
+                monkeypatch.setattr(relief, "PEER_DROP_SECONDS", 0)
+                node.relief.peer_is_dropping()
+            await node.sees(*[GFS2] * (end != "the step"), searching=[thread])
             await has_policy(thread, os.SCHED_OTHER)
 
     asyncio.run(play())
