@@ -19,6 +19,7 @@ class Device(ABC):
 
     Attributes:
         shared_tests: where `test` may keep results that hold for other nodes too. The tester shares it among devices.
+        has_cut_power: `fence` has found the node on and switched it off, and the action "on" would boot it.
     """
 
     def __init__(self, agent: FenceAgent, fencing: Fencing, context: FenceContext) -> None:
@@ -26,6 +27,7 @@ class Device(ABC):
         self.fencing = fencing
         self.context = context
         self.shared_tests: dict[object, object] = {}
+        self.has_cut_power = False
 
     @classmethod
     @abstractmethod

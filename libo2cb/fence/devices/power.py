@@ -58,7 +58,7 @@ class PowerDevice(Device):
             agent.call("off")
             return Proof.OFF
         trusted = self.evidence.read() is Trust.SEEN_ON
-        was_on = not trusted and self._is_on()
+        was_on = (not trusted or self.context.target_may_be_booting) and self._is_on()
         begun = time.monotonic()
         output = agent.call("off")
         ordered = _SWITCHED_OFF in output or (was_on and _ALREADY_OFF not in output)
@@ -67,7 +67,13 @@ class PowerDevice(Device):
         self.wait_until_down(ordered=ordered, output=output, seconds=time.monotonic() - begun)
         if (status := agent.status()) != "off":
             raise agent.contradicted("off", status)
+        self.has_cut_power = ordered and self._is_power_switch()
         return Proof.OFF
+
+    def _is_power_switch(self) -> bool:
+        """An agent for a switch's port has no action "reboot". Its "on" would let in a node that has never stopped."""
+        can_reboot = "on" in self.agent.metadata.actions and "reboot" in self.agent.metadata.actions
+        return can_reboot and not (self.unfences or self.agent.configured.is_sbd)
 
     def wait_until_down(self, *, ordered: bool, output: str, seconds: float) -> None:  # noqa: ARG002 (for subclasses)
         """Wait for what the agent has not: an earlier call, perhaps of another node, may have been cut short.

@@ -6,6 +6,7 @@ import pytest
 
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.levels import fence
+from libo2cb.fence.method import FenceContext
 from libo2cb.fence.tester import FenceTester
 from tests.real.fence.agents import agent, device, plug, script
 from tests.support.fence_agents import WORD, fencing, secrets
@@ -40,6 +41,30 @@ def test_half_a_level_is_no_fence_and_the_next_level_is_tried(dummy, tmp_path):
     storage = plug(tmp_path / "storage")
     assert fence(fencing(first[1], device("n1", dummy, "level = 2", status_file=storage)), "n1").ok
     assert storage.read_text() == "off"
+
+
+def test_a_node_that_may_be_booting_gets_the_power_back_that_was_cut_but_only_once(dummy, tmp_path):
+    outlets = plug(tmp_path / "a"), plug(tmp_path / "b")
+    tables = fencing(*(device("n1", dummy, status_file=outlet) for outlet in outlets))
+    context = FenceContext(run_dir=tmp_path, state_dir=tmp_path, target_may_be_booting=True)
+    for after in ("on", "off"):
+        result = fence(tables, "n1", context)
+        assert (result.ok, result.output.count("Status: OFF")) == (True, 2)
+        assert [outlet.read_text() for outlet in outlets] == [after, after]
+
+
+@pytest.mark.parametrize("case", ["was off", "was seen", "is a port", "half a level"])
+def test_any_other_node_stays_off(dummy, tmp_path, case):
+    outlet = plug(tmp_path / "a")
+    tables = [device("n1", dummy, "unfence = true" * (case == "is a port"), status_file=outlet)]
+    context = FenceContext(run_dir=tmp_path, state_dir=tmp_path, target_may_be_booting=case != "was seen")
+    if case == "was off":
+        FenceTester(fencing(*tables), context).test("n1", runs=True)
+        plug(outlet, "off")
+    elif case == "half a level":
+        tables.append(device("n1", dummy, status_file=plug(tmp_path / "b", "broken")))
+    assert fence(fencing(*tables), "n1", context).ok == (case != "half a level")
+    assert outlet.read_text() == "off"
 
 
 def test_a_node_that_is_on_again_at_the_status_is_not_fenced(tmp_path):

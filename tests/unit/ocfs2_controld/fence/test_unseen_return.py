@@ -1,8 +1,18 @@
-"""A node that was fenced unseen returns with a mount, and its table looks newer than that of its fencer."""
+"""A node that was fenced unseen returns with a mount, and its table looks newer than that of its fencer.
+
+Or it was only slow to boot, and gets its power back.
+"""
 
 import pytest
 
+from ocfs2_controld.core.cluster import Fence, FencePhase
+from ocfs2_controld.core.filesystem import Local
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.votes import may_be_booting
 from ocfs2_controld.fence.self_check import ASK_FIRST_SECONDS
+from protocol.frozen import FrozenMap, replace
+from protocol.identity import UNKNOWN_BOOT, Life
+from tests.cluster.dlm.simulated import DlmSimulatedCluster
 from tests.cluster.healthy_nodes import HealthyNodes
 from tests.cluster.hosts import Method
 from tests.cluster.invariants import InvariantViolation
@@ -135,3 +145,40 @@ def test_the_checker_excuses_no_loss_beside_a_current_table(seconds):
     it.on_seconds(seconds)
     with pytest.raises(InvariantViolation, match="invariant 8"):
         it.cluster._check_loss(it.cluster.nodes[3], str(it.cluster.life(2)))
+
+
+THIRD = Life(3, UNKNOWN_BOOT)
+
+
+def started(size, numbers, **options):
+    cluster = DlmSimulatedCluster(size, fencing=FencingKind.MANUAL, **options)
+    for number in numbers:
+        cluster.power_on(number)
+    cluster.settle()
+    return cluster
+
+
+def test_only_a_node_that_nobody_has_seen_may_be_booting():
+    cluster = started(3, (1, 2))
+    assert may_be_booting(cluster.nodes[1].ocfs2, THIRD)
+    cluster.power_on(3)
+    cluster.settle()
+    cluster.power_off(3)
+    cluster.settle()
+    assert not may_be_booting(cluster.nodes[1].ocfs2, THIRD)
+
+
+@pytest.mark.parametrize("why_not", ["fence now", "the kernel links it", "its corosync runs", "lowered votes"])
+def test_an_unseen_node_stays_off(why_not):
+    state = started(3, (1, 2)).nodes[1].ocfs2
+    if why_not == "fence now":
+        state.fences = FrozenMap({THIRD: Fence(FencePhase.RUNNING, requested=True)})
+    elif why_not == "the kernel links it":
+        state.locals = FrozenMap({"F": Local(region=True, links=FrozenMap({3: None}))})
+    else:
+        state.engine = replace(state.engine, members=frozenset({1} if why_not == "lowered votes" else {1, 2, 3}))
+    assert not may_be_booting(state, THIRD)
+
+
+def test_one_of_two_nodes_stays_off():
+    assert not may_be_booting(started(2, (1,), two_node=True).nodes[1].ocfs2, Life(2, UNKNOWN_BOOT))
