@@ -34,18 +34,18 @@ def serves(disk: str) -> bool | None:
     shown = [(block.attribute(path, "device/wwid"), block.attribute(path, "device/vendor")) for path in paths]
     if any(identifier.startswith(_IDENTIFIERS) or vendor == _VENDOR for identifier, vendor in shown):
         return True
-    if any(_LAYOUT.search(bytes(_designator_types(path))) for path in paths):
+    if any(_LAYOUT.search(bytes(kind for kind, _ in designators(path))) for path in paths):
         return True
     return False if any(identifier or vendor for identifier, vendor in shown) else None
 
 
-def _designator_types(path: Path) -> Iterator[int]:
-    """Yield the type of each designator on the identification page, of which the kernel keeps a copy."""
+def designators(path: Path) -> Iterator[tuple[int, int]]:
+    """Yield the type and size of each designator on the identification page, of which the kernel keeps a copy."""
     try:
         page = (path / "device/vpd_pg83").read_bytes()
     except OSError:
         return
     at = _HEADER_BYTES
     while at + _HEADER_BYTES <= len(page):
-        yield page[at + 1] & 0x0F
+        yield page[at + 1] & 0x0F, page[at + 3]
         at += _HEADER_BYTES + page[at + 3]

@@ -4,8 +4,10 @@ A registration belongs to one session. The kernel resends its writes with the lo
 daemon could register again. And WRITE SAME and UNMAP are not checked against the reservation at all.
 """
 
+from pathlib import Path
 from typing import Final
 
+from libo2cb.fence.scsi.lio import designators
 from libo2cb.kernel.disks import block
 
 FAULTS: Final = (
@@ -14,10 +16,18 @@ FAULTS: Final = (
 )
 INSTEAD: Final = "serve the disk with LIO (targetcli), or fence by a power device and not by reservations"
 _VENDOR: Final = "IET"
+_LAYOUT: Final = ((1, 36), (3, 8), (3, 16))
+"""The types and sizes of the designators on its identification page: the vendor's id, and two NAA identifiers.
+
+Its settings change the vendor's name and these values, but not this layout.
+"""
 
 
 def serves(disk: str) -> bool:
-    """Return whether any path of a disk shows tgt's default vendor."""
+    """Return whether any path of a disk shows tgt's default vendor, or its identification page."""
     device = block.in_sysfs(disk)
-    paths = block.leaves(device) if device else []
-    return any(block.attribute(path, "device/vendor") == _VENDOR for path in paths)
+    return device is not None and any(map(_is_tgt, block.leaves(device)))
+
+
+def _is_tgt(path: Path) -> bool:
+    return block.attribute(path, "device/vendor") == _VENDOR or tuple(designators(path)) == _LAYOUT

@@ -35,6 +35,6 @@ class Tgt(lio.Lio):
 
 def accepted(setup: str) -> str:
     """The script with which a setup, which refuses tgt, gives a node the configuration of an existing site."""
-    vendors = "/sys/block/sd?/device/vendor"
-    hide = f"echo OTHER >/run/vendor; for it in {vendors}; do mount --bind /run/vendor $it; done"
-    return f"{hide}; {setup} && umount {vendors}"
+    signs = "/sys/block/sd?/device/vendor /sys/block/sd?/device/vpd_pg83"
+    hide = f"echo OTHER >/run/vendor; for it in {signs}; do mount --bind /run/vendor $it; done"
+    return f"{hide}; {setup} && umount {signs}"
