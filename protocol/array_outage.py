@@ -16,6 +16,11 @@ VERSION: Final = 1
 MAX_BYTES: Final = 60_000
 RESET_SECONDS: Final = 25
 """The time without all paths after which a node resets, if going on could lose data. Few arrays boot faster."""
+DETECTION_SECONDS: Final = 10.0
+"""By the defaults of open-iscsi and NVMe, a dead path looks usable for this long after its last answer."""
+ANNOUNCED: Final = "this node will reset itself: "
+CANCELLED: Final = "the reset is cancelled"
+"""How the log's notes on a countdown begin. `history` reads them, since a reset loses its own line."""
 
 
 @frozen

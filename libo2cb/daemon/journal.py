@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.events import Event, Log
+from protocol.array_outage import ANNOUNCED, CANCELLED
 
 SOCKET: Final = Path("/run/systemd/journal/io.systemd.journal")
 _SYNC: Final = b'{"method":"io.systemd.Journal.Synchronize"}\0'
@@ -34,6 +35,11 @@ def prefixes(descriptor: int) -> dict[str, bytes]:
     return dict(_PREFIXES) if reads(descriptor) else dict.fromkeys(_PREFIXES, b"")
 
 
+def _is_about_a_countdown(entry: Log) -> bool:
+    """Its end must reach the disk too, or `history` would blame the array for a later crash."""
+    return entry.event == Event.NOTE and str(dict(entry.fields).get("cause")).startswith((ANNOUNCED, CANCELLED))
+
+
 class JournalSync:
     """Has journald write its files to the disk as soon as a member or a disk is lost.
 
@@ -52,7 +58,7 @@ class JournalSync:
 
     def observe(self, entry: Log) -> None:
         """Ask for a sync if a reset may follow this entry. Does not block."""
-        if entry.event in _BEFORE_A_RESET:
+        if entry.event in _BEFORE_A_RESET or _is_about_a_countdown(entry):
             self._wanted.set()
 
     def _run(self) -> None:

@@ -11,6 +11,7 @@ from libo2cb.ctl.history.logs import PAUSED, Entry
 from libo2cb.ctl.history.outages import MAX_REACTION
 from libo2cb.events import Event
 from libo2cb.human import took
+from protocol.array_outage import ANNOUNCED, CANCELLED
 from protocol.health import CUTS, DISK_FAULTS, Kind
 
 MAX_PAUSE_AGE: Final = 30.0
@@ -19,7 +20,7 @@ _IN_USE: Final = frozenset({Event.REGION_MADE, Event.ADOPTED, Event.GROUP_FINISH
 _OF_DISKS: Final = DISK_FAULTS | {Kind.JOURNAL_ABORTED}
 EVENTS: Final = _IN_USE | {
     *(Event.REGION_REMOVED, Event.STARTING, Event.MEMBERS, Event.ENGINE_DOWN, Event.PUT_OUT, Event.SELF_FENCED),
-    *(Event.KERNEL_PROBLEM, Event.KERNEL_PROBLEM_ENDED, Event.GROUP_RAN_ON, PAUSED),
+    *(Event.KERNEL_PROBLEM, Event.KERNEL_PROBLEM_ENDED, Event.GROUP_RAN_ON, Event.NOTE, PAUSED),
 }
 """All that is needed of a log."""
 
@@ -34,6 +35,7 @@ class Ending:
         back: when the daemon started in the next boot; None if the log ends here, so that the node may still run.
         causes: what had gone wrong, each to follow the node's name.
         reset: why the node reset itself, or took itself for fenced; empty if it has logged neither.
+        outage: why it was counting down to its reset without its array; empty if it was not.
     """
 
     node: str
@@ -42,6 +44,7 @@ class Ending:
     back: float | None
     causes: tuple[str, ...]
     reset: str
+    outage: str = ""
 
 
 def endings(node: str, entries: Iterable[Entry]) -> list[Ending]:
@@ -50,7 +53,8 @@ def endings(node: str, entries: Iterable[Entry]) -> list[Ending]:
     boot: _Boot | None = None
     restart: _Boot | None = None
     for entry in entries:
-        if entry.event not in EVENTS:
+        is_other_note = entry.event == Event.NOTE and not entry.get("cause").startswith((ANNOUNCED, CANCELLED))
+        if entry.event not in EVENTS or is_other_note:
             continue
         if boot is None:
             boot = _Boot(entry.time)
@@ -79,6 +83,7 @@ class _Boot:
         self._isolation: Entry | None = None
         self._problems: dict[tuple[str, ...], tuple[str, str]] = {}
         self._reset = ""
+        self._outage = ""
 
     def feed(self, entry: Entry) -> None:
         self._last = entry.time
@@ -96,12 +101,15 @@ class _Boot:
                 self._problems.pop(subject, None)
             case Event.PUT_OUT | Event.SELF_FENCED:
                 self._reset = self._reset or what
+            case Event.NOTE:
+                self._outage = "" if what == CANCELLED else what.removeprefix(ANNOUNCED)
             case _ if entry.event == PAUSED:
                 self._pause = entry
 
     def forget_problems(self) -> None:
         """A new daemon logs those again that still exist, and not the end of the others."""
         self._problems.clear()
+        self._outage = ""
 
     def ending(self, node: str, back: float | None) -> Ending | None:
         if not (self._in_use or self._reset):
@@ -109,7 +117,7 @@ class _Boot:
         # The first of each kind is enough: twenty volumes lose their disks together.
         problems = dict(reversed(self._problems.values()))
         causes = (self._why_isolated(), *(f"{kind} ({what})" for kind, what in sorted(problems.items())))
-        return Ending(node, self.first, self._last, back, tuple(filter(None, causes)), self._reset)
+        return Ending(node, self.first, self._last, back, tuple(filter(None, causes)), self._reset, self._outage)
 
     def _note_lockspace(self, entry: Entry) -> None:
         fs = entry.get("fs")

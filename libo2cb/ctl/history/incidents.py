@@ -140,7 +140,7 @@ def _with_causes(failures: Sequence[Incident], ends: Mapping[str, Sequence[Endin
     for ending in (each for own in ends.values() for each in own):
         if ending.back is not None and ending not in told:
             # Nothing dates a silent end, so it stands at the node's return.
-            at = ending.last if ending.causes or ending.reset else ending.back
+            at = ending.last if ending.causes or ending.reset or ending.outage else ending.back
             lane = Lane(ending.node, (Phase(Step.WAITING, at, at),), ended=False)
             summary = f"{ending.node} went down with volumes in use"
             yield Incident(summary, at, at, ended=False, lockspaces=(), lanes=(lane,), notes=tuple(_causes(ending)))
@@ -160,9 +160,11 @@ def _ending_in(incident: Incident, lane: Lane, own: Sequence[Ending]) -> Ending 
 def _causes(ending: Ending) -> Iterator[str]:
     if ending.causes:
         yield f"cause: {ending.node} {listed(ending.causes)}"
-    if ending.reset:
+    if ending.outage and ending.reset in {"", ending.outage}:
+        yield f"{ending.node} reset itself because its array was away: {ending.outage}"
+    elif ending.reset:
         yield f"{ending.node} gave up: {ending.reset}"
-    if not (ending.causes or ending.reset):
+    if not (ending.causes or ending.reset or ending.outage):
         last = moment(utc_text(ending.last), whole_seconds=True)
         yield f"cause: {ending.node} ended without a word after {last}, as by a crash, a power loss or a reset"
 

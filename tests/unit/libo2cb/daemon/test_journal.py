@@ -54,3 +54,13 @@ def test_a_loss_is_synced_after_its_line_and_a_journal_that_hangs_gets_one_call_
             second.recv(999)
             assert flushes.acquire(blocking=False)
         assert not flushes.acquire(timeout=0.1)
+
+
+@pytest.mark.parametrize(
+    ("cause", "syncs"),
+    [("this node will reset itself: sda has no path left", True), ("the reset is cancelled", True), ("other", False)],
+)
+def test_only_the_notes_on_a_countdown_are_synced(tmp_path, cause, syncs):
+    flushes = threading.Semaphore(0)
+    JournalSync(flushes.release, tmp_path / "j").observe(log(Event.NOTE, "warning", cause=cause))
+    assert flushes.acquire(timeout=60 if syncs else 0.1) == syncs

@@ -332,6 +332,26 @@ def test_a_nodes_own_log_says_why_it_went_down(history, last_lines, cause, merge
         assert [it["summary"] for it in found if note in it["notes"]] == ["n3 failed and was fenced"]
 
 
+AWAY = "/dev/sda has no path left, and if its array has crashed, the writes in its volatile cache are lost"
+
+
+@pytest.mark.parametrize(
+    ("then", "is_told"),
+    [
+        ([], True),
+        ([record(-90, "note", "n3", cause="the nodelist has changed")], True),
+        ([record(-90, "put_out", "n3", cause=AWAY)], True),
+        ([record(-90, "note", "n3", cause="the reset is cancelled")], False),
+        (DAEMON_RESTART, False),
+    ],
+)
+def test_a_countdown_that_was_not_cancelled_has_reset_the_node(history, then, is_told):
+    announced = record(-95, "note", "n3", cause=f"this node will reset itself: {AWAY}")
+    [incident] = history(records=[*mounted(), announced, *then, *mounted(1000)])
+    [note] = incident["notes"]
+    assert note.startswith(f"n3 reset itself because its array was away: {AWAY}" if is_told else SILENT)
+
+
 @pytest.mark.parametrize(
     "message",
     [
