@@ -18,8 +18,10 @@ from libo2cb.config.scope import reconnect_seconds
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ConfiguredNode
+from libo2cb.fence.scsi import array
 from libo2cb.fence.two_nodes import survivor
 from libo2cb.kernel import safe_writes
+from libo2cb.volumes import cached_disks
 from libo2cb.volumes.safe_writes import needed, node_volumes
 from protocol.json_messages import decode_versioned, read
 
@@ -29,7 +31,9 @@ ANSWER_SECONDS: Final = 30.0
 """For corosync, and for the daemons' answers to one question."""
 RECONNECT: Final = "timeouts.reconnect"
 """The one of `settings` that may differ between nodes."""
-_LATER_FIELDS: Final = frozenset({"backings", "reboot"})
+_LATER_FIELDS: Final = frozenset({"backings", "reboot", "caches"})
+_MAX_CACHES: Final = 256
+"""So many disks fit into a message. One that two nodes have in common is enough for the comparison."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +49,7 @@ class CheckMessage:
         settings: its `settings`.
         backings: in "disks!", by lockspace, as `protocol.backing` encodes them.
         reboot: its `reboot_obstacles`.
+        caches: its `cache_answers`.
     """
 
     word: str
@@ -55,6 +60,7 @@ class CheckMessage:
     settings: dict[str, str] = field(default_factory=dict)
     backings: dict[str, object] = field(default_factory=dict)
     reboot: str = ""
+    caches: dict[str, bool] = field(default_factory=dict)
 
     def encode(self) -> bytes:
         """The message as it is sent."""
@@ -80,6 +86,17 @@ def reboot_obstacles(config: Config) -> str:
         for obstacle in safe_writes.obstacles_after_reboot(fstype):
             sentences.append(f"{obstacle.after_reboot}; do: {obstacle.do}")
     return "; ".join(sentences)
+
+
+def cache_answers(config: Config) -> dict[str, bool]:
+    """Whether this node takes the write cache of each of its disks to survive a crash, by the disk's identifier.
+
+    Raises:
+        ConfigError: fstab cannot be read.
+    """
+    disks = (*cached_disks.already_set_up(config.fencing), *cached_disks.of_shared_groups())
+    identities = set(map(array.identity, filter(array.is_on_array, disks))) - {""}
+    return dict.fromkeys(sorted(identities)[:_MAX_CACHES], bool(config.fencing.cache_survives))
 
 
 def nodelist(nodes: Sequence[ConfiguredNode]) -> dict[str, str]:

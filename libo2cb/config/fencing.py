@@ -101,7 +101,8 @@ class Fencing(ConfigTable):
         survivor: which of two nodes survives a cut; that with the lower number unless given.
         delay: seconds that the other one waits before it fences the survivor.
         test_every: seconds from one test of the devices to the next.
-        cache_survives: whether a reported write cache outlasts a crash of the array; None until that is said.
+        cache_survives: whether a reported write cache outlasts a crash of the array. None counts as false, but
+            makes the setups ask.
     """
 
     kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker", "heartbeat"], Choice] = "manual"

@@ -16,7 +16,6 @@ from libo2cb.command.common import Failure, UsageError
 from libo2cb.config import Config, find_config, public
 from libo2cb.config.text import plain
 from libo2cb.ctl.check import barriers, errors_panic
-from libo2cb.ctl.check.array_wait import cached_array_disks
 from libo2cb.ctl.check.command import check
 from libo2cb.ctl.check.keys import foreign_reservation
 from libo2cb.ctl.check.peers import peer_settings
@@ -56,6 +55,7 @@ from libo2cb.status.redundancy import NodeState, node_states
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.status.verdict import Verdict, findings
 from libo2cb.volumes import lvm, table
+from libo2cb.volumes.cached_disks import cached_array_disks
 from libo2cb.volumes.fstab import CLUSTER_TYPES
 from libo2cb.volumes.index import Volume, type_of
 from libo2cb.volumes.write_cache import volatile_cache
@@ -165,6 +165,10 @@ def _set_up(
     request = replace(request, cache_survives=survives)
     with _unless_overtaken(config, disk, found):
         plan, wanted, entry, adopts = volume.plan(request, node, found)
+    had_entry = any(it.is_cluster_volume and it.mount_point == str(point) for it in table.read_table())
+    formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
+    is_new = formats or not had_entry
+    edits_entry = any(isinstance(change, changes.FileChange) for change in plan)
     needs_module = safe_writes.decide(options, config, type_of(wanted.volume), is_writable=not entry.is_read_only)
     changed_need = None if needs_module == config.kernel.safe_writes else needs_module
     if survives not in {None, config.fencing.cache_survives} or changed_need is not None:
@@ -176,7 +180,6 @@ def _set_up(
         common.print_result(f"{clean(remark)}\n")
     if adopts and isinstance(wanted.volume, Superblock):
         other_users.warn(config, disk.path, wanted.volume, yes=options.yes, dry_run=options.dry_run)
-    formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
     question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
     began = time.monotonic()
     try:
@@ -196,8 +199,10 @@ def _set_up(
     outcome.verify(wanted)
     common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
     code = check(options.config, as_json=False)
-    if made:
-        steps = _next_steps(config, report, request, wanted, waived=options.without_safe_writes)
+    # After a repeated setup the other nodes have the volume already, and it may hold data.
+    if made and (is_new or edits_entry):
+        steps = [_on_other_nodes(request, wanted, waived=options.without_safe_writes)]
+        steps += _next_steps(config, report, request) if is_new else ()
         common.print_result("\n".join(("", *map(clean, steps))))
     return code
 
@@ -217,16 +222,16 @@ def _record(path: Path, *, survives: bool | None, needs_module: bool | None) -> 
 
 
 def _cache_answer(options: argparse.Namespace, config: Config, request: volume.Request, fstype: str) -> bool | None:
-    """Whether the disk's write cache survives a crash; None if that is not known, or changes nothing."""
+    """Whether the disk's write cache survives a crash; None if there is no answer to record."""
     entries = [it for it in (*table.read_table(), *table.mounted().values()) if it.is_cluster_volume]
     own = [entry for entry in entries if entry.mount_point == str(request.mount_point)]
     is_writable = not own or any(not entry.is_read_only for entry in own)
     resets = is_writable and bool(cached_array_disks(request.disk.sysfs))
     if not fstype or not (resets or (fstype == "gfs2" and volatile_cache(request.disk.sysfs))):
         return None
-    recorded = config.fencing.cache_survives
-    is_new = cache_question.is_new_node(request.disk.logical_volume[0])
-    return cache_question.answer(options, recorded, [request.disk.path], is_new=is_new, resets=resets)
+    if own and config.fencing.cache_survives and options.wait_for_array is None:  # the yes was given for this volume
+        return True
+    return cache_question.answer(options, config.fencing, {request.disk.path: request.disk.sysfs}, resets=resets)
 
 
 def _stop_if_too_few_slots(mount: changes.Command, found: Volume, disk: Disk, engine: EngineUp) -> None:
@@ -341,14 +346,16 @@ def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) 
     return remarks
 
 
-def _next_steps(
-    config: Config, report: Ocfs2Report, request: volume.Request, wanted: boot_entry.Wanted, *, waived: bool
-) -> list[str]:
+def _on_other_nodes(request: volume.Request, wanted: boot_entry.Wanted, *, waived: bool) -> str:
     command = (COMMAND, "setup", "volume", *([errors_panic.FLAG] if request.panics else []))
     command += cache_question.flags(request.cache_survives)
     command += (WAIVER_FLAG,) if waived else ()
     again = shlex.join((*command, wanted.source, str(request.mount_point)))
-    steps = [f"On every other node:   {again}"]
+    return f"On every other node:   {again}"
+
+
+def _next_steps(config: Config, report: Ocfs2Report, request: volume.Request) -> list[str]:
+    steps = []
     if (kind := engine_kind(config.engine.kind)).classic_volumes:
         steps.append(f"Then test fencing:     {kind.fence_drill}")
     elif report.fencing.kind == "command":

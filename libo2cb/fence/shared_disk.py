@@ -30,8 +30,9 @@ _BY_NAME: Final = {
     r"zd\d+": "a ZFS volume",
     r"z?ram\d+": "a RAM disk",
 }
+_MIRROR_LEG: Final = r"_[rm]image_\d+"
 _BY_LVM_SUFFIX: Final = {
-    r"_[rm]image_\d+": "part of a mirrored logical volume",
+    _MIRROR_LEG: "part of a mirrored logical volume",
     r"_w?corig": "part of a cached logical volume",
     r"_tdata": "part of a thin pool",
 }
@@ -54,6 +55,25 @@ def divergence(device: Path) -> str:
         if what := _keeps_own_copy(layer):
             return f"{_subject(device, layer)} {what}, so in a partition each node would write to a copy of its own"
     return ""
+
+
+def is_mirror(device: Path) -> bool:
+    """Whether a device itself has redundancy, so that it goes on without one of the disks under it."""
+    if re.fullmatch(_DRBD, device.name) or _is_redundant_md(device):
+        return True
+    if re.fullmatch(r"pvmove\d+", block.logical_volume(device)[1]):  # it has the target of a mirror, but needs both
+        return False
+    if block.volume_group(device) and re.search(f"{_MIRROR_LEG}$", _name(device)):
+        return True
+    with suppress(OSError):  # the device may be gone
+        return not identifiers.mapper_targets(device).isdisjoint({"mirror", "raid"})
+    return False
+
+
+def is_below_mirror(device: Path) -> bool:
+    """Whether a mirror lies anywhere above a device or one of its partitions."""
+    holders = (*device.glob("holders/*"), *device.glob(f"{device.name}*/holders/*"))
+    return any(is_mirror(holder) or is_below_mirror(holder) for holder in map(Path.resolve, holders))
 
 
 def why_unshareable(device: Path) -> str:
@@ -101,10 +121,14 @@ def _name(device: Path) -> str:
     return block.attribute(device, "dm/name") or device.name
 
 
-def _keeps_own_copy(device: Path) -> str:
+def _is_redundant_md(device: Path) -> bool:
     level = block.attribute(device, "md/level")
-    if (level or re.fullmatch(r"md\d+", device.name)) and level not in _UNMIRRORED:
-        return f"an md array ({level or 'RAID'})"
+    return bool(level or re.fullmatch(r"md\d+", device.name)) and level not in _UNMIRRORED
+
+
+def _keeps_own_copy(device: Path) -> str:
+    if _is_redundant_md(device):
+        return f"an md array ({block.attribute(device, 'md/level') or 'RAID'})"
     kinds = [what for name, what in _BY_NAME.items() if re.fullmatch(name, device.name)]
     if block.volume_group(device):
         kinds += [what for suffix, what in _BY_LVM_SUFFIX.items() if re.search(f"{suffix}$", _name(device))]

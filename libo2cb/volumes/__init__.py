@@ -9,6 +9,7 @@ Reading and judging:
     mount_options.py, mount_wrapper.py  split a mount's options, and tell whether our wrapper sees them
     mistakes.py, profile.py             wrong options, and the safe layout
     write_cache.py, copies.py           a volatile cache, and copies of a volume
+    cached_disks.py                     the disks to which the answer on that cache applies
     bare.py, lockless.py                files under a mount, and mounts without locks
     damage.py, doubtful_inode.py, checks.py
                                         the records of damage, and of a running fsck

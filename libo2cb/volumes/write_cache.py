@@ -16,7 +16,7 @@ YES_FLAG: Final = "--wait-for-array"
 NO_FLAG: Final = "--no-wait-for-array"
 """The flags with which the setups are told whether the cache survives a crash."""
 COST_OF_NO: Final = (
-    f"a node that has a volume on it mounted writable resets itself after {RESET_SECONDS} s without all paths."
+    f"a node that has a writable volume on it mounted or open resets itself after {RESET_SECONDS} s without all paths."
     f" A restart of a switch or a failover that takes {RESET_SECONDS} s resets these nodes too"
 )
 

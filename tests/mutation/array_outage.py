@@ -7,7 +7,9 @@ RULE = "ocfs2_controld/plugins/array_outage/rule.py"
 OF_ARRAY_OUTAGES = tuple(
     Mutation(f"outage-{name}", "the reset without the array", RULE, *edit)
     for name, *edit in (
-        ("a-slow-array-counts", "min(clock.silent + step, DETECTION_SECONDS)", "clock.silent + step"),
+        ("a-slow-array-counts", "min(clock.silent + step, limit)", "clock.silent + step"),
+        ("slow-pings-do-not-count", "look.detection if look.awaited", "DETECTION_SECONDS if look.awaited"),
+        ("idleness-counts", "min(look.detection, DETECTION_SECONDS)", "look.detection"),
         ("detection-does-not-count", "0.0 if look.answered else", "0.0 if True else"),
         ("a-pause-counts", "min(seconds, MAX_STEP)", "seconds"),
         ("a-peer-is-ignored", "if look.read_by_peer and", "if False and"),

@@ -15,7 +15,6 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.fence import shared_disk
 from libo2cb.fence.method import USE_AGENTS
 from libo2cb.fence.scsi import array, iscsi_wait, multipath, nvme, tgt
-from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
 from libo2cb.fence.scsi.topology import names_reservations, sets_keys
 from libo2cb.fence.secret_file import DeviceError
@@ -24,8 +23,10 @@ from libo2cb.human import some
 from libo2cb.kernel.disks import block
 from libo2cb.kernel.disks.disk_names import stable_path
 from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.volumes import cached_disks
 from libo2cb.volumes.fstab import FstabLine, device_path
-from libo2cb.volumes.write_cache import COST_OF_NO, NO_FLAG, YES_FLAG, volatile_cache
+from libo2cb.volumes.write_cache import COST_OF_NO, YES_FLAG, volatile_cache
+from protocol.array_outage import RESET_SECONDS
 
 _UNMOUNT: Final = "unmount it on all nodes before you restart the array or its switch"
 _SAFE_ARRAY: Final = 'use an array that keeps what it has acknowledged; see "Making an array safe" in docs/storage.md'
@@ -64,22 +65,22 @@ class _EarlyFailure(NamedTuple):
 
 
 class _Volume(NamedTuple):
-    """A mounted volume, or a fence disk that holds none.
+    """A volume, or a whole disk: a fence disk, or one of a shared volume group.
 
     Attributes:
         name: its mount point, or else its source.
         limits: how long each of its disks waits, as far as that is known.
         cached: its disks that are on an array and may lose their write cache.
-        targets: the iSCSI targets of its disks that have one path.
+        disks: all its whole disks.
         should_wait: whether a longer wait would help it.
-        resets: with fencing.cache_survives = false, the daemon protects it.
+        resets: the daemon protects it from the loss of that cache.
     """
 
     source: str
     name: str
     limits: tuple[_Limit, ...]
     cached: tuple[Path, ...]
-    targets: set[str]
+    disks: tuple[Path, ...]
     should_wait: bool
     resets: bool
 
@@ -100,17 +101,22 @@ def check_array_wait(
     points = {volume.name for volume in volumes}
     unmounted = (entry for entry in entries if entry.is_cluster_volume and entry.mount_point not in points)
     expected = list(filter(None, (look(device_path(entry.source), entry) for entry in unmounted)))
-    # A fence disk without a mount can hold the logical volumes of guests.
-    fence_disks = list(filter(None, (look(name, None) for name in _fence_disks(config))))
-    cached_targets = iscsi_wait.targets_of(disk for volume in (*volumes, *fence_disks) for disk in volume.cached)
+    disks = list(filter(None, (look(name, None) for name in _whole_disks(config))))
+    used = {disk for volume in (*volumes, *expected) for disk in volume.cached}
+    # A disk without a mount can hold the logical volumes of guests.
+    raw = [disk for disk in disks if not used.issuperset(disk.cached)]
+    protected = {disk for volume in (*volumes, *expected, *raw) if volume.resets for disk in volume.cached}
 
-    for volume in volumes:
-        if not volume.cached and (failure := _early_failure(config, volume)):
+    for volume in (*volumes, *raw):
+        if (volume.resets or not volume.cached) and (failure := _early_failure(config, volume)):
             do = failure.longer_wait or failure.otherwise
-            if failure.longer_wait and not cached_targets.isdisjoint(volume.targets):
+            if failure.longer_wait and _exposes_a_neighbour(config, volume, protected):
                 do = f"{_UNMOUNT}. A longer wait would also hold for a disk of its target that has a volatile cache"
             yield note("volumes", failure.what, do)
-    yield from _check_caches(config, [*volumes, *expected], fence_disks)
+    yield from _check_caches(config, [*volumes, *expected, *raw], disks)
+    if late := cached_disks.late_detection(sorted(protected)):
+        why, do = late
+        yield failed("volumes", why, f"turn that cache off; or, {do}")
 
     waiting = [volume for volume in volumes if any(limit.holds >= OUTAGE_SECONDS for limit in volume.limits)]
     if waiting and _lacks_stuck(config):
@@ -119,21 +125,26 @@ def check_array_wait(
         yield note("fencing", f"{what}: a node that alone loses its paths hangs the others", do)
 
 
-def cached_array_disks(device: Path) -> list[Path]:
-    """The disks under a device whose outage resets a node, if their cache is said not to survive a crash."""
-    return list(filter(volatile_cache, array.waiting_disks(device)))
+def _whole_disks(config: Config) -> list[str]:
+    """Return the names of the fence disks, and of the other disks with a cache under shared volume groups."""
+    names = list(cached_disks.fence_disks(config.fencing))
+    named = set(map(block.in_sysfs, names))
+    for disk in cached_disks.of_shared_groups():
+        if disk not in named:
+            names.append(stable_path(block.device_node(disk.name)))
+    return names
 
 
-def _fence_disks(config: Config) -> Iterator[str]:
-    for table in config.fencing.device:
-        if names_reservations(table):
-            yield from named_disks(dict(table.options))
+def _exposes_a_neighbour(config: Config, volume: _Volume, protected: set[Path]) -> bool:
+    if config.fencing.cache_survives:
+        return False
+    return any(cached_disks.unprotected_neighbours(disk, protected) for disk in volume.disks)
 
 
 def _look(
     config: Config, queueing: Callable[[], multipath.Queueing], source: str, entry: FstabLine | None
 ) -> _Volume | None:
-    """Describe a volume, or without `entry` a fence disk. None if its device is missing."""
+    """Describe a volume, or without `entry` a whole disk. None if its device is missing."""
     device = block.in_sysfs(source)
     if device is None:
         return None
@@ -142,42 +153,38 @@ def _look(
     is_safe = config.fencing.cache_survives or (entry is not None and entry.is_read_only)
     cached = () if is_safe else tuple(unit for unit in units if array.is_on_array(unit) and volatile_cache(unit))
     # A mirror or DRBD outlasts the loss of one array only if I/O to that array fails.
-    should_wait = bool(limits) and not shared_disk.divergence(device)
+    should_wait = bool(limits) and not shared_disk.divergence(device) and not shared_disk.is_below_mirror(device)
     is_classic = entry is not None and entry.fstype == "ocfs2" and engine_kind(config.engine.kind).classic_volumes
-    resets = traits(config.kernel.driver).lockspaces and not is_classic and bool(cached_array_disks(device))
+    waited_for = cached_disks.cached_array_disks(device) if cached else []
+    resets = traits(config.kernel.driver).lockspaces and not is_classic and bool(waited_for)
     name = entry.mount_point if entry else source
-    return _Volume(source, name, limits, cached, iscsi_wait.targets_of(units), should_wait, resets)
+    return _Volume(source, name, limits, cached, tuple(units), should_wait, resets)
 
 
-def _check_caches(config: Config, volumes: list[_Volume], fence_disks: list[_Volume]) -> Iterator[CheckLine]:
+def _check_caches(config: Config, volumes: list[_Volume], disks: list[_Volume]) -> Iterator[CheckLine]:
     """Yield one line for all that the daemon can protect from a volatile cache, and one for the rest."""
-    used = {disk for volume in volumes for disk in volume.cached}
-    cached = [it for it in volumes if it.cached] + [it for it in fence_disks if not used.issuperset(it.cached)]
+    cached = [volume for volume in volumes if volume.cached]
     if protected := [it for it in cached if it.resets]:
-        what = f"{some([it.name for it in protected])}: the disk reports a volatile write cache"
-        yes, no = _answers(config, protected[0], fence_disks)
-        if config.fencing.cache_survives is None:
-            what += ", and it is not known whether that survives a crash of the array, which can damage the volume"
-            yield failed("volumes", what, f"on every node, if it survives: {yes}; otherwise {no}; then {COST_OF_NO}")
-        else:
-            do = f"{_SAFE_ARRAY}. If this cache does survive a crash, on every node: {yes}"
-            yield note("volumes", f"{what}, so {COST_OF_NO}", do)
+        what = f"{some([it.name for it in protected])}: the disk reports a volatile write cache, so {COST_OF_NO}"
+        yes = _how_to_say_yes(config, protected[0], disks)
+        yield note("volumes", what, f"{_SAFE_ARRAY}. Only if this cache survives a crash, on every node: {yes}")
     if others := [it.name for it in cached if not it.resets]:
         what = f"{some(others)}: the disk reports a volatile write cache, so a crash of the array can damage the volume"
         yield note("volumes", what, f"unless that cache survives a crash, {_SAFE_ARRAY}")
 
 
-def _answers(config: Config, volume: _Volume, fence_disks: list[_Volume]) -> tuple[str, str]:
-    """Return how to say yes and no on this node. A fence setup is preferred, because it also turns the wait on."""
-    disk = next((it for it in fence_disks if not set(it.cached).isdisjoint(volume.cached)), None)
+def _how_to_say_yes(config: Config, volume: _Volume, disks: list[_Volume]) -> str:
+    """A fence setup is preferred, because it also turns the wait on."""
+    fence_disks = set(cached_disks.fence_disks(config.fencing))
+    disk = next((it for it in disks if it.source in fence_disks and not set(it.cached).isdisjoint(volume.cached)), None)
     has_given_keys = any(map(sets_keys, filter(names_reservations, config.fencing.device)))
     if disk and not has_given_keys and not tgt.serves(disk.source):
         words = ["fence", "setup", "nvme" if nvme.is_namespace(disk.source) else "scsi", YES_FLAG, disk.source]
-    elif volume not in fence_disks:
+    elif volume not in disks:
         words = ["setup", "volume", YES_FLAG, stable_path(volume.source), volume.name]
     else:
-        return "set cache_survives = true in [fencing] of controld.toml", "set it to false"
-    return shlex.join(("ocfs2_ctl", *words)), f"give that command {NO_FLAG} instead"
+        return "set cache_survives = true in [fencing] of controld.toml"
+    return shlex.join(("ocfs2_ctl", *words))
 
 
 def _early_failure(config: Config, volume: _Volume) -> _EarlyFailure | None:
@@ -191,6 +198,8 @@ def _early_failure(config: Config, volume: _Volume) -> _EarlyFailure | None:
         return None
     time = f"{limit.outlasts:g} s" if limit.outlasts else "a few seconds"
     what = f"I/O to {volume.name} fails if the array is away for {time} ({limit.cause}), which can crash this node"
+    if volume.resets and limit.outlasts >= RESET_SECONDS:
+        what = f"I/O to {volume.name} waits only {time} ({limit.cause}), so a slow array can reset this node"
     if watchdog := _watchdog(config):
         what += f". A longer wait does not help: {watchdog} resets a node that loses its disk"
         return _EarlyFailure(what, otherwise="")

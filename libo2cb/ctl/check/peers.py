@@ -7,18 +7,20 @@ from contextlib import ExitStack, closing, suppress
 
 from libo2cb import choose
 from libo2cb import peer_check as messages
-from libo2cb.config import Config
+from libo2cb.config import Config, ConfigError
 from libo2cb.ctl.check.copies import check_backings
 from libo2cb.ctl.check.reconnect import other_reconnect
 from libo2cb.engine.advice import IF_DISKLESS, IF_DISKLESS_HERE
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
+from libo2cb.human import some
 from libo2cb.kernel.network import tcp
 from libo2cb.kernel.network.syn_probe import SynProbe
 from libo2cb.kernel.tasks.processes import program_name
 from libo2cb.peer_check import CheckMessage
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.schema import TreeNode
+from libo2cb.volumes.write_cache import NO_FLAG
 from libo2cb.wording import os_error_text
 from protocol import backing
 
@@ -195,6 +197,9 @@ def _views(
 ) -> Iterator[CheckLine]:
     listed, ours = messages.nodelist(engine.nodes), messages.settings(config, engine.nodes, two_node=engine.two_node)
     reload = "o2cb register-cluster NAME" if engine_kind(config.engine.kind).classic_volumes else "corosync-cfgtool -R"
+    caches: dict[str, bool] = {}
+    with suppress(ConfigError):  # the check of the volumes reports a broken fstab
+        caches = messages.cache_answers(config)
     for number, node in nodes.items():
         view, name = views.get(number), node.name
         if view is None:
@@ -217,11 +222,26 @@ def _views(
                 found.append(_other_setting(config, name, key, value, theirs))
         if messages.RECONNECT in ours and messages.RECONNECT in view.settings:  # a node without the disk has none
             found += other_reconnect(name, view.settings[messages.RECONNECT], ours[messages.RECONNECT])
+        if number != engine.local:
+            found += _other_cache_answer(name, caches, view.caches)
         yield from found
         if view.trouble:
             yield skipped("ports", f"{name} cannot probe this node: {view.trouble}")
         if not found and number != engine.local:
             yield passed("peers", f"{name} has the same names, addresses and settings")
+
+
+def _other_cache_answer(peer: str, ours: Mapping[str, bool], theirs: Mapping[str, bool]) -> Iterator[CheckLine]:
+    """One of two opposite answers is wrong: a node either resets in a harmless failover, or writes on after a crash."""
+    disks = [disk for disk, survives in ours.items() if theirs.get(disk, survives) != survives]
+    if disks:
+        trusting, wary = ("this node", peer) if ours[disks[0]] else (peer, "this node")
+        what = f"{trusting} takes the write cache of {some(disks)} to survive a crash of the array, but {wary} does not"
+        do = (
+            "give fencing.cache_survives in controld.toml one value on all nodes; it needs no restart. Unless every"
+            f" cache of theirs survives a crash, that is false, as a setup with {NO_FLAG} writes it"
+        )
+        yield failed("peers", what, do)
 
 
 def _other_setting(config: Config, peer: str, key: str, ours: str, theirs: str) -> CheckLine:

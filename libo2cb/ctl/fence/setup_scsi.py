@@ -35,7 +35,7 @@ def set_up(options: argparse.Namespace, command: str, planner: Planner) -> int:
 
 def _set_up(options: argparse.Namespace, command: str, planner: Planner, made: list[changes.Change]) -> int:
     config, engine = conditions.for_reservations(options.config)
-    ask = partial(cache_question.answer, options, is_new=cache_question.is_new_node())
+    ask = partial(cache_question.answer, options)
     try:
         plan = planner(config, find_config(options.config), options.devices, engine, ask)
     except DeviceError as trouble:

@@ -1,7 +1,7 @@
 """Plans how I/O to SCSI disks waits while all their paths are down. OCFS2 panics at the first error of its journal.
 
-That panic also protects the volume if the array has lost its cache. So a disk that reports a volatile cache begins to
-wait only if the operator has said that this cache survives a crash.
+Some disks must not begin to wait: see `reservations.must_not_wait`, whose result is called `obstacles` here. A wait
+that is in force stays.
 """
 
 import re
@@ -15,10 +15,8 @@ from libo2cb.config import system_files
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.fence.scsi import iscsi_wait, multipath
 from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
-from libo2cb.human import some
 from libo2cb.kernel.disks import block
 from libo2cb.programs import run_program
-from libo2cb.volumes.write_cache import volatile_cache
 from protocol.frozen import EMPTY, FrozenMap, frozen
 
 ISCSID_CONF: Final = Path("/etc/iscsi/iscsid.conf")
@@ -43,7 +41,7 @@ class Waiting:
 
 
 def on_multipath(
-    units: Mapping[str, Path], our_file: Path, their_files: Sequence[Path], timeout: float, *, despite_cache: bool
+    units: Mapping[str, Path], our_file: Path, their_files: Sequence[Path], timeout: float, obstacles: Mapping[str, str]
 ) -> Waiting:
     """Decide which of these multipath devices will wait. `units` maps their names to their directories in sysfs.
 
@@ -60,7 +58,7 @@ def on_multipath(
     for name, unit in units.items():
         wwid = multipath.wwid(unit)
         seconds = queueing.seconds.get(wwid, 0)
-        may_wait = despite_cache or wwid in ours or unit in listed or not volatile_cache(unit)
+        may_wait = name not in obstacles or wwid in ours or unit in listed
         if wwid in theirs:
             file, value = theirs[wwid]
             notes.append(f"{name} keeps no_path_retry {value}, which {file} sets for it")
@@ -70,10 +68,12 @@ def on_multipath(
         elif may_wait:
             retries[wwid] = str(queueing.retries_for(WAIT_SECONDS))
             notes.append(f"I/O to {name} {_WAITS}")
+        else:
+            notes.append(does_not_wait(name, obstacles[name]))
     return Waiting(retries=FrozenMap(retries), notes=tuple(notes))
 
 
-def on_single_paths(units: Mapping[str, Path], timeout: float, *, despite_cache: bool) -> Waiting:
+def on_single_paths(units: Mapping[str, Path], timeout: float, obstacles: Mapping[str, str]) -> Waiting:
     """Decide which of these disks without multipath will wait.
 
     Only iSCSI disks can, and the setting holds for all disks of a target.
@@ -95,13 +95,18 @@ def on_single_paths(units: Mapping[str, Path], timeout: float, *, despite_cache:
     waiting_already = iscsi_wait.targets_of(_listed_units())
     waiting = {}
     for target, disks in targets.items():
-        cached = [name for name, unit in disks.items() if volatile_cache(unit)]
-        if despite_cache or target in waiting_already or not cached:
+        held_back = [name for name in disks if name in obstacles]
+        if target in waiting_already or not held_back:
             waiting.update(disks)
             notes.append(f"I/O {_WAITS}. That holds for all LUNs of the target {target}")
-        elif len(disks) > len(cached):
-            notes.append(f"All LUNs of the target {target} share one time-out, so {some(cached)} decides for them")
+        else:
+            notes += [does_not_wait(name, obstacles[name]) for name in held_back]
     return Waiting(iscsi=tuple(sorted(waiting)), notes=tuple(notes))
+
+
+def does_not_wait(name: str, obstacle: str) -> str:
+    """Return the note for a disk that is not made to wait."""
+    return f"I/O to {name} will not wait for the array, so a short outage can crash this node: {obstacle}"
 
 
 def _listed_units() -> set[Path]:

@@ -2,65 +2,86 @@
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping
+from pathlib import Path
 
 from libo2cb.command import common
-from libo2cb.ctl.check.volumes import shared_volume_groups
+from libo2cb.config import Fencing
 from libo2cb.ctl.setup import changes
+from libo2cb.fence.scsi import array, multipath
 from libo2cb.human import clean, some
-from libo2cb.volumes import table
-from libo2cb.volumes.write_cache import COST_OF_NO, NO_FLAG, YES_FLAG
-
-
-def is_new_node(own_group: str = "") -> bool:
-    """Whether this node uses no shared storage yet.
-
-    Args:
-        own_group: the volume group of the volume that is being set up. It has to be started before that setup.
-    """
-    entries = (*table.read_table(), *table.mounted().values())
-    other_groups = set(shared_volume_groups()) - {own_group, "global"}  # lvmlockd's global lock looks like a group
-    return not other_groups and not any(entry.is_cluster_volume for entry in entries)
+from libo2cb.volumes import cached_disks
+from libo2cb.volumes.write_cache import COST_OF_NO, NO_FLAG, YES_FLAG, volatile_cache
 
 
 def answer(
-    options: argparse.Namespace, recorded: bool | None, disks: Sequence[str], *, is_new: bool, resets: bool = True
+    options: argparse.Namespace, fencing: Fencing, devices: Mapping[str, Path], *, resets: bool = True
 ) -> bool | None:
     """Return the value that the key is to have; None if it stays absent.
 
     Args:
         options: a typed answer is stored there, so that a plan which is made anew does not ask again.
-        recorded: its present value.
-        disks: those that report a volatile cache, and for which the answer changes something.
-        is_new: see `is_new_node`. On any other node, a script that is repeated must not begin to cause resets.
-        resets: after a no, an outage of these disks resets this node. Otherwise only GFS2 needs the answer.
+        devices: those that report a volatile cache, by name, with their directories in sysfs.
+        resets: after a no, an outage of their disks resets this node. Otherwise only GFS2 needs the answer.
+
+    Raises:
+        Failure: an earlier yes may not hold for them, or after a no the reset would come too late.
     """
-    if not disks or (options.wait_for_array is None and recorded is not None):
-        return recorded
-    what = f"A volatile write cache is reported for {some(disks)}"
+    survives = _survives(options, fencing, devices, resets=resets)
+    if resets and not survives:
+        for device in devices.values():
+            if late := cached_disks.late_detection(cached_disks.cached_array_disks(device)):
+                why, do = late
+                raise common.Failure(f"{why}. Turn that cache off; or, {do}")
+    return survives
+
+
+def _survives(
+    options: argparse.Namespace, fencing: Fencing, devices: Mapping[str, Path], *, resets: bool
+) -> bool | None:
     if options.wait_for_array is not None:
         return bool(options.wait_for_array)
+    recorded = fencing.cache_survives
+    names = _on_other_arrays(fencing, devices) if recorded else list(devices)
+    if recorded is False or not names:
+        return recorded
+    what = f"A volatile write cache is reported for {some(names)}"
     cost = COST_OF_NO if resets else "GFS2 can lose data there, and no new GFS2 volume is created"
-    if options.yes or options.dry_run or sys.stdin is None or not sys.stdin.isatty():
-        if not resets:
-            return None
-        if is_new:
-            text = (
-                f"Note: {what}. It is taken not to survive a crash, so {cost}. If it does, repeat this with {YES_FLAG}"
-            )
-        else:
-            do = f"If it does, repeat this with {YES_FLAG}. Otherwise use {NO_FLAG}; then {cost}"
-            text = f"WARNING: {what}, and it is not known whether that survives a crash. {do}"
-        common.print_result(f"{clean(text)}\n")
-        return False if is_new else None
+    if recorded:
+        what += ", and the earlier yes may have been meant for another array"
+        cost += ". A no also holds for all other disks of this node"
+    if not (options.yes or options.dry_run) and sys.stdin is not None and sys.stdin.isatty():
+        options.wait_for_array = _ask(what, cost)
+        return bool(options.wait_for_array)
+    yes = f"Use {YES_FLAG} only if that cache survives a crash and a power loss: a wrong yes loses data"
+    if recorded:
+        raise common.Failure(f"nothing was changed. {what}. {yes}. Otherwise use {NO_FLAG}; then {cost}")
+    if not resets:
+        return None
+    common.print_result(clean(f"Note: {what}. It is taken not to survive a crash, so {cost}. {yes}.") + "\n")
+    return False
+
+
+def _ask(what: str, cost: str) -> bool:
     text = f"{what}. Say yes only if it survives a crash and a power loss, as with a battery: a wrong yes loses data."
     common.print_result(clean(f"{text} After a no, {cost}."))
     try:
         changes.confirm("Does that cache survive a crash of the array?")
-        options.wait_for_array = True
     except common.Failure:
-        options.wait_for_array = False
-    return bool(options.wait_for_array)
+        return False
+    return True
+
+
+def _on_other_arrays(fencing: Fencing, devices: Mapping[str, Path]) -> list[str]:
+    """Return the names of the devices with a cache on an array that this node is not known to use already."""
+    known_disks = cached_disks.already_set_up(fencing)
+    known_arrays = {name for disk in known_disks for name in array.array_names(disk)}
+
+    def is_new(disk: Path) -> bool:
+        is_known = disk in known_disks or not known_arrays.isdisjoint(array.array_names(disk))
+        return bool(volatile_cache(disk)) and not is_known
+
+    return [name for name, device in devices.items() if any(map(is_new, multipath.units(device)))]
 
 
 def flags(survives: bool | None) -> tuple[str, ...]:

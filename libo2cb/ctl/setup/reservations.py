@@ -12,12 +12,12 @@ from libo2cb.command.common import Failure
 from libo2cb.config import Config, Fencing
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.check import panic
-from libo2cb.ctl.check.array_wait import cached_array_disks
 from libo2cb.ctl.check.volumes import shared_volume_groups
 from libo2cb.ctl.setup import layers
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
 from libo2cb.ctl.setup.locate import name_silent_disks
+from libo2cb.drivers import traits
 from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
@@ -29,19 +29,22 @@ from libo2cb.fence.scsi.multipath import units
 from libo2cb.fence.scsi.rules import NEW_HOST_ID, UNFENCE, Reading, if_gone
 from libo2cb.fence.scsi.tools import SG_PERSIST, tool_of
 from libo2cb.fence.secret_file import DeviceError, NotInstalled
+from libo2cb.human import some
 from libo2cb.kernel.disks import block, disk_names, silent_disks
 from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.disks.superblock import read_superblock
+from libo2cb.volumes.cached_disks import cached_array_disks, unprotected_neighbours
 from libo2cb.volumes.fstab import device_path
 from libo2cb.volumes.table import mounted, read_table
+from libo2cb.volumes.write_cache import volatile_cache
 from protocol.array_outage import RESET_SECONDS
 from protocol.frozen import FrozenMap, frozen
 
 BY_ID: Final = Path("/dev/disk/by-id")
 _MULTIPATH_LINKS: Final = "dm-uuid-mpath-*"
 
-CacheQuestion: TypeAlias = Callable[[bool | None, Sequence[str]], bool | None]
-"""Gives the new value of fencing.cache_survives, from its present one and the disks that report a volatile cache."""
+CacheQuestion: TypeAlias = Callable[[Fencing, Mapping[str, Path]], bool | None]
+"""Gives the new value of fencing.cache_survives, for the disks that report a volatile cache, which come by name."""
 
 
 @frozen
@@ -205,11 +208,46 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
 
 
 def ask_about_cache(fencing: Fencing, found: Found, ask: CacheQuestion | None) -> bool | None:
-    """Whether the write cache of these disks survives a crash; None if that is not known, or they report none."""
-    cached = [name for name, unit in found.units.items() if cached_array_disks(unit)]
+    """Whether the write cache of these disks survives a crash; None if there is no answer, or they report none."""
+    cached = {name: unit for name, unit in found.units.items() if cached_array_disks(unit)}
     if not cached:
         return None
-    return ask(fencing.cache_survives, cached) if ask else fencing.cache_survives
+    return ask(fencing, cached) if ask else fencing.cache_survives
+
+
+def must_not_wait(config: Config, found: Found, engine: EngineUp | None, *, survives: bool | None) -> dict[str, str]:
+    """Why I/O must not begin to wait for the array, by the names of the disks for which that is so.
+
+    An early error protects the data if the array has lost its cache. So a disk with a volatile cache may wait only if
+    the daemon's reset does that instead.
+    """
+    if survives or (survives is None and config.fencing.cache_survives):
+        return {}
+    protected = _protected_by_reset(config, found, engine)
+    obstacles = {}
+    for name, unit in found.units.items():
+        exposed = unprotected_neighbours(unit, protected)
+        if volatile_cache(unit) and unit not in protected:
+            obstacles[name] = "it reports a volatile write cache, and no node resets itself for what it holds"
+        elif exposed:
+            titles = some([block.title(disk) for disk in exposed])
+            obstacles[name] = f"{titles} would wait too, and no node resets itself for the volatile write cache there"
+    return obstacles
+
+
+def _protected_by_reset(config: Config, found: Found, engine: EngineUp | None) -> set[Path]:
+    """The disks with a cache that hold a shared volume, or are blank and so about to get one."""
+    cached = {name: unit for name, unit in found.units.items() if cached_array_disks(unit)}
+    if not cached or not traits(config.kernel.driver).lockspaces:
+        return set()
+    ours = _layers_of_shared_volumes(config.fencing, engine)
+    protected = set()
+    for name, unit in cached.items():
+        with suppress(Failure):  # it cannot be read
+            is_for_the_cluster = unit in ours or not _foreign_signatures(name, unit, ours)
+            if is_for_the_cluster and not shared_disk.is_below_mirror(unit):
+                protected.add(unit)
+    return protected
 
 
 def edit(
@@ -326,8 +364,7 @@ def _check_keys(reading: Reading, owners: Mapping[int, str], engine: EngineUp, *
 def _foreign_data(fencing: Fencing, found: Found, engine: EngineUp | None) -> Iterator[str]:
     """A warning for each new fence disk that holds something else than a shared volume. Its name may be mistyped."""
     configured = set(map(block.in_sysfs, configured_disks(fencing)))
-    volumes = filter(None, map(block.in_sysfs, _shared_volumes(fencing.timeout, engine)))
-    ours = {layer for volume in volumes for layer in shared_disk.layers(volume)}
+    ours = _layers_of_shared_volumes(fencing, engine)
     effect = (
         "Once it is reserved, other machines will be unable to write to it: make sure that only this cluster uses it"
     )
@@ -341,6 +378,11 @@ def _foreign_data(fencing: Fencing, found: Found, engine: EngineUp | None) -> It
             continue
         if signatures:
             yield f"WARNING: {name} has the signature of {signatures}, and not that of a cluster volume. {effect}"
+
+
+def _layers_of_shared_volumes(fencing: Fencing, engine: EngineUp | None) -> set[Path]:
+    volumes = filter(None, map(block.in_sysfs, _shared_volumes(fencing.timeout, engine)))
+    return {layer for volume in volumes for layer in shared_disk.layers(volume)}
 
 
 def _foreign_signatures(name: str, unit: Path, ours: Collection[Path]) -> list[str]:

@@ -63,7 +63,7 @@ def plan(
     else:
         choose = partial(array_wait.on_single_paths, found.units, fencing.timeout)
     survives = reservations.ask_about_cache(fencing, found, ask)
-    waiting = choose(despite_cache=bool(survives))
+    waiting = choose(reservations.must_not_wait(config, found, engine, survives=survives))
     changes = (
         *_multipath_changes(waiting.retries, for_keys=multipath),
         *array_wait.iscsi_changes(waiting.iscsi),

@@ -43,7 +43,7 @@ class Request:
         shared: the disk is a logical volume that is active in shared mode already.
         panics: mount GFS2 with errors=panic.
         outlives_fence: a fence leaves this node running, so a new line for GFS2 gets that option in any case.
-        cache_survives: whether the write cache that the disk reports outlasts a crash; None if that is not known.
+        cache_survives: whether the write cache that the disk reports outlasts a crash; None if nobody was asked.
     """
 
     disk: Disk

@@ -11,10 +11,10 @@ If kernel.panic is 0 it is set, so that a fenced node that panics reboots. A ude
 rule keeps the kernel from deleting a controller whose path stays down, and
 turns fast_io_fail_tmo off, so that I/O waits while the array is away.
 
-If a disk reports a volatile write cache, the setup asks once whether that
-survives a crash, and records the answer. Only a yes turns the wait on. After a
-no, a node with a writable volume resets itself after 25 s without all paths.
---yes alone means no on a node without a volume, and answers nothing on others.
+If a disk reports a volatile write cache, the setup asks whether that survives a
+crash, and records the answer. --yes alone means no. After a no, a node with a
+writable volume resets itself after 25 s without all paths. After a yes, a disk
+of another array needs an answer of its own, and --yes alone is refused.
 """
 
 import argparse

@@ -10,10 +10,10 @@ With multipath or iSCSI, I/O to the disks then waits for 15 minutes while the
 array is away, and timeouts.stuck is set if it is missing. A longer wait stays,
 and so does a value that you have set for that disk or iSCSI target.
 
-If a disk reports a volatile write cache, the setup asks once whether that
-survives a crash, and records the answer. Only a yes turns the wait on. After a
-no, a node with a writable volume resets itself after 25 s without all paths.
---yes alone means no on a node without a volume, and answers nothing on others.
+If a disk reports a volatile write cache, the setup asks whether that survives a
+crash, and records the answer. --yes alone means no. After a no, a node with a
+writable volume resets itself after 25 s without all paths. After a yes, a disk
+of another array needs an answer of its own, and --yes alone is refused.
 A wait that is in force stays.
 
 If kernel.panic is 0 it is set, so that a fenced node that panics reboots.

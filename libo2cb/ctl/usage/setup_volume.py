@@ -26,7 +26,7 @@ OCFS2 gets barrier=1, unless its line has barrier=0. GFS2 gets an option that
 turns barriers off, if the disk has no volatile write cache. A new line for GFS2
 also gets errors=panic, if reservations or switch ports fence this cluster.
 
-If the disk reports a volatile write cache, the setup asks once whether that
+If the disk reports a volatile write cache, the setup asks whether that
 survives a crash, as `fence setup scsi` does. GFS2 is created on such a disk, and
 has its barriers turned off, only after a yes.
 

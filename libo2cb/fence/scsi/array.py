@@ -1,14 +1,35 @@
 """The disks that this node reaches over a storage network, and whether they have a path. All of it is in sysfs."""
 
+import math
+import re
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from libo2cb.fence import shared_disk
 from libo2cb.fence.scsi import iscsi_wait, multipath, nvme
 from libo2cb.kernel.disks import block
+from protocol.array_outage import DETECTION_SECONDS
 
 _DOWN: Final = frozenset({"blocked", "created-blocked", "offline", "transport-offline", "cancel", "deleted"})
 """The states of a SCSI device to which the kernel sends no command."""
+_NO_ACCESS: Final = frozenset(
+    {"standby", "unavailable", "offline", "transitioning", "inaccessible", "persistent-loss", "change"}
+)
+"""The states of SCSI's ALUA and of NVMe's ANA in which a path is connected, but serves no I/O."""
+
+
+class Detection(NamedTuple):
+    """How soon the kernel notices that a path is dead.
+
+    Attributes:
+        seconds: for how long it can look usable after its last answer; infinite if nothing tests it.
+        cause: the settings that decide this.
+        remedy: how to restore their defaults.
+    """
+
+    seconds: float
+    cause: str = ""
+    remedy: str = ""
 
 
 def is_on_array(disk: Path) -> bool:
@@ -19,9 +40,14 @@ def is_on_array(disk: Path) -> bool:
 
 
 def waiting_disks(device: Path) -> list[Path]:
-    """The disks on an array under a device. Empty for a mirror or DRBD, which goes on without a disk that is away."""
+    """The disks on an array under a device, except below a mirror or DRBD, which goes on without one that is away."""
     disks = list(filter(is_on_array, multipath.units(device)))
-    return [] if disks and shared_disk.divergence(device) else disks
+    if not disks or shared_disk.is_mirror(device):
+        return []
+    lower = block.below(device)
+    if block.is_multipath(device) or not lower:
+        return disks
+    return list(dict.fromkeys(disk for each in lower for disk in waiting_disks(each)))
 
 
 def fibre_channel_port(path: Path) -> Path | None:
@@ -41,8 +67,89 @@ def has_path(disk: Path) -> bool:
 
 def _is_usable(path: Path) -> bool:
     if path.name.startswith("nvme"):
-        return any(block.attribute(controller, "state") == "live" for controller in _controllers(path))
-    return block.attribute(path, "device/state") not in _DOWN
+        return _has_nvme_path(path)
+    is_connected = block.attribute(path, "device/state") not in _DOWN
+    return is_connected and block.attribute(path, "device/access_state") not in _NO_ACCESS
+
+
+def _has_nvme_path(namespace: Path) -> bool:
+    """With native multipath, nvme0n1 has a hidden disk nvme0cXn1 in each controller that leads to it."""
+    controllers = _controllers(namespace)
+    pattern = re.sub(r"n(\d+)$", r"c*n\1", namespace.name)
+    routes = [(controller, disk) for controller in controllers for disk in controller.glob(pattern)]
+    for controller, disk in routes or [(controller, namespace) for controller in controllers]:
+        if block.attribute(controller, "state") == "live" and block.attribute(disk, "ana_state") not in _NO_ACCESS:
+            return True
+    return False
+
+
+def detection(disk: Path) -> Detection:
+    """How soon the kernel notices that all paths of a whole disk are dead. The slowest one decides."""
+    found: list[Detection] = []
+    for path in paths(disk):
+        if session := iscsi_wait.session_of(path):
+            found += map(_by_pings, session.parent.parent.glob("connection*/iscsi_connection/*"))
+        found += map(_by_keep_alive, _controllers(path))
+    return max(found, default=Detection(DETECTION_SECONDS))
+
+
+def _by_pings(connection: Path) -> Detection:
+    """A ping is sent after recv_tmo seconds of silence, and has ping_tmo for its answer."""
+    interval, timeout = block.attribute(connection, "recv_tmo"), block.attribute(connection, "ping_tmo")
+    if not (interval.isdecimal() and timeout.isdecimal()):  # an adapter that sends them by itself
+        return Detection(DETECTION_SECONDS)
+    seconds = int(interval) + int(timeout) if int(interval) and int(timeout) else math.inf
+    effect = "are off" if seconds == math.inf else f"need {seconds} s to notice a dead path"
+    cause = f"iSCSI's pings {effect} (noop_out_interval is {interval}, and noop_out_timeout is {timeout})"
+    remedy = (
+        "unless the root disk is on this target, set node.conn[0].timeo.noop_out_interval and noop_out_timeout to 5,"
+        " in /etc/iscsi/iscsid.conf and with `iscsiadm -m node -T TARGET -o update`; then log in again, or reboot"
+    )
+    return Detection(seconds, cause, remedy)
+
+
+def _by_keep_alive(controller: Path) -> Detection:
+    """A keep-alive command is sent at the latest after kato seconds of silence, and has as long for its answer."""
+    kato = block.attribute(controller, "kato")
+    if not kato.isdecimal():
+        return Detection(DETECTION_SECONDS)
+    seconds = 2 * int(kato) or math.inf
+    effect = "is off" if seconds == math.inf else f"needs up to {seconds} s to notice a dead path"
+    cause = f"NVMe's keep-alive {effect} (keep-alive-tmo is {kato})"
+    return Detection(seconds, cause, "connect with --keep-alive-tmo=5 from the next boot on, and reboot")
+
+
+def identity(disk: Path) -> str:
+    """The identifier of a whole disk, which is the same on every node; empty if it has none."""
+    names = (block.attribute(path, name) for path in paths(disk) for name in ("wwid", "device/wwid"))
+    return next(filter(None, names), "")
+
+
+def array_names(disk: Path) -> set[str]:
+    """The names of the array that serves a whole disk: its iSCSI targets, NVMe subsystem, or Fibre Channel nodes.
+
+    Two disks that share one are on the same array. An array may have further names.
+    """
+    found = iscsi_wait.targets_of(paths(disk))
+    for path in paths(disk):
+        found.update(block.attribute(controller, "subsysnqn") for controller in _controllers(path))
+        if port := fibre_channel_port(path):
+            found.add(block.attribute(port, "node_name"))
+    return found - {"", "0x0", "0xffffffffffffffff"}  # Fibre Channel shows those two for an unknown name
+
+
+def share_the_wait(disk: Path) -> set[Path]:
+    """The other disks that wait for the array if this one does: those of its iSCSI session, or of its NVMe subsystem.
+
+    A multipath device has a setting of its own.
+    """
+    found: set[Path] = set()
+    if session := iscsi_wait.session_of(disk):
+        found.update(iscsi_wait.disks_of(session))
+    for path in filter(_controllers, paths(disk)):
+        for namespace in path.parent.glob("nvme*n*"):
+            found.update(multipath.units(namespace))
+    return found - {disk}
 
 
 def _controllers(disk: Path) -> list[Path]:

@@ -59,11 +59,12 @@ def carries_multipath(session: Path) -> bool:
     """
     return any(
         any(map(block.is_multipath, disk.glob("holders/*"))) or block.is_claimed_by_multipath(disk)
-        for disk in _disks_of(session)
+        for disk in disks_of(session)
     )
 
 
-def _disks_of(session: Path) -> list[Path]:
+def disks_of(session: Path) -> list[Path]:
+    """Return the LUNs of a session, by their directories in sysfs."""
     return list(session.parent.parent.glob("target*/*/block/*"))
 
 
@@ -100,7 +101,7 @@ def _least_values(names: Iterable[str]) -> dict[Path, int]:
     identifiers = {block.attribute(disk, "device/wwid") for disk in named} - {""}
     least = {}
     for session in map(Path.resolve, SESSIONS.glob("*")):
-        disks = _disks_of(session)
+        disks = disks_of(session)
         is_wanted = any(disk in named or block.attribute(disk, "device/wwid") in identifiers for disk in disks)
         if is_wanted and not carries_multipath(session):
             least[session / "recovery_tmo"] = WAIT_SECONDS

@@ -12,6 +12,7 @@ from libo2cb.kernel.disks import block
 MAPPER_CONTROL: Final = "/dev/mapper/control"
 _TRANSPARENT: Final = frozenset({"linear", "striped", "multipath", "crypt"})
 """With these targets of the device mapper, each block is in one place below. A mirror or a cache has it in several."""
+_DM_DEV_STATUS: Final = 0xC138FD07
 _DM_TABLE_STATUS: Final = 0xC138FD0C
 _DM_IOCTL: Final = struct.Struct("=3I2IIiIIIQ264x")  # version, size, start, targets, opens, flags, event, -, device
 _DM_TARGET: Final = struct.Struct("=20xI16s")  # offset of the next one, type
@@ -78,6 +79,15 @@ def mapper_targets(device: Path) -> set[str]:
         offset, kind = _DM_TARGET.unpack_from(buffer, start + offset)
         found.add(kind.partition(b"\0")[0].decode("ascii", "replace"))
     return found
+
+
+def open_count(device: Path) -> int:
+    """How many programs, filesystems and other devices have a device-mapper device open."""
+    number = block.parse_number((device / "dev").read_text())
+    buffer = bytearray(_DM_IOCTL.pack(4, 0, 0, _DM_IOCTL.size, _DM_IOCTL.size, 0, 0, 0, 0, 0, number))
+    with open(MAPPER_CONTROL, "rb", buffering=0) as control:  # noqa: PTH123 (a constant)
+        fcntl.ioctl(control, _DM_DEV_STATUS, buffer)
+    return int(_DM_IOCTL.unpack(buffer)[6])
 
 
 def can_be_asked(disk: Path) -> bool:

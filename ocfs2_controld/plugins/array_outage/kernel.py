@@ -1,4 +1,4 @@
-"""Finds the array's disks under the mounted volumes, and reads their state. It may block, so it runs in threads."""
+"""Finds the array's disks under the volumes in use, and reads their state. It may block, so it runs in threads."""
 
 import time
 from collections.abc import Collection, Iterable, Mapping
@@ -10,11 +10,12 @@ from libo2cb.config import ConfigError, Fencing, find_config, load
 from libo2cb.fence.scsi import array
 from libo2cb.fence.scsi.disk import agents_of, disks_of, on_disks
 from libo2cb.kernel import gfs2_sysfs
-from libo2cb.kernel.disks import block
+from libo2cb.kernel.disks import block, logical_volumes
 from libo2cb.kernel.mounts import mountinfo_lines
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.volumes.write_cache import volatile_cache
 from ocfs2_controld.plugins.health.mounts import MountFinder
+from protocol.array_outage import DETECTION_SECONDS
 
 LAYOUT_SECONDS: Final = 60.0
 """How often the disks of a volume are looked up again. LVM can move a volume without any event here."""
@@ -29,23 +30,26 @@ class ArrayDisk(NamedTuple):
         title: the name that an administrator knows.
         identity: the same on every node; empty if it has none.
         cached: it reports a volatile write cache.
+        detection: for how long a dead path of it can look usable.
     """
 
     device: Path
     title: str
     identity: str
     cached: bool
+    detection: float = DETECTION_SECONDS
 
 
 class Paths(NamedTuple):
-    """The state of a disk: whether it has a usable path, and how many requests it has completed."""
+    """The state of a disk: whether it has a usable path, how many requests it has completed, and if any is pending."""
 
     usable: bool
     completed: tuple[int, ...]
+    busy: bool
 
 
 class DiskFinder:
-    """Follows the volumes, also those that the mount table does not list.
+    """Follows the volumes, also those that the mount table does not list, and the logical volumes of shared groups.
 
     Args:
         root: the directory that has /sys and /proc.
@@ -65,12 +69,19 @@ class DiskFinder:
         lines = mountinfo_lines((self._root / "proc/self/mountinfo").read_bytes(), ("ocfs2", "gfs2")) if numbers else []
         listed = {block.number_text(it.mount.device.device): _READ_ONLY.isdisjoint(it.options) for it in lines}
         self._writable = {number: listed.get(number, self._writable.get(number, True)) for number in numbers}
-        self._layouts = {number: self._layout(number) for number in numbers}
+        writable = dict.fromkeys(self._open_logical_volumes(lockspaces), True) | self._writable
+        self._layouts = {number: self._layout(number) for number in writable}
         found: dict[ArrayDisk, bool] = {}
         for number, (_, disks) in self._layouts.items():
             for disk in disks:
-                found[disk] = found.get(disk, False) or self._writable[number]
+                found[disk] = found.get(disk, False) or writable[number]
         return found
+
+    def _open_logical_volumes(self, lockspaces: Iterable[str]) -> list[str]:
+        """Return the device numbers of those that may be written, in the groups that lvmlockd has started."""
+        groups = {name.removeprefix("lvm_") for name in lockspaces if name.startswith("lvm_")}
+        devices = logical_volumes.uppermost(groups, self._root / "sys/dev/block")
+        return [block.attribute(device, "dev") for device in filter(logical_volumes.may_be_written, devices)]
 
     def _layout(self, number: str) -> tuple[float, list[ArrayDisk]]:
         """A disk without paths may show neither its cache nor its identity, so the last reading stays in an outage."""
@@ -82,9 +93,8 @@ class DiskFinder:
 
 
 def _described(disk: Path) -> ArrayDisk:
-    names = (block.attribute(path, name) for path in array.paths(disk) for name in ("wwid", "device/wwid"))
-    identity = next(filter(None, names), "")
-    return ArrayDisk(disk, block.title(disk), identity, bool(volatile_cache(disk)))
+    cached = bool(volatile_cache(disk))
+    return ArrayDisk(disk, block.title(disk), array.identity(disk), cached, array.detection(disk).seconds)
 
 
 def read_paths(disks: Iterable[ArrayDisk]) -> dict[ArrayDisk, Paths]:
@@ -92,7 +102,8 @@ def read_paths(disks: Iterable[ArrayDisk]) -> dict[ArrayDisk, Paths]:
     found = {}
     for disk in disks:
         if counts := block.counters(disk.device):
-            found[disk] = Paths(array.has_path(disk.device), (counts.reads, counts.writes))
+            busy = any(map(int, block.attribute(disk.device, "inflight").split()))
+            found[disk] = Paths(array.has_path(disk.device), (counts.reads, counts.writes), busy)
     return found
 
 
@@ -123,15 +134,15 @@ class CacheAnswer:
     `setup volume` writes that key, on all nodes at once. A restart of the daemons would disturb their mounts.
     """
 
-    def __init__(self, at_start: bool | None) -> None:
-        self._survives = at_start
+    def __init__(self, at_start: Fencing) -> None:
+        self._survives = bool(at_start.cache_survives)
         self._version: object = None
 
-    def read(self) -> bool | None:
-        """Return the key's value. The last one stays while the file is missing or invalid."""
+    def read(self) -> bool:
+        """Return whether the cache is said to survive. The last answer stays while the file is missing or invalid."""
         with suppress(ConfigError, OSError):
             path = find_config(None)
             status = path.stat()
             if (version := (status.st_ino, status.st_ctime_ns, status.st_size)) != self._version:
-                self._survives, self._version = load(path).fencing.cache_survives, version
+                self._survives, self._version = bool(load(path).fencing.cache_survives), version
         return self._survives

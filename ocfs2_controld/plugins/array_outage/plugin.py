@@ -27,9 +27,10 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.array_outage import kernel, rule
 from ocfs2_controld.plugins.array_outage.kernel import ArrayDisk, Paths
 from ocfs2_controld.plugins.health.disks import DiskProber
+from ocfs2_controld.plugins.health.problems import DiskProbe
 from ocfs2_controld.plugins.mount_guard.notes import COUNTDOWN
 from protocol import array_outage
-from protocol.array_outage import Lost, Read
+from protocol.array_outage import ANNOUNCED, CANCELLED, Lost, Read
 
 LOOK_SECONDS: Final = 1.0
 SURVEY_SECONDS: Final = 5.0
@@ -49,20 +50,20 @@ class ArrayOutage(Plugin):
         super().__init__(context)
         self._channel = context.channel(array_outage.CHANNEL)
         self._finder = finder or kernel.DiskFinder()
-        self._answer = kernel.CacheAnswer(context.config.fencing.cache_survives)
+        self._answer = kernel.CacheAnswer(context.config.fencing)
         self._prober = DiskProber()
         self._inputs: tuple[object, ...] = ()
         self._lockspaces: dict[str, tuple[str, ...]] = {}
         self._volumes_changed, self._disks_changed, self._wake = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._disks: dict[ArrayDisk, bool] = {}  # whether each holds a writable volume
-        self._cache_survives: bool | None = None
+        self._cache_survives = bool(context.config.fencing.cache_survives)
         self._forgets: dict[ArrayDisk, bool] = {}
         self._logged_out: frozenset[ArrayDisk] = frozenset()
         self._paths: dict[ArrayDisk, Paths] = {}
         self._clocks: dict[rule.Risk, rule.Clock] = {}
         self._read_by_peers: set[str] = set()
         self._lost_by_peers: dict[int, tuple[float, Lost]] = {}
-        self._reads: dict[str, int] = {}
+        self._probes: dict[str, DiskProbe] = {}  # by the disks' titles
         self._reported: dict[str, FencingReadiness] = {}
 
     def update(self, state: State) -> None:
@@ -140,9 +141,7 @@ class ArrayOutage(Plugin):
     def _risks(self) -> list[rule.Risk]:
         in_doubt = rule.may_be_fenced(self._state) and self._relies_on_keys()
         disks = (
-            rule.Disk(
-                disk.title, writable, disk.cached and self._cache_survives is False, self._forgets.get(disk, True)
-            )
+            rule.Disk(disk.title, writable, disk.cached and not self._cache_survives, self._forgets.get(disk, True))
             for disk, writable in self._disks.items()
             if disk not in self._logged_out
         )
@@ -156,21 +155,50 @@ class ArrayOutage(Plugin):
             self._wake.clear()
             names = {risk.disk for risk in self._risks()}
             watched = [disk for disk in self._disks if disk.title in names or disk in self._logged_out]
+            read = self._collect_reads()
             with suppress(OSError):
                 paths = await in_thread(partial(kernel.read_paths, watched), "array") if watched else {}
                 before, looked = looked, self.context.now()
-                self._count(paths, looked - before)
-            self._serve_peers()
+                self._count(paths, read, looked - before)
+            self._serve_peers(read)
+            self._start_reads(names)
             if watched or self._lost_by_peers:
                 await asyncio.sleep(min([LOOK_SECONDS, *filter(None, (it.remaining for it in self._clocks.values()))]))
             else:
                 await self._wake.wait()
 
-    def _count(self, paths: dict[ArrayDisk, Paths], seconds: float) -> None:
+    def _collect_reads(self) -> set[str]:
+        """Return the titles of the disks on which a test read has succeeded since the last look."""
+        before, self._probes = self._probes, self._prober.collect()
+        read = set()
+        for title, probe in self._probes.items():
+            if probe.succeeded > (before[title].succeeded if title in before else 0):
+                read.add(title)
+        return read
+
+    def _start_reads(self, at_risk: Collection[str]) -> None:
+        """Read the disks that are at risk here, and those that another node has lost.
+
+        Otherwise an idle disk could not be told from a silent one, and multipath would wake no path on standby.
+        """
+        wanted = self._lost_elsewhere()
+        disks = (disk for disk in self._disks if disk.title in at_risk or disk.identity in wanted)
+        nodes = {disk.title: device_node(disk.device.name) for disk in disks}
+        self._probes = {title: probe for title, probe in self._probes.items() if title in nodes}
+        self._prober.probe(nodes, self.context.now(), 0.0)
+
+    def _count(self, paths: dict[ArrayDisk, Paths], read: Collection[str], seconds: float) -> None:
         looks = {}
         for disk, now in paths.items():
-            answered = now.completed != self._paths.get(disk, now).completed
-            looks[disk.title] = rule.Look(now.usable, answered, disk.identity in self._read_by_peers)
+            # Linux 6.1 counts no requests for NVMe's native multipath, so there only the test reads tell.
+            probe = self._probes.get(disk.title)
+            looks[disk.title] = rule.Look(
+                has_path=now.usable,
+                answered=disk.title in read or now.completed != self._paths.get(disk, now).completed,
+                read_by_peer=disk.identity in self._read_by_peers,
+                awaited=now.busy or bool(probe and probe.pending),
+                detection=disk.detection,
+            )
         self._paths, self._read_by_peers = paths, set()
         self._clocks = rule.advance(self._clocks, self._risks(), looks, seconds)
         disks = {disk.title: disk for disk in paths}
@@ -182,7 +210,7 @@ class ArrayOutage(Plugin):
         running, holds = rule.countdowns(self._clocks), rule.holds_fences(self._clocks)
         if self._report(FencingReadiness(COUNTDOWN, _cause(running[0]) if running else "", may_fence=not holds)):
             self._volumes_changed.set()
-            cause = f"this node will reset itself: {_cause(running[0])}" if running else "the reset is cancelled"
+            cause = ANNOUNCED + _cause(running[0]) if running else CANCELLED
             self.context.logger.write(log(Event.NOTE, "warning", cause=cause))
         lost = [risk.disk for risk, clock in self._clocks.items() if clock.lost and risk.danger is rule.Danger.CACHE]
         if lost:
@@ -212,21 +240,20 @@ class ArrayOutage(Plugin):
             case Read(disks) if self._clocks:
                 self._read_by_peers.update(filter(None, disks))
 
-    def _serve_peers(self) -> None:
-        """Read the disks that other nodes have lost, and begin no fence while one of those nodes counts down."""
+    def _lost_elsewhere(self) -> set[str]:
+        return {identity for _, lost in self._lost_by_peers.values() for identity in lost.disks} - {""}
+
+    def _serve_peers(self, read: Collection[str]) -> None:
+        """Tell other nodes that their lost disks were read, and begin no fence while one of them counts down."""
         now = self.context.now()
         self._lost_by_peers = {node: it for node, it in self._lost_by_peers.items() if now < it[0] + FRESH_SECONDS}
         counting = sorted(node for node, (_, lost) in self._lost_by_peers.items() if lost.holds_fences)
         why = f"{self._state.engine.name(counting[0])} has lost its array, and may reset itself" if counting else ""
         self._report(FencingReadiness(_PEER_COUNTDOWN, why))
 
-        reads = {identity: probe.succeeded for identity, probe in self._prober.collect().items()}
-        if read := tuple(identity for identity, count in reads.items() if count > self._reads.get(identity, 0)):
-            self._channel.send(array_outage.encode(Read(read)))
-        wanted = {identity for _, lost in self._lost_by_peers.values() for identity in lost.disks} - {""}
-        nodes = {disk.identity: device_node(disk.device.name) for disk in self._disks if disk.identity in wanted}
-        self._reads = {identity: count for identity, count in reads.items() if identity in nodes}
-        self._prober.probe(nodes, now, 0.0)
+        answering = {disk.identity for disk in self._disks if disk.title in read}
+        if vouched := answering & self._lost_elsewhere():
+            self._channel.send(array_outage.encode(Read(tuple(sorted(vouched)))))
 
 
 def _logged_out(lost: Collection[ArrayDisk]) -> frozenset[ArrayDisk]:

@@ -1,8 +1,8 @@
 """When a node that has lost all paths to a disk resets itself. Pure.
 
 Each danger of each disk has a clock, which counts the seconds since the disk is last known to have answered. While a
-path looks usable, the clock stops at DETECTION_SECONDS. So a slow array resets nobody, and the time that the transport
-has needed to notice an outage still counts.
+path looks usable, the clock stops at the time that the transport needs to notice a dead one. So a slow array resets
+nobody, and an outage counts from its beginning. The plugin reads each disk with each look, so an idle one answers too.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -12,11 +12,9 @@ from typing import Final, NamedTuple
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import votes_lowered
-from protocol.array_outage import RESET_SECONDS
+from protocol.array_outage import DETECTION_SECONDS, RESET_SECONDS
 from protocol.frozen import frozen
 
-DETECTION_SECONDS: Final = 10.0
-"""By open-iscsi's defaults, a dead path looks usable for this long after its last answer."""
 MAX_STEP: Final = 3.0
 """The most that the time between two looks counts for. After a longer gap, this machine itself was paused."""
 PEER_SECONDS: Final = 6.0
@@ -32,11 +30,11 @@ class Danger(Enum):
 
 @frozen
 class Disk:
-    """A disk on an array, under a mounted volume.
+    """A disk on an array, under a mounted volume or an open logical volume of a shared group.
 
     Attributes:
-        writable: one of its volumes is mounted writable.
-        loses_cache: it reports a write cache, and the administrator has said that this does not survive a crash.
+        writable: one of those can be written.
+        loses_cache: it reports a write cache, and the administrator has not said that this survives a crash.
         forgets_keys: a fence relies on its reservation, which is not known to survive a restart of the array.
     """
 
@@ -54,11 +52,15 @@ class Look:
         has_path: the kernel sends commands to it now.
         answered: some I/O has completed.
         read_by_peer: another node has read it.
+        awaited: some I/O is waiting for its answer.
+        detection: for how long a dead path of it can look usable.
     """
 
     has_path: bool
     answered: bool = False
     read_by_peer: bool = False
+    awaited: bool = False
+    detection: float = DETECTION_SECONDS
 
 
 class Risk(NamedTuple):
@@ -73,7 +75,7 @@ class Clock:
     """The state of one risk.
 
     Attributes:
-        silent: the seconds since the disk last answered. Before the first answer, the worst is assumed.
+        silent: the seconds since the disk last answered. It begins with the usual time of a detection.
         lost: it has no path.
         vouched: the last answer was to another node.
     """
@@ -125,7 +127,9 @@ def advance(
 
 def _advanced(clock: Clock, danger: Danger, look: Look, step: float) -> Clock:
     if look.has_path:
-        return Clock(0.0 if look.answered else min(clock.silent + step, DETECTION_SECONDS))
+        # Without pings the detection has no limit, and a disk that has been asked nothing would seem long dead.
+        limit = look.detection if look.awaited else min(look.detection, DETECTION_SECONDS)
+        return Clock(0.0 if look.answered else min(clock.silent + step, limit))
     # A read shows that the array has not crashed. It does not show that this node is still allowed to write.
     if look.read_by_peer and danger is Danger.CACHE:
         return Clock(0.0, lost=True, vouched=True)

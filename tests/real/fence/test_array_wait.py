@@ -11,12 +11,16 @@ import pytest
 
 from libo2cb.config import load, parse
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.check import peers
 from libo2cb.ctl.check.array_wait import check_array_wait
-from libo2cb.ctl.setup import array_wait, changes, nvme, scsi
+from libo2cb.ctl.setup import array_wait, changes, layers, nvme, scsi
+from libo2cb.engine.port import ConfiguredNode, EngineUp
+from libo2cb.fence import shared_disk
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import iscsi_wait
 from libo2cb.fence.stuck import advised_seconds
 from libo2cb.kernel.disks import block
+from libo2cb.peer_check import CheckMessage, nodelist
 from libo2cb.volumes import table
 from libo2cb.volumes.fstab import FstabLine
 from ocfs2_controld.plugins.array_outage import kernel
@@ -257,25 +261,18 @@ def survives(machine):
     return load(machine.config).fencing.cache_survives
 
 
-def as_after_an_update(machine, disk, monkeypatch):
-    """The node has a volume and no answer, and its wait is in force."""
-    assert machine.set_up("--wait-for-array", disk) == 0
-    machine.config.write_text(machine.config.read_text().replace("cache_survives = true", ""))
-    machine.multipathd("180 chk")
+def test_yes_alone_means_no_and_the_wait_is_on_all_the_same(machine, cached, capsys, monkeypatch):
     monkeypatch.setattr(table, "read_table", lambda: [FstabLine(1, "/dev/gone", ())])
-    return [FstabLine(1, str(disk), ())]
-
-
-def test_yes_alone_means_no_on_a_new_node(machine, cached, capsys):
     assert machine.set_up(cached) == 0
-    assert (survives(machine), waits(machine)) == (False, False)
+    assert (survives(machine), waits(machine)) == (False, True)
     output = capsys.readouterr().out
     (remark,) = (line for line in output.splitlines() if "write cache" in line)
-    assert all(words in remark for words in ("Note", "resets itself after 25 s", "a switch", "--wait-for-array"))
+    assert all(words in remark for words in ("Note", "resets itself after 25 s", "a switch", "a wrong yes loses data"))
+    assert "--wait-for-array only if" in remark
     assert "fence setup scsi --no-wait-for-array /" in output
 
 
-def test_the_flag_turns_the_wait_on_and_a_repeated_setup_keeps_it(machine, cached, capsys):
+def test_a_repeated_setup_keeps_a_yes_and_its_wait(machine, cached, capsys):
     assert machine.set_up(cached) == machine.set_up("--wait-for-array", cached) == 0
     assert (survives(machine), waits(machine)) == (True, True)
     assert "fence setup scsi --wait-for-array /" in capsys.readouterr().out
@@ -287,17 +284,25 @@ def test_the_flag_turns_the_wait_on_and_a_repeated_setup_keeps_it(machine, cache
         assert ("Nothing needs to change" in output, "cache" in output.replace(str(cached), "")) == (True, False)
 
 
-@pytest.mark.parametrize("flag", ["--wait-for-array", "--no-wait-for-array"])
-def test_after_an_update_the_check_fails_until_its_command_has_answered(machine, cached, monkeypatch, flag):
-    mounts = as_after_an_update(machine, cached, monkeypatch)
-    assert (machine.set_up(cached), survives(machine), waits(machine)) == (0, None, True)
-    (line,) = check_array_wait(load(machine.config), mounts)
-    assert (line.grade, "--no-wait-for-array" in line.do, "a switch" in line.do) == ("wrong", True, True)
-    *words, _, disk = shlex.split(line.do.partition("ocfs2_ctl ")[2].partition(";")[0])
-    assert main([*words, flag, disk, "--yes", "--config", str(machine.config)]) == 0
-    assert (survives(machine), waits(machine)) == (flag == "--wait-for-array", True)
-    left = [(line.grade, "a switch" in line.what) for line in check_array_wait(load(machine.config), mounts)]
-    assert left == ([] if survives(machine) else [("note", True)])
+def run_advice(machine, line):
+    words = shlex.split(line.do.partition("ocfs2_ctl ")[2].partition(";")[0])
+    return main([*words, "--yes", "--config", str(machine.config)])
+
+
+@pytest.mark.parametrize("key", ["", "cache_survives = false"])
+@pytest.mark.parametrize("is_mounted", [True, False])
+def test_the_check_tells_a_site_without_the_wait_to_repeat_its_setup(machine, cached, key, is_mounted):
+    assert machine.set_up(cached) == 0
+    changes.apply(scsi.stop_waiting([str(cached)]), yes=True)
+    machine.config.write_text(machine.config.read_text().replace("cache_survives = false", key))
+    mounts = [FstabLine(1, str(cached), ())] * is_mounted
+    early, cache = check_array_wait(load(machine.config), mounts)
+    assert (early.grade, cache.grade, "resets itself after 25 s" in cache.what) == ("note", "note", True)
+    assert (run_advice(machine, early), survives(machine), waits(machine)) == (0, False, True)
+    machine.multipathd("180 chk")
+    assert list(check_array_wait(load(machine.config), mounts)) == [cache]
+    assert (run_advice(machine, cache), survives(machine)) == (0, True)
+    assert not list(check_array_wait(load(machine.config), mounts))
 
 
 def test_a_disk_without_a_cache_records_no_answer(machine):
@@ -316,23 +321,35 @@ def test_a_terminal_is_asked_separately_and_once(machine, cached, monkeypatch, c
         keys.flush()
         assert (main(setup) == 0) == (for_changes == "y")
         assert survives(machine) == (for_cache == "y" if for_changes == "y" else None)
-        assert waits(machine) == (answers == ("y", "y"))
+        assert waits(machine) == (for_changes == "y")
         output = capsys.readouterr().out
         assert output.index("a switch") < output.index("crash of the array?") < output.index(changes.QUESTION)
         main(setup)
         assert ("crash of the array?" in capsys.readouterr().out) == (for_changes == "n")
 
 
-def test_one_fence_disk_with_a_cache_decides_for_its_target_only(machine):
-    disks = [machine.iscsi("sda", "1"), machine.iscsi("sdb", "2"), machine.iscsi("sdc", "3", session=2)]
+@pytest.mark.parametrize("own_cache", ["write back", "write through"])
+def test_no_wait_begins_for_a_neighbour_with_a_cache_that_no_reset_protects(machine, capsys, own_cache):
+    ours, neighbour, elsewhere = machine.iscsi("sda", "1"), machine.iscsi("sdb", "2"), machine.iscsi("sdc", "3", 2)
+    machine.report_cache("sda", own_cache)
     machine.report_cache("sdb")
-    assert machine.set_up(*disks) == 0
+    assert machine.set_up(ours, elsewhere) == 0
     assert machine.sessions() == ["120", "900"]
-    mounts = [FstabLine(1, disks[0], ())]
-    early, cache = check_array_wait(load(machine.config), mounts)
-    assert "fence setup" not in early.do
-    assert "volatile cache" in early.do
-    assert cache.what.startswith(f"{disks[1]}: the disk reports a volatile write cache")
+    assert "/dev/sdb would wait too" in capsys.readouterr().out
+    early, *_ = check_array_wait(load(machine.config), [FstabLine(1, ours, ())])
+    assert ("fence setup" in early.do, "volatile cache" in early.do) == (False, True)
+    assert machine.set_up(neighbour) == 0
+    assert machine.sessions() == ["900", "900"]
+
+
+@pytest.mark.parametrize("user", ["a local filesystem", "a mirror"])
+def test_no_wait_begins_on_a_cache_whose_user_no_reset_protects(machine, cached, monkeypatch, capsys, user):
+    if user == "a mirror":
+        machine.mapped("md0", "", Path(cached).resolve().name)
+    else:
+        monkeypatch.setattr(layers, "signatures", lambda _: ["ext4"])
+    assert (machine.set_up(cached), waits(machine)) == (0, False)
+    assert "will not wait for the array" in capsys.readouterr().out
 
 
 def test_a_new_disk_with_a_cache_ends_no_wait_of_its_target(machine):
@@ -350,7 +367,7 @@ def test_on_multipath_each_disk_decides_for_itself(machine):
     machine.report_cache("sdc")
     other = machine.mapped("dm-1", "mpath-32", "sdc")
     units = {str(disk): block.in_sysfs(disk) for disk in (plain, other)}
-    waiting = array_wait.on_multipath(units, scsi.MULTIPATH_FILE, [], 10, despite_cache=False)
+    waiting = array_wait.on_multipath(units, scsi.MULTIPATH_FILE, [], 10, {other: "its cache"})
     assert dict(waiting.retries) == {"31": "180"}
 
 
@@ -365,20 +382,34 @@ def test_a_wait_outlasts_the_change_to_multipath(machine):
 
 @pytest.mark.parametrize("agent", ["fence_ipmilan", "fence_sbd"])
 def test_without_reservations_the_setup_of_the_volume_answers(cached, agent):
-    (line,) = notes(cached, agent)
-    assert (line.grade, "setup volume --wait-for-array" in line.do) == ("wrong", True)
+    assert notes(cached, agent) == notes(cached, agent, survives="false")
+    early, cache = notes(cached, agent)
+    assert ("fence setup" in early.do, "setup volume --wait-for-array" in cache.do) == (False, True)
     after_a_yes = notes(cached, agent, "timeouts.stuck = 165", survives="true")
     assert ["fails if the array is away" in line.what and "cache, " not in line.what for line in after_a_yes] == [True]
 
 
-@pytest.mark.parametrize(("options", "fails"), [((), True), (("ro",), False)])
-def test_a_line_of_fstab_needs_the_answer_if_it_is_writable(machine, cached, options, fails):
+@pytest.mark.parametrize(("options", "resets"), [((), True), (("ro",), False)])
+def test_a_line_of_fstab_gets_the_note_if_it_is_writable(machine, cached, options, resets):
     lines = check_array_wait(load(machine.config), [], [FstabLine(1, str(cached), options)])
-    assert [line.grade for line in lines] == ["wrong"] * fails
+    assert ["resets itself" in line.what for line in lines] == [True] * resets
+
+
+def test_the_disk_of_a_shared_group_gets_the_note_with_any_fence(machine, cached, monkeypatch):
+    machine.mapped("dm-1", "LVM-1", Path(cached).resolve().name)
+    (machine.sys / "dm-1/dm/name").write_text("my--vg-guest\n")
+    monkeypatch.setattr(block, "BY_NUMBER", machine.sys)
+    monkeypatch.setattr(block, "device_node", lambda name: str(machine.dev / name))
+    monkeypatch.setattr(shared_disk, "LOCKSPACES", machine.programs)
+    assert not list(check_array_wait(load(machine.config), []))
+    (machine.programs / "lvm_my-vg").mkdir()
+    *_, line = check_array_wait(load(machine.config), [])
+    assert ("resets itself" in line.what, "set cache_survives = true" in line.do) == (True, True)
 
 
 def test_volumes_and_the_fence_share_the_note_of_their_disk(machine, cached):
     assert machine.set_up(cached) == 0
+    machine.multipathd("180 chk")
     lower = Path(cached).resolve().name
     mounts = [FstabLine(1, machine.mapped(f"dm-{number}", f"LVM-{number}", lower), ()) for number in (1, 2)]
     for mounted in ([], mounts):
@@ -393,21 +424,99 @@ def test_the_cache_of_a_virtual_disk_is_no_matter_of_the_wait(machine):
 
 
 @pytest.mark.parametrize(
-    ("cache", "flags", "after"),
-    [("write through", (), "-1"), ("write back", (), "120"), ("write back", ("--wait-for-array",), "-1")],
+    ("cache", "neighbour", "flags", "after"),
+    [
+        ("write through", "write through", (), "-1"),
+        ("write back", "write through", (), "-1"),
+        ("write back", "write back", (), "120"),
+        ("write back", "write back", ("--wait-for-array",), "-1"),
+    ],
 )
-def test_nvme_stops_failing_early_unless_its_cache_may_be_lost(machine, cache, flags, after):
+def test_nvme_stops_failing_early_unless_a_cache_is_left_unprotected(machine, cache, neighbour, flags, after):
     """Proxmox VE connects with these time-outs."""
+    machine.namespace("nvme0n2", "2")
+    machine.report_cache("nvme0n2", neighbour)
     disk, controller = machine.namespace("nvme0n1", "1").path, machine.sys / "nvme0n1/device/nvme0"
     for name, value in (("ctrl_loss_tmo", "off"), ("fast_io_fail_tmo", "120"), ("subsysnqn", "nqn.array")):
         (controller / name).write_text(value)
-    assert "fence setup nvme" in notes(disk, "nvme_reservations")[0].do
+    assert ("fence setup nvme" in notes(disk, "nvme_reservations")[0].do) == (neighbour == "write through")
     machine.report_cache("nvme0n1", cache)
     assert machine.set_up(*flags, disk, kind="nvme") == 0
     assert block.attribute(controller, "fast_io_fail_tmo") == after
     rule = nvme.UDEV_RULES.read_text()
     assert ("ctrl_loss_tmo" in rule, "fast_io_fail_tmo" in rule) == (True, after == "-1")
     assert survives(machine) == (bool(flags) if cache == "write back" else None)
+
+
+@pytest.mark.parametrize(
+    ("interval", "timeout", "is_refused"), [(5, 5, False), (10, 10, False), (10, 15, True), (0, 0, True)]
+)
+def test_pings_that_are_off_or_slow_are_refused_with_a_volatile_cache(machine, capsys, interval, timeout, is_refused):
+    disk = machine.iscsi("sda", "1")
+    (connection := machine.sys / "session1/connection1:0/iscsi_connection/connection1:0").mkdir(parents=True)
+    for name, seconds in (("recv_tmo", interval), ("ping_tmo", timeout)):
+        (connection / name).write_text(f"{seconds}\n")
+    assert machine.set_up(disk) == 0
+    machine.report_cache("sda")
+    assert machine.set_up(disk) == is_refused
+    assert (f"noop_out_timeout is {timeout}" in capsys.readouterr().err) == is_refused
+    lines = check_array_wait(load(machine.config), [FstabLine(1, disk, ())])
+    assert ["noop_out_interval" in line.what for line in lines if line.grade == "wrong"] == [True] * is_refused
+    assert machine.set_up("--wait-for-array", disk) == 0
+    assert not list(check_array_wait(load(machine.config), [FstabLine(1, disk, ())]))
+    assert block.attribute(connection, "ping_tmo") == str(timeout)
+
+
+@pytest.mark.parametrize(("kato", "is_refused"), [(5, False), (30, True), (0, True)])
+def test_so_is_a_keep_alive_of_nvme(machine, capsys, kato, is_refused):
+    disk = machine.namespace("nvme0n1", "1").path
+    (machine.sys / "nvme0n1/device/nvme0/kato").write_text(f"{kato}\n")
+    machine.report_cache("nvme0n1")
+    assert machine.set_up(disk, kind="nvme") == is_refused
+    assert ("keep-alive-tmo" in capsys.readouterr().err) == is_refused
+
+
+@pytest.mark.parametrize("flag", ["--wait-for-array", "--no-wait-for-array"])
+def test_a_yes_holds_for_further_disks_of_its_array_only(machine, capsys, flag):
+    first, sibling = machine.iscsi("sda", "1"), machine.iscsi("sdb", "2")
+    plain, second = machine.iscsi("sdc", "3", session=2), machine.iscsi("sdd", "4", session=2)
+    for name in ("sda", "sdb", "sdd"):
+        machine.report_cache(name)
+    assert machine.set_up("--wait-for-array", first) == machine.set_up(sibling) == machine.set_up(plain) == 0
+    before = machine.config.read_text()
+    assert (machine.set_up(second), machine.config.read_text()) == (1, before)
+    said = capsys.readouterr().err
+    assert (second in said, first in said, "--no-wait-for-array" in said) == (True, False, True)
+    assert machine.set_up(flag, second) == machine.set_up(second) == 0
+    assert survives(machine) == (flag == "--wait-for-array")
+
+
+def test_a_terminal_is_asked_again_for_a_second_array(machine, monkeypatch):
+    disks = machine.iscsi("sda", "1"), machine.iscsi("sdb", "2", session=2)
+    machine.report_cache("sda")
+    machine.report_cache("sdb")
+    assert machine.set_up("--wait-for-array", disks[0]) == 0
+    keyboard, terminal = pty.openpty()
+    with os.fdopen(keyboard, "w") as keys, os.fdopen(terminal) as stdin:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        keys.write("\ny\n")
+        keys.flush()
+        assert main(["fence", "setup", "scsi", "--config", str(machine.config), disks[1]]) == 0
+    assert survives(machine) is False
+
+
+@pytest.mark.parametrize(
+    ("theirs", "fails"), [({"naa.1": False}, True), ({"naa.1": True}, False), ({"naa.2": False}, False), ({}, False)]
+)
+def test_the_check_fails_if_a_peer_has_given_the_opposite_answer_for_a_disk(machine, cached, theirs, fails):
+    assert machine.set_up("--wait-for-array", cached) == 0
+    config, nodes = load(machine.config), {n: ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2)}
+    engine = EngineUp("demo", 1, tuple(nodes.values()))
+    view = CheckMessage("look!", "1/7", nodes=nodelist(engine.nodes), caches=theirs)
+    (line,) = peers._views(config, engine, nodes, {2: CheckMessage.decode(view.encode())})
+    assert (line.grade == "wrong", "naa.1 to survive a crash of the array, but n2 does not" in line.what) == (
+        fails,
+    ) * 2
 
 
 def test_the_daemon_asks_only_the_fence_disks_whether_they_keep_their_keys(machine):

@@ -45,10 +45,10 @@ def end_the_wait_and_turn_it_on_again(machines):
     assert all("Nothing needs to change" in output for output in everywhere(machines, setup))
     both(machines.nodes, lambda node: run(node, of_storage_page("end-wait-iscsi")))
     expect(machines, TIMEOUTS, "120 30")
-    everywhere(machines, f"{setup} --no-wait-for-array", "ocfs2_ctl fence test")
-    expect(machines, TIMEOUTS, "120 30")
-    everywhere(machines, f"{setup} --wait-for-array")
-    expect(machines, TIMEOUTS, "900 150")
+    everywhere(machines, "ocfs2_ctl fence test")
+    for answer in ("--no-wait-for-array", "--wait-for-array"):
+        everywhere(machines, f"{setup} {answer}")
+        expect(machines, TIMEOUTS, "900 150")
 
 
 def purge(machines):

@@ -1,11 +1,10 @@
 """A crash of an array with and without a volatile write cache, the resets while it is away, and ending the wait."""
 
 import time
-from contextlib import suppress
+from dataclasses import dataclass
 
 import pytest
 
-from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.site import site
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.scsi.lab import Storage, of_storage_page
@@ -15,6 +14,16 @@ from tests.support.stock_guests import everywhere, typed
 pytestmark = pytest.mark.apart
 WRITE = "yes {} | dd of=/srv/vm/file bs=1M count=1 iflag=fullblock conv=notrunc,fsync"
 QUEUES = "multipathd show maps raw format %Q"
+
+
+@dataclass(frozen=True)
+class WithoutPings(Storage):
+    """As open-iscsi advises for a root disk."""
+
+    def connect(self, target, number, luns):
+        settings = "printf 'node.conn[0].timeo.noop_out_%s = 0\\n' interval timeout"
+        edit = f"mkdir -p /etc/iscsi; {settings} >/etc/iscsi/iscsid.conf"
+        return f"{edit}\n{super().connect(target, number, luns)}"
 
 
 def set_up(cluster):
@@ -39,16 +48,37 @@ def crash_under_a_write(cluster):
     return cluster.guests[1].out / "acknowledged"
 
 
-def test_no_fsync_succeeds_for_a_write_that_the_cache_has_lost():
-    with site(nodes=1, storage=LateStorage(paths=2, disguised=True, backstore=("fileio", "buffered"))) as cluster:
-        cluster.check_kernel_log = lambda: None  # OCFS2 may panic
-        assert "--wait-for-array" in set_up(cluster)
-        assert typed(cluster, 1, "ocfs2_ctl check").count("resets itself") == 1
+def test_without_pings_the_setup_refuses_and_the_check_fails_but_a_crash_still_resets():
+    """The node has never been asked about the cache."""
+    with site(nodes=1, storage=WithoutPings(backstore=("fileio", "buffered"))) as cluster:
+        cluster.check_kernel_log = lambda: None
+        disk = cluster.disks[0].device
+        for setup in (f"fence setup scsi --yes {disk}", f"setup volume --yes --format {disk} /srv/vm"):
+            assert "noop_out_interval is 0" in typed(cluster, 1, f"ocfs2_ctl {setup}", fails=True)
+            typed(cluster, 1, f"ocfs2_ctl {setup} --wait-for-array")
+        typed(cluster, 1, f"sed -i /^cache_survives/d /etc/ocfs2/controld.toml; {WRITE.format('old')}")
+        assert "noop_out_interval is 0" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
+        endure(cluster, 8)  # the daemon reads the file anew
         acknowledged = crash_under_a_write(cluster)
-        with suppress(GuestDied):
-            cluster.until("the write fails", lambda: cluster.run(1, "pgrep -x dd").code)
+        endure(cluster, 35)
+        cluster.target.repair([1])
+        cluster.until("the node resets", lambda: not cluster.on or acknowledged.exists())
         assert not acknowledged.exists()
-        cluster.each(cluster.power_off, cluster.on)
+
+
+def test_a_raw_logical_volume_resets_its_node_only_while_it_is_open():
+    with site(nodes=2) as cluster:
+        disk = cluster.disks[0].device
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes {disk}; systemctl start lvmlocks")
+        typed(cluster, 1, f"vgcreate --shared my-vg {disk}; lvcreate -y -L 8M -n one my-vg")
+        typed(cluster, 2, "vgchange --lock-start my-vg; lvcreate -y -L 8M -n two my-vg")
+        cluster.begin(1, "bash -c 'sleep infinity 3<>/dev/my-vg/one'", "guest")
+        endure(cluster, 8)  # the daemon looks for open volumes
+        cluster.target.cut([1, 2])
+        cluster.until("n1 resets", lambda: cluster.on != [1, 2])
+        endure(cluster, 15)
+        assert cluster.on == [2]
+        cluster.power_off(2)
 
 
 def test_an_array_without_a_cache_is_waited_for_and_loses_nothing():

@@ -30,7 +30,6 @@ from libo2cb.ctl.check.errors_panic import check_errors_panic
 from libo2cb.ctl.check.san_login import check_san_login
 from libo2cb.ctl.check.volumes import check_volumes
 from libo2cb.ctl.setup import (
-    cache_question,
     changes,
     conditions,
     disk,
@@ -42,6 +41,7 @@ from libo2cb.ctl.setup import (
     proxmox,
     volume,
 )
+from libo2cb.ctl.setup.config_edit import with_fencing_key
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.kernel import safe_writes
 from libo2cb.kernel.disks import block
@@ -197,7 +197,6 @@ def equip(machine, monkeypatch):
     monkeypatch.setattr(conditions, "ask_engine", ask_engine)
     monkeypatch.setattr(setup_volume, "_this_node", lambda *_: machine.node)
     monkeypatch.setattr(setup_volume, "shared_volume_groups", lambda: machine.node.shared_groups)
-    monkeypatch.setattr(cache_question, "shared_volume_groups", lambda: machine.node.shared_groups)
     monkeypatch.setattr(setup_volume, "check", lambda *_, **__: 0)
 
 
@@ -286,8 +285,7 @@ def test_a_cache_that_survives_lets_gfs2_turn_its_barriers_off(machine):
     [
         ("mpath", "", (), False),
         ("mpath", "", ("--wait-for-array",), True),
-        ("mpath", "/dev/other /srv/other ocfs2 defaults", (), None),
-        ("mpath", "/dev/other /srv/other ocfs2 defaults", ("--no-wait-for-array",), False),
+        ("mpath", "/dev/other /srv/other ocfs2 defaults", (), False),
         ("LVM", "", (), None),
         ("LVM", "", ("--wait-for-array",), None),
     ],
@@ -301,10 +299,24 @@ def test_the_answer_on_the_cache_is_recorded_where_it_changes_something(machine,
         assert (code, load(machine.config).fencing.cache_survives) == (0, recorded), output
 
 
-@pytest.mark.parametrize(("groups", "is_new"), [([], True), (["global", "vg"], True), (["vg", "guests"], False)])
-def test_a_node_with_another_shared_volume_group_is_not_new(machine, groups, is_new):
-    machine.node = replace(machine.node, shared_groups=groups)
-    assert cache_question.is_new_node("vg") is is_new
+def test_a_yes_for_another_disk_does_not_turn_barriers_off(machine):
+    gfs2_on(machine, "LVM", "write back")
+    machine.config.write_text(with_fencing_key(machine.config.read_text(), "cache_survives", True))
+    assert "another array" in machine.refuses()
+    code, output = machine.run("--yes", "--no-wait-for-array")
+    assert (code, "barrier" in machine.line().options) == (0, False), output
+    assert load(machine.config).fencing.cache_survives is False
+
+
+@pytest.mark.parametrize("is_mounted", [True, False])
+def test_a_repeated_setup_suggests_neither_the_drill_nor_the_other_nodes(machine, is_mounted):
+    machine.make(*ocfs2())
+    machine.attributes(dm__uuid="mpath-36001405", queue__write_cache="write back")
+    assert "On every other node" in machine.run("--yes")[1]
+    machine.node = replace(machine.node, mounts={str(machine.point): machine.device} if is_mounted else {})
+    code, output = machine.run("--yes", "--wait-for-array")
+    assert (code, load(machine.config).fencing.cache_survives) == (0, True), output
+    assert ("On every other node" in output, "Then " in output) == (False, False)
 
 
 @pytest.mark.parametrize(("layers", "added"), [("", True), ("slaves__drbd0__slaves__sda__", False)])

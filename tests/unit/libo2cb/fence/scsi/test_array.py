@@ -1,31 +1,37 @@
-"""Which disks are on an array, and when they have a path."""
+"""Whether an NVMe namespace has a path, and which disks are on one array, in a made-up sysfs."""
 
 import pytest
 
 from libo2cb.fence.scsi import array
-from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 
-@pytest.fixture
-def sysfs(tmp_path, monkeypatch):
-    return Sysfs(tmp_path, monkeypatch)
+def write(directory, **files):
+    directory.mkdir(parents=True, exist_ok=True)
+    for name, value in files.items():
+        (directory / name).write_text(f"{value}\n")
+    return directory
 
 
-@pytest.mark.parametrize("transport", ["iscsi_session", "fc_remote_ports", "virtio"])
-def test_only_a_disk_behind_a_storage_network_can_lose_its_path(sysfs, transport):
-    (sysfs.sys / "port" / transport / "port").mkdir(parents=True)
-    sysfs._add("sda", disk := sysfs.sys / "port/sda")
-    assert array.waiting_disks(disk) == ([] if transport == "virtio" else [disk])
-    for state in ("running", "quiesce", "blocked", "transport-offline"):
-        (disk / "device/state").write_text(state)
-        assert array.has_path(disk) == (state in {"running", "quiesce"})
+@pytest.mark.parametrize(
+    ("state", "has_path"),
+    [
+        *(("optimized", True), ("non-optimized", True), ("", True)),
+        *(("inaccessible", False), ("persistent-loss", False), ("change", False), (None, False)),
+    ],
+)
+def test_a_live_controller_is_a_path_only_if_it_serves_that_namespace(tmp_path, state, has_path):
+    namespace = write(tmp_path / "nvme0n1")
+    (namespace / "device").symlink_to(tmp_path)
+    write(write(tmp_path / "nvme0", hostid="n1", state="connecting") / "nvme0c0n1", ana_state="optimized")
+    write(write(tmp_path / "nvme1", hostid="n1", state="live") / "nvme0c1n11", ana_state="optimized")
+    if state is not None:
+        write(tmp_path / "nvme1/nvme0c1n1", ana_state=state)
+    assert array.has_path(namespace) == has_path
 
 
-def test_a_namespace_has_a_path_while_one_controller_is_live(sysfs):
-    sysfs._add("nvme0n1", disk := sysfs.sys / "nvme0n1")
-    assert not array.is_on_array(disk)
-    for name, state in (("nvme0", "connecting"), ("nvme1", "live")):
-        (controller := disk / "device" / name).mkdir()
-        (controller / "hostid").write_text("1")
-        (controller / "state").write_text(state)
-        assert (array.is_on_array(disk), array.has_path(disk)) == (True, state == "live")
+def test_an_array_is_known_by_its_subsystem_or_its_fibre_channel_node(tmp_path):
+    write(tmp_path / "nvme0n1/device", hostid="n1", subsysnqn="nqn.array")
+    assert array.array_names(tmp_path / "nvme0n1") == {"nqn.array"}
+    for name, names in (("0x500a0980", {"0x500a0980"}), ("0x0", set())):
+        write(tmp_path / "rport/fc_remote_ports/rport", node_name=name)
+        assert array.array_names(write(tmp_path / "rport/sda")) == names

@@ -11,6 +11,7 @@ import pytest
 from libo2cb.config import ENVIRONMENT
 from libo2cb.config.fencing import Fencing
 from libo2cb.engine.port import ChannelMember
+from libo2cb.kernel.disks import identifiers
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import status
 from ocfs2_controld.core.events import FencingReadiness, ResetDue
@@ -58,6 +59,14 @@ class Node:
         for name, value in files.items():
             (self.root / "new").write_text(f"{value}\n")
             (self.root / "new").rename(self.root / directory / name)
+
+    def stack(self, name, number, lower, **files):
+        self.write(f"sys/block/{name}", dev=number, **files)
+        for directory in (f"{name}/slaves", f"{name}/dm", f"{lower}/holders"):
+            self.write(f"sys/block/{directory}")
+        (self.root / f"sys/block/{name}/slaves/{lower}").symlink_to(f"../../{lower}")
+        (self.root / f"sys/block/{lower}/holders/{name}").symlink_to(f"../../{name}")
+        (self.root / f"sys/dev/block/{number}").symlink_to(f"../../block/{name}")
 
     def list_mount(self, options):
         self.write("proc/self", mountinfo=options and f"36 35 254:0 / /srv/vm rw - ocfs2 /dev/dm-0 {options}")
@@ -178,13 +187,70 @@ async def test_a_path_that_returns_after_the_last_look_cancels_the_reset(site, m
         assert it.one.resets == []
 
 
-@pytest.mark.parametrize("survives", [None, True])
+@pytest.mark.parametrize("survives", [None, False, True])
 @on_a_loop
-async def test_only_a_no_resets(site, survives):
+async def test_only_a_yes_prevents_the_reset(site, survives):
     async with site(survives) as it:
         it.one.set_paths("blocked")
         await it.pass_time(30)
-        assert it.one.posted == []
+        assert bool(it.one.posted) == bool(it.one.resets) == (not survives)
+
+
+@on_a_loop
+async def test_an_idle_disk_is_read_so_that_its_outage_counts_from_the_beginning(site):
+    async with site() as it:
+        it.disk.write_bytes(bytes(4096))
+        await eventually(lambda: [clock.silent for clock in it.one.plugin._clocks.values()] == [0])
+
+
+@pytest.mark.parametrize(("seconds", "resets"), [(10, False), (30, True)])
+@on_a_loop
+async def test_a_path_on_standby_is_none_until_it_takes_over(site, seconds, resets):
+    async with site() as it:
+        it.one.write("sys/block/sdb/device", access_state="standby")
+        await it.pass_time(30)
+        it.one.set_paths("blocked", "sda")
+        await it.pass_time(seconds)
+        it.one.write("sys/block/sdb/device", access_state="active/optimized")
+        await it.pass_time(30)
+        assert bool(it.one.resets) == resets
+
+
+@pytest.mark.parametrize(
+    ("change", "resets"),
+    [
+        ("", True),
+        ("thin", True),
+        ("closed", False),
+        ("read-only", False),
+        ("not shared", False),
+        ("mounted read-only", False),
+        ("leg of a mirror", False),
+        ("below DRBD", False),
+        ("below a closed device", False),
+    ],
+)
+@on_a_loop
+async def test_an_open_logical_volume_of_a_shared_group_is_protected(site, monkeypatch, change, resets):
+    closed = {"closed": "dm-1", "below a closed device": "dm-2"}.get(change)
+    monkeypatch.setattr(identifiers, "open_count", lambda device: int(device.name != closed))
+    monkeypatch.setattr(identifiers, "mapper_targets", lambda _: {"linear"})
+    async with site() as it:
+        name = {"thin": "pool_tdata", "leg of a mirror": "guest_rimage_0"}.get(change, "guest")
+        it.one.stack("dm-1", "254:1", "dm-0", ro=int(change == "read-only"))
+        it.one.write("sys/block/dm-1/dm", uuid="LVM-1", name=f"my--vg-{name}")
+        if change.startswith("below"):
+            it.one.stack("drbd0" if "DRBD" in change else "dm-2", "254:2", "dm-1")
+        lockspaces = {"lvm_other" if change == "not shared" else "lvm_my-vg": Local(region=True, running=True)}
+        if change == "mounted read-only":
+            it.one.write("proc/self", mountinfo="36 35 254:1 / /srv/vm ro - ocfs2 /dev/dm-1 ro")
+            lockspaces["B" * 32] = it.one.state.locals[VOLUME]
+        it.one.state.locals = FrozenMap(lockspaces)
+        it.one.plugin.update(it.one.state)
+        await it.surveyed()
+        it.one.set_paths("blocked")
+        await it.pass_time(30)
+        assert bool(it.one.resets) == resets
 
 
 @on_a_loop

@@ -1,4 +1,6 @@
-"""When a node without its array resets. tests/real/vm/scsi/test_write_cache.py has real outages."""
+"""When a node without its array resets. tests/real/vm/scsi/test_outages.py has real outages."""
+
+import math
 
 import pytest
 
@@ -7,35 +9,43 @@ from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.plugins.array_outage import rule
 from ocfs2_controld.plugins.array_outage.rule import Disk, Look
 from ocfs2_controld.plugins.mount_guard import notes
+from protocol.frozen import replace
 from tests.cluster.dlm.simulated import DlmSimulatedCluster
 
 CACHED, FORGETFUL = Disk("sda", loses_cache=True), Disk("sda", forgets_keys=True)
 LOOKS = {
     "w": Look(has_path=True, answered=True),  # works
     "s": Look(has_path=True),  # silent
+    "a": Look(has_path=True, awaited=True),  # asked, and silent
     "-": Look(has_path=False),
     "p": Look(has_path=False, read_by_peer=True),
 }
 
 
-def play(seconds, disk=CACHED, *, in_doubt=False):
+def play(seconds, disk=CACHED, *, in_doubt=False, detection=10):
     """The clocks after a look for each letter, or after the look at which the reset is due, and that look's number."""
     clocks = {}
     for number, letter in enumerate(seconds):
-        clocks = rule.advance(clocks, rule.risks([disk], in_doubt=in_doubt), {"sda": LOOKS[letter]}, 1.0)
+        look = replace(LOOKS[letter], detection=detection)
+        clocks = rule.advance(clocks, rule.risks([disk], in_doubt=in_doubt), {"sda": look}, 1.0)
         if rule.due(clocks):
             return clocks, number
     return clocks, None
 
 
-@pytest.mark.parametrize("detection", [0, 5, 10])
+@pytest.mark.parametrize("detection", [0, 5, 10, 20])
 def test_the_time_that_the_transport_needs_to_notice_the_outage_counts(detection):
-    assert play("w" + "s" * detection + "-" * 60)[1] == 25
+    assert play("w" + "a" * detection + "-" * 60, detection=detection)[1] == 25
+
+
+def test_without_pings_the_whole_wait_for_an_answer_counts_but_no_idle_time():
+    assert play("w" + "a" * 45 + "-", detection=math.inf)[1] == 46
+    assert play("w" + "s" * 600 + "-" * 10, detection=math.inf)[1] is None
 
 
 def test_a_slow_array_resets_nobody_and_leaves_time_for_a_new_login():
-    assert play("w" + "s" * 600)[1] is None
-    assert play("w" + "s" * 600 + "-" * 60)[1] == 615
+    assert play("w" + "a" * 600)[1] is None
+    assert play("w" + "a" * 600 + "-" * 60)[1] == 615
 
 
 def test_a_path_that_returns_cancels_the_reset_even_in_the_last_second():
