@@ -90,13 +90,15 @@ def _has_other_stack(config: Config, fstype: str) -> bool:
         is_o2cb_online = any(safe_writes.ROOT.glob("sys/kernel/config/cluster/*/node"))
         if is_o2cb_online or engine_kind(config.engine.kind).classic_volumes:
             return True
-    return any(map(_is_dlm_controld, procfs.pids()))
+    return runs_dlm_controld()
 
 
-def _is_dlm_controld(pid: int) -> bool:
-    """Any user can give a process that name, and would so let mounts go on without the module."""
-    with suppress(OSError):
-        return program_name(pid) == "dlm_controld" and b"\nUid:\t0\t" in (procfs.PROC / f"{pid}/status").read_bytes()
+def runs_dlm_controld() -> bool:
+    """Whether root runs it. Any user can give a process that name, and would so let mounts go on without a module."""
+    for pid in procfs.pids():
+        with suppress(OSError):
+            if program_name(pid) == "dlm_controld" and b"\nUid:\t0\t" in (procfs.PROC / f"{pid}/status").read_bytes():
+                return True
     return False
 
 

@@ -15,6 +15,8 @@ from typing import Final
 from tests.real.vm.lab import cache, debian
 from tests.real.vm.lab.guest import Done
 from tests.real.vm.lab.machine import SOURCE
+from tests.releases import PREVIOUS
+from tests.simulation.older import unpack
 from tests.support.manual import typed
 
 PYTHONS: Final = {"bookworm": "3.11", "trixie": "3.13"}
@@ -111,6 +113,11 @@ def built(suite: str, source: Path = SOURCE) -> Path:
     parts = (part for file in files for part in (str(file), file.read_bytes()))
     [package] = cache.entry(f"programs-{suite}-{cache.digest(parts)}", make).iterdir()
     return package
+
+
+def previous_package(suite: str) -> Path:
+    """The package of the last release, built from the repository's history."""
+    return built(suite, cache.entry(f"whole-release-{PREVIOUS.commit}", lambda new: unpack(new, whole=True)))
 
 
 def next_version(package: Path) -> bytes:

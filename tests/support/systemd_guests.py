@@ -48,13 +48,13 @@ def write(*nodes: System) -> None:
         node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")
 
 
-def set_up_volume(pair: Pair, *, waives: bool = True) -> None:
+def set_up_volume(pair: Pair) -> None:
     """Create and mount the volume as in the manual, and wait until both writers write."""
     both(pair, lambda node: run(node, "systemctl enable --no-reload writer"))
     both(pair, lambda node: node.until("sleep 2; ocfs2_ctl status --strict"))
     n1, n2 = pair
-    types(n1, "format", waives=waives)
-    types(n2, "volume", waives=waives)
+    types(n1, "format")
+    types(n2, "volume")
     for node in pair:
         if node.emulated:
             run(node, f"echo '{EMULATED_TIMEOUTS}' >>/etc/ocfs2/controld.toml")

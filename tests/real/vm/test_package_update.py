@@ -8,12 +8,10 @@ import json
 import pytest
 
 from libo2cb.daemon.cli import VERSION
-from tests.package.chroot import built
-from tests.real.vm.lab import bare, cache, mirror
+from tests.package.chroot import built, previous_package
+from tests.real.vm.lab import bare, mirror
 from tests.real.vm.lab.pair import DISK_BYTES, EQUIPMENT, PACKAGES, both, files, run, types
 from tests.real.vm.lab.system import System
-from tests.releases import PREVIOUS
-from tests.simulation.older import unpack
 from tests.support.manual import typed
 from tests.support.systemd_guests import O2CB, OCFS2, POINT, ready, set_up_volume, stays_mounted, write
 
@@ -23,14 +21,10 @@ HEALTHY = "sleep 2; ocfs2_ctl status --strict"
 CONFIG = "/etc/ocfs2/controld.toml"
 
 
-def previous_package():
-    return built(SUITE, cache.entry(f"whole-release-{PREVIOUS.commit}", lambda new: unpack(new, whole=True)))
-
-
 @pytest.fixture
 def pair(fast_vms):
     """Both have the previous release's package in root's home, and this one's in `new`."""
-    old, new = previous_package(), built(SUITE)
+    old, new = previous_package(SUITE), built(SUITE)
     given = {path: content for path, content in files(SUITE).items() if not path.endswith(new.name)}
     given |= {f"/root/{old.name}": old.read_bytes(), f"/root/new/{new.name}": new.read_bytes()}
     fast_vms.empty_disk()
@@ -52,7 +46,7 @@ def peers(machine):
 def test_an_update_under_a_mount_loses_no_write_and_a_failure_is_then_recovered(pair):
     n1, n2 = pair
     both(pair, lambda node: (types(node, "corosync"), types(node, "install")))
-    set_up_volume(pair, waives=False)
+    set_up_volume(pair)
     with stays_mounted(n1), stays_mounted(n2):
         types(n1, "install", "new")
         n1.until(HEALTHY)
@@ -68,7 +62,6 @@ def test_an_update_under_a_mount_loses_no_write_and_a_failure_is_then_recovered(
         log = run(node, f"journalctl --sync; journalctl -q -o cat -u {OCFS2}")
         assert "life_lost" not in log
         assert "interlock_refused" not in log
-        assert not run(node, "find /usr/lib/ocfs2-controld -path '*/libo2cb/moved'"), "only the old package has it"
     written = int(run(n2, f"wc -l </run/writes; sync {POINT}/shared"))
     n2.crash()
     n1.until("sleep 2; ocfs2_ctl status | grep 'n2 has failed'")
@@ -80,7 +73,7 @@ def test_an_update_under_a_mount_loses_no_write_and_a_failure_is_then_recovered(
 @pytest.fixture(scope="module")
 def reserved():
     """Two machines that the previous release has set up with reservations. This release's package is in `new`."""
-    old = previous_package()
+    old = previous_package(SUITE)
     with bare.with_the_package(SUITE, SUITE) as machines:
         for node in machines.nodes:
             mirror.mount(node, old.parent, "/run/old")
@@ -91,7 +84,7 @@ def reserved():
             both(machines.nodes, lambda node, lines=lines: machines.type(node, *lines).check())
         for node in machines.nodes:
             node.until(HEALTHY)
-            run(node, f"ocfs2_ctl setup volume --yes --format {bare.LUN} {POINT}; sync")
+            run(node, f"ocfs2_ctl setup volume --without-safe-writes --yes --format {bare.LUN} {POINT}; sync")
         write(*machines.nodes)
         yield machines
 

@@ -37,9 +37,10 @@ def module_lines(cluster, node):
     return "\n".join(f"{it['grade']} {it['what']}" for it in lines if it["topic"] == "module")
 
 
-def test_after_an_update_nothing_is_refused_and_the_check_names_the_older_writers(cluster):
+def test_without_the_key_the_module_is_needed_and_the_check_names_the_older_writers(cluster):
     setup = f"ocfs2_ctl setup volume --yes {cluster.disks[0].device} /srv/vm"
-    typed(cluster, 2, f"sed -i /safe_writes/d {CONFIG}; {WRAP}; umount /srv/vm; mount /srv/vm; ocfs2_ctl status")
+    typed(cluster, 2, f"sed -i /safe_writes/d {CONFIG}; {WRAP}; mount -o remount,noatime /srv/vm")
+    assert "[safe_writes_missing]" in typed(cluster, 2, "ocfs2_ctl status", fails=True)
     assert module_lines(cluster, 2).startswith("wrong the module ocfs2_safe_writes is not built")
     assert "add --without-safe-writes" in typed(cluster, 2, setup, fails=True)
 
@@ -52,7 +53,7 @@ def test_after_an_update_nothing_is_refused_and_the_check_names_the_older_writer
     assert "late" not in lines
 
     typed(cluster, 2, "systemctl restart early; losetup -D; losetup -f /srv/vm/early.raw; rpc.nfsd 0; rpc.nfsd -N 3 1")
-    assert "+ safe_writes = true" in typed(cluster, 2, setup)
+    assert "safe_writes =" not in typed(cluster, 2, setup)
     assert module_lines(cluster, 2) == "fine ocfs2_safe_writes works"
     typed(cluster, 2, "ocfs2_ctl status --strict; mount -o remount,rw /srv/vm")
 
@@ -63,7 +64,8 @@ def test_a_kernel_without_the_module_is_reported_on_any_node_before_the_reboot(c
     assert "wrong the module ocfs2_safe_writes is not built for the kernel 99.0-1-amd64" in module_lines(cluster, 2)
     for node in (1, 2):
         assert "linux-headers-99.0-1-amd64" in typed(cluster, node, "ocfs2_ctl ok-to-stop n2", fails=True)
-    typed(cluster, 2, "ocfs2_ctl ok-to-stop n1")
+    typed(cluster, 2, "ocfs2_ctl ok-to-stop n1; ocfs2_ctl status; ocfs2_ctl metrics | grep '^ocfs2_degraded 1'")
+    assert "linux-headers-99.0-1-amd64" in typed(cluster, 2, "ocfs2_ctl status --strict", fails=True)
 
 
 def test_no_way_to_mount_gets_write_access_until_the_module_works(cluster):
@@ -93,3 +95,30 @@ def test_no_way_to_mount_gets_write_access_until_the_module_works(cluster):
     cluster.wait(2, "ocfs2_ctl status --strict")
     typed(cluster, 2, "rm /srv/vm/goes-on")
     assert cluster.on == [1, 2]
+
+
+def test_a_mistake_in_the_configuration_and_a_restart_or_a_crash_cost_no_node(cluster):
+    daemons = "o2cb_controld ocfs2_controld"
+    typed(cluster, 2, f"cp {CONFIG} /run/good; echo 'waiting = 3s' >>{CONFIG}")
+    for command in (f"systemctl restart {daemons}", f"systemctl kill -s KILL --kill-whom=main {daemons}"):
+        typed(cluster, 2, command)
+        cluster.wait(2, f"systemctl is-active {daemons} | grep -cx active | grep 2")
+        cluster.wait(1, "ocfs2_ctl status --strict")
+        assert "[config_invalid]" in typed(cluster, 2, "ocfs2_ctl status", fails=True)
+    typed(cluster, 2, "ocfs2_ctl replace", fails=True)
+    typed(cluster, 2, f"touch /srv/vm/goes-on; cp /run/good {CONFIG}; ocfs2_ctl status")
+
+
+def test_gfs2_is_refused_in_the_same_way_and_needs_only_its_own_module():
+    with stock(Rig(1, 0, 1, 300, suite=uml.FASTEST, control="nobody", storage=Storage(), init=Systemd())) as it:
+        setup = f"ocfs2_ctl setup volume --yes --format --type gfs2 {it.disks[0].device} /srv/web"
+        typed(it, 1, f"{setup}; systemctl stop /srv/web; sed -i /safe_writes/d {CONFIG}")
+        assert "add --without-safe-writes" in typed(it, 1, setup, fails=True)
+        assert "refuses writable mounts of GFS2" in typed(it, 1, "ocfs2_ctl status", fails=True)
+        refused = REFUSED.replace("ocfs2", "gfs2")
+        assert refused in typed(it, 1, "mount /srv/web", fails=True)
+        assert refused in typed(it, 1, "mount -o ro /srv/web; mount -o remount,rw /srv/web", fails=True)
+
+        typed(it, 1, safe_writes.load_command(it.rig.kind, it.rig.suite, "gfs2"))
+        typed(it, 1, "mount -o remount,rw /srv/web; touch /srv/web/file; ocfs2_ctl status")
+        assert module_lines(it, 1) == "fine gfs2_safe_writes works"

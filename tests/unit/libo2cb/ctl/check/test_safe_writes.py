@@ -1,5 +1,8 @@
 """What check, status, ok-to-stop and the setup say of the modules. real/vm/test_safe_writes_gate.py has real ones."""
 
+import os
+import shutil
+import subprocess
 from argparse import Namespace
 
 import pytest
@@ -88,6 +91,13 @@ def test_the_volumes_of_o2cb_need_the_module_only_if_the_key_is_written(machine)
     assert needed(config("true", engine=on_o2cb), node_volumes()) == ["ocfs2", "gfs2"]
     machine.file("sys/kernel/config/cluster/old/node/n1/num")
     assert needed(config(), node_volumes()) == ["gfs2"]
+
+
+def test_beside_dlm_controld_the_default_needs_no_module(machine):
+    machine.file("etc/fstab", f"{OCFS2}\n{GFS2}")
+    program = shutil.copy("/bin/cat", machine.root / "dlm_controld")
+    with subprocess.Popen([program], stdin=subprocess.PIPE):
+        assert needed(config(), node_volumes()) == ([] if os.geteuid() == 0 else ["ocfs2", "gfs2"])
 
 
 @pytest.mark.parametrize(
