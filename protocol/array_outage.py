@@ -4,12 +4,11 @@ Each is one JSON object with "version" and "type". Other versions, types and fie
 world-wide identifier. Nothing is sent while all nodes have their paths.
 """
 
-import json
-from dataclasses import asdict, replace
+from dataclasses import replace
 from typing import Final, TypeAlias
 
 from protocol.frozen import frozen
-from protocol.json_messages import decode_message
+from protocol.json_messages import decode_message, encode_message
 
 CHANNEL: Final = "ocfs2_controld.array"
 VERSION: Final = 1
@@ -47,7 +46,7 @@ Message: TypeAlias = Lost | Read
 
 def encode(message: Message) -> bytes:
     """Encode a message. Disks that do not fit are dropped."""
-    payload = json.dumps({"version": VERSION, "type": type(message).__name__, **asdict(message)}).encode()
+    payload = encode_message(message, VERSION)
     if len(payload) > MAX_BYTES:
         return encode(replace(message, disks=message.disks[: len(message.disks) // 2]))
     return payload

@@ -5,10 +5,10 @@ apart. The absence of a proof means nothing: DRBD, a mirror and a virtual disk m
 """
 
 from collections.abc import Collection, Iterable
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from protocol.frozen import frozen
-from protocol.json_messages import typed
+from protocol.json_messages import Reader
 
 MAX_DISKS: Final = 64
 """Of one volume. The others are described as one disk without an identifier."""
@@ -108,37 +108,5 @@ def _kind(identifier: str) -> tuple[str, int]:
     return identifier[: 5 if identifier.startswith("naa.") else 4], len(identifier)
 
 
-def to_json(backings: Iterable[Backing]) -> list[dict[str, Any]]:
-    """These backings as they are sent in a JSON message."""
-    return [
-        {
-            "device": each.device,
-            "disks": [{"identifiers": list(disk.identifiers), "partition": disk.partition} for disk in each.disks],
-            "logical_volume": each.logical_volume,
-        }
-        for each in backings
-    ]
-
-
-def from_json(value: Any) -> tuple[Backing, ...]:
-    """Undo `to_json`. Unknown fields are ignored.
-
-    Raises:
-        TypeError, KeyError: it is malformed.
-    """
-
-    def disk(fields: Any) -> BackingDisk:
-        identifiers = tuple(typed(each, str) for each in _short_list(fields["identifiers"]))
-        return BackingDisk(identifiers, typed(fields["partition"], int))
-
-    def backing(fields: Any) -> Backing:
-        disks = tuple(map(disk, _short_list(fields["disks"])))
-        return Backing(typed(fields["device"], str), disks, typed(fields["logical_volume"], str))
-
-    return tuple(map(backing, _short_list(value)))
-
-
-def _short_list(value: Any) -> list[Any]:
-    if len(typed(value, list)) > MAX_DISKS + 1:
-        raise TypeError(f"expected at most {MAX_DISKS + 1} items")
-    return list(value)
+from_json: Final = Reader(most=MAX_DISKS + 1)(tuple[Backing, ...])
+"""Reads the backings in a message. Unknown fields are ignored."""

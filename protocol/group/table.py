@@ -76,6 +76,18 @@ class Group:
         return life in self.members or life == self.joiner or life in self.queue
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class ViewMember:
+    """A member of a view: node number and pid, as CPG reports them."""
+
+    node: int
+    pid: int
+
+
+NOBODY = ViewMember(0, 0)
+"""Stands in for a daemon that began a fence and has since gone."""
+
+
 @frozen
 class GroupTable:
     """All groups, and what is known about absent nodes. It depends only on the ordered CPG messages.
@@ -96,16 +108,4 @@ class GroupTable:
     unseen: tuple[Life, ...] = ()
     newest: StartName = NO_START
     named: StartName = NO_START
-    begun: "FrozenMap[Life, ViewMember]" = EMPTY
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class ViewMember:
-    """A member of a view: node number and pid, as CPG reports them."""
-
-    node: int
-    pid: int
-
-
-NOBODY = ViewMember(0, 0)
-"""Stands in for a daemon that began a fence and has since gone."""
+    begun: FrozenMap[Life, ViewMember] = EMPTY

@@ -48,7 +48,7 @@ from protocol.group import (
     Statement,
     View,
     ViewMember,
-    from_json,
+    wire,
 )
 from protocol.identity import Life, NodeIdentity, Ring
 from tests.cluster.manual import F, ManualCluster
@@ -280,15 +280,15 @@ def _reread(statement: Statement) -> Envelope | None:
 
 def test_a_statement_with_too_many_groups_claims_or_boots_expels_its_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     most = _statement(3)
-    monkeypatch.setattr(from_json, "MAX_GROUPS", 3)
+    monkeypatch.setattr(wire, "MAX_GROUPS", 3)
     assert _reread(most) == Envelope(None, (most,))
-    with pytest.raises(BadEnvelope, match="4 groups exceed the limit of 3"):
+    with pytest.raises(BadEnvelope, match="4 items exceed the limit of 3"):
         _reread(_statement(4))
     bare = _statement(4)
-    with pytest.raises(BadEnvelope, match="4 claims exceed the limit of 3"):
+    with pytest.raises(BadEnvelope, match="4 items exceed the limit of 3"):
         _reread(Statement(**{**{f: getattr(bare, f) for f in bare.__slots__}, "table": None}))
-    monkeypatch.setattr(from_json, "MAX_LIVES", 2)
-    with pytest.raises(BadEnvelope, match="3 nodes exceed the limit of 2"):
+    monkeypatch.setattr(wire.reader, "_most", 2)
+    with pytest.raises(BadEnvelope, match="3 items exceed the limit of 2"):
         _reread(Statement(**{**{f: getattr(most, f) for f in most.__slots__}, "configured": (1, 2, 3)}))
 
 

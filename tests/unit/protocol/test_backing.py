@@ -1,8 +1,16 @@
 """What proves that two nodes have different volumes, and what does not."""
 
+import json
+
 import pytest
 
-from protocol.backing import Backing, BackingDisk, difference, from_json, to_json
+from protocol.backing import Backing, BackingDisk, difference, from_json
+from protocol.json_messages import by_name
+
+
+def to_json(value):
+    return json.loads(json.dumps(value, default=by_name))
+
 
 A, B, C = "naa.600a", "naa.600b", "naa.600c"
 

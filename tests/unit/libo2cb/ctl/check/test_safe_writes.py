@@ -1,8 +1,6 @@
 """What check, status, ok-to-stop and the setup say of the modules. real/vm/test_safe_writes_gate.py has real ones."""
 
 import os
-import shutil
-import subprocess
 from argparse import Namespace
 
 import pytest
@@ -15,6 +13,7 @@ from libo2cb.ctl.setup.safe_writes import decide
 from libo2cb.ctl.status import command as status
 from libo2cb.status.redundancy import degraded, strict_exit_code
 from libo2cb.status.verdict import exit_code, findings
+from libo2cb.volumes import safe_writes as volumes
 from libo2cb.volumes.safe_writes import needed, node_volumes
 from tests.support.safe_writes import RUNNING, TYPES, Kernels, assembled
 from tests.unit import samples
@@ -93,11 +92,10 @@ def test_the_volumes_of_o2cb_need_the_module_only_if_the_key_is_written(machine)
     assert needed(config(), node_volumes()) == ["gfs2"]
 
 
-def test_beside_dlm_controld_the_default_needs_no_module(machine):
+def test_beside_dlm_controld_the_default_needs_no_module(machine, monkeypatch):
     machine.file("etc/fstab", f"{OCFS2}\n{GFS2}")
-    program = shutil.copy("/bin/cat", machine.root / "dlm_controld")
-    with subprocess.Popen([program], stdin=subprocess.PIPE):
-        assert needed(config(), node_volumes()) == ([] if os.geteuid() == 0 else ["ocfs2", "gfs2"])
+    monkeypatch.setattr(volumes, "program_name", lambda pid: "dlm_controld" if pid == os.getpid() else "")
+    assert needed(config(), node_volumes()) == ([] if os.geteuid() == 0 else ["ocfs2", "gfs2"])
 
 
 @pytest.mark.parametrize(
