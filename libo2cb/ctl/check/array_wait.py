@@ -84,6 +84,11 @@ class _Volume(NamedTuple):
     should_wait: bool
     resets: bool
 
+    @property
+    def waits(self) -> bool:
+        """Whether its I/O waits for a restart of the array."""
+        return any(limit.holds >= OUTAGE_SECONDS for limit in self.limits)
+
 
 def check_array_wait(
     config: Config, mounts: Iterable[FstabLine], entries: Iterable[FstabLine] = ()
@@ -110,15 +115,16 @@ def check_array_wait(
     for volume in (*volumes, *raw):
         if (volume.resets or not volume.cached) and (failure := _early_failure(config, volume)):
             do = failure.longer_wait or failure.otherwise
-            if failure.longer_wait and _exposes_a_neighbour(config, volume, protected):
+            if failure.longer_wait and _exposed_neighbours(config, volume, protected):
                 do = f"{_UNMOUNT}. A longer wait would also hold for a disk of its target that has a volatile cache"
             yield note("volumes", failure.what, do)
     yield from _check_caches(config, [*volumes, *expected, *raw], disks)
+    yield from _check_neighbours(config, [*volumes, *raw], protected)
     if late := cached_disks.late_detection(sorted(protected)):
         why, do = late
         yield failed("volumes", why, f"turn that cache off; or, {do}")
 
-    waiting = [volume for volume in volumes if any(limit.holds >= OUTAGE_SECONDS for limit in volume.limits)]
+    waiting = [volume for volume in volumes if volume.waits]
     if waiting and _lacks_stuck(config):
         what = f"I/O to {some([volume.name for volume in waiting])} waits for lost paths, but timeouts.stuck is not set"
         do = _stuck(config, [volume.source for volume in waiting])
@@ -135,10 +141,24 @@ def _whole_disks(config: Config) -> list[str]:
     return names
 
 
-def _exposes_a_neighbour(config: Config, volume: _Volume, protected: set[Path]) -> bool:
+def _exposed_neighbours(config: Config, volume: _Volume, protected: set[Path]) -> list[Path]:
     if config.fencing.cache_survives:
-        return False
-    return any(cached_disks.unprotected_neighbours(disk, protected) for disk in volume.disks)
+        return []
+    return [other for disk in volume.disks for other in cached_disks.unprotected_neighbours(disk, protected)]
+
+
+def _check_neighbours(config: Config, volumes: list[_Volume], protected: set[Path]) -> Iterator[CheckLine]:
+    """Name a disk with a cache that has joined a target for which I/O waits. The setups would not have begun that."""
+    titles: set[str] = set()
+    for volume in volumes:
+        if volume.waits:
+            titles.update(map(block.title, _exposed_neighbours(config, volume, protected)))
+    if titles:
+        what = (
+            f"{some(sorted(titles))}: the disk reports a volatile write cache, and waits for the array with the other"
+            " disks of its target. But no node resets itself for it, so a crash of the array can go unnoticed there"
+        )
+        yield note("volumes", what, "unless it is meant for the cluster, serve it from another target")
 
 
 def _look(

@@ -352,6 +352,16 @@ def test_no_wait_begins_on_a_cache_whose_user_no_reset_protects(machine, cached,
     assert "will not wait for the array" in capsys.readouterr().out
 
 
+def test_the_check_names_a_neighbour_with_a_cache_that_has_come_after_the_setup(machine):
+    ours = machine.iscsi("sda", "1")
+    assert machine.set_up(ours) == 0
+    machine.iscsi("sdb", "2")
+    assert not list(check_array_wait(load(machine.config), [FstabLine(1, ours, ())]))
+    machine.report_cache("sdb")
+    (line,) = check_array_wait(load(machine.config), [FstabLine(1, ours, ())])
+    assert line.what.startswith("/dev/sdb: the disk reports a volatile write cache, and waits")
+
+
 def test_a_new_disk_with_a_cache_ends_no_wait_of_its_target(machine):
     assert machine.set_up(machine.iscsi("sda", "1")) == 0
     new = machine.iscsi("sdb", "2")

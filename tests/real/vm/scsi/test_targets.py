@@ -56,6 +56,11 @@ def test_an_existing_site_on_tgt_mounts_and_fences_a_dead_node():
             cluster.stop(number, OCFS2, "USR1")
             cluster.start(number, OCFS2)
 
+        vendor = "/sys/block/sda/device/vendor"
+        cluster.run(1, f"echo ATA >/run/name; mount --bind /run/name {vendor}").check()
+        assert "tgt refuses" in ctl(cluster, 1, f"fence setup scsi --yes {cluster.disks[0].device}")
+        cluster.run(1, f"umount {vendor}").check()
+
         # As an earlier release has set it up.
         cluster.run(1, "grep plain_preempt /etc/ocfs2/controld.toml").check()
         cluster.run(1, "sed -i 's/, *plain_preempt = true//' /etc/ocfs2/controld.toml").check()
