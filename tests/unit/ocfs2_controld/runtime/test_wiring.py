@@ -24,7 +24,7 @@ from libo2cb.fence.proof import Proof
 from libo2cb.fence.runner import FenceResult
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as ev
-from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.core.cluster import Engine, Fence, FencePhase
 from ocfs2_controld.core.fencing import NO_HANDOVER
 from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.core.settings import FencingKind
@@ -34,7 +34,7 @@ from ocfs2_controld.runtime import daemon, handover_file, ports, tasks
 from ocfs2_controld.runtime.executor import Executor, KernelCalls, OrderingMessages
 from ocfs2_controld.runtime.plugin_host import PluginHost
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.identity import Life
+from protocol.identity import UNKNOWN_BOOT, Life
 from tests.cluster.simulated import uuid
 from tests.support.waiting import DEADLINE
 from tests.transcripts.cluster_commands import Interpreter
@@ -149,7 +149,7 @@ def test_the_method_is_told_all_about_its_target_and_the_cluster(monkeypatch, co
         jobs = background(
             config, done.set_result, is_wanted=lambda life: is_so and life == FENCE.life, reservations=list
         )
-        jobs.fence(FENCE, replace(ENGINE, two_node=is_so), requested=False, mounted=is_so)
+        jobs.fence(FENCE, replace(ENGINE, two_node=is_so), requested=False, mounted=is_so, booting=is_so)
         return await asyncio.wait_for(done, DEADLINE)
 
     monkeypatch.setattr(CommandMethod, "fence", fence)
@@ -167,6 +167,7 @@ def test_the_method_is_told_all_about_its_target_and_the_cluster(monkeypatch, co
         target_agents=("agent",),
         mounted=is_so,
         two_node=is_so,
+        target_may_be_booting=is_so,
         is_wanted=seen.context.is_wanted,
         reservations=list,
     )
@@ -219,10 +220,16 @@ def perform(state, action):
 @pytest.mark.parametrize("requested", [True, False])
 def test_a_fence_is_told_whether_this_node_has_a_mount_and_an_operator_has_asked(mounted, requested):
     state = state_after("running 1 F n1")
-    fences = FrozenMap({FENCE.life: SimpleNamespace(requested=requested)})
+    fences = FrozenMap({FENCE.life: Fence(FencePhase.RUNNING, requested=requested)})
     state = replace(state, fences=fences, locals=state.locals if mounted else EMPTY)
     fence = perform(state, FENCE).parts.tasks.fence
-    assert fence.mock_calls == [call(FENCE, state.engine, requested=requested, mounted=mounted)]
+    assert fence.mock_calls == [call(FENCE, state.engine, requested=requested, mounted=mounted, booting=False)]
+
+
+def test_a_fence_is_told_that_an_unseen_node_may_be_booting():
+    state = state_after("running 1 F n1")
+    fence = perform(state, do.RunFence(Life(9, UNKNOWN_BOOT), "n9", "")).parts.tasks.fence
+    assert fence.call_args.kwargs["booting"]
 
 
 STOP = (do.CallKernel(ev.Call.STOP, "F"),)
