@@ -115,9 +115,14 @@ def built(suite: str, source: Path = SOURCE) -> Path:
     return package
 
 
+def previous_source() -> Path:
+    """The tree of the last release, from the repository's history."""
+    return cache.entry(f"whole-release-{PREVIOUS.commit}", lambda new: unpack(new, whole=True))
+
+
 def previous_package(suite: str) -> Path:
-    """The package of the last release, built from the repository's history."""
-    return built(suite, cache.entry(f"whole-release-{PREVIOUS.commit}", lambda new: unpack(new, whole=True)))
+    """The package of the last release."""
+    return built(suite, previous_source())
 
 
 def next_version(package: Path) -> bytes:

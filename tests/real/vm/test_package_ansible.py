@@ -144,7 +144,7 @@ def test_the_first_host_is_restored_the_package_updated_and_a_volume_added_in_on
         site.install(1)
         site.nodes[2].until("sleep 3; ocfs2_ctl status | grep 'n1 .*offline'")
         output = site.play(version=DEBIANS).check()
-    assert safe_writes.RISK in output
+    assert safe_writes.RISKS["ocfs2"] in output
     assert re.findall(r"Run apt-get: Update the package on (\w+)]", output) == ["n2", "n3", "n4"]
     assert_one_cluster(site, (1, 2, 3))
     assert run(site.nodes[1], "ocfs2_ctl status").count("+next") == 4

@@ -36,9 +36,9 @@ PACKAGES: Final = (
 _LATER: Final = "install corosync sg3-utils ocfs2-tools python3-psutil python3-prometheus-client"
 
 
-def archive() -> Path:
-    """What the role installs."""
-    return mirror.mirror("bookworm", PACKAGES, f"--no-install-recommends {_LATER}")
+def archive(more: tuple[str, ...]) -> Path:
+    """What the role installs for OCFS2 without the modules, and these packages."""
+    return mirror.mirror("bookworm", PACKAGES, " ".join(("--no-install-recommends", _LATER, *more)))
 
 
 def ansible(requirement: str) -> tuple[str, ...]:
@@ -61,8 +61,8 @@ class Site:
         package: the file that the inventory names.
     """
 
-    def __init__(self, lab: VmLab, target: Lio, stack: ExitStack) -> None:
-        self._lab, self._target, self._stack = lab, target, stack
+    def __init__(self, lab: VmLab, target: Lio, stack: ExitStack, archive: Path) -> None:
+        self._lab, self._target, self._stack, self._archive = lab, target, stack, archive
         self.nodes: dict[int, System] = {}
         self.package = chroot.built("bookworm")
         self.home = lab.home / "control"
@@ -89,9 +89,8 @@ class Site:
         node.boot(files)
         return node
 
-    @staticmethod
-    def _prepare(node: System, *, disks: bool) -> None:
-        mirror.use(node, archive())
+    def _prepare(self, node: System, *, disks: bool) -> None:
+        mirror.use(node, self._archive)
         node.until("sleep 2; systemctl is-active multi-user.target")
         if disks:
             pair.run(node, of_storage_page("iscsi"))
@@ -147,12 +146,12 @@ class Site:
 
 
 @contextmanager
-def site() -> Iterator[Site]:
-    """Two blank LUNs, and no machine yet."""
+def site(megabytes: int = 100, more: tuple[str, ...] = ()) -> Iterator[Site]:
+    """Two blank LUNs, and no machine yet. `more` are further packages that apt can get."""
     with ExitStack() as stack:
         lab = stack.enter_context(VmLab.up("uml", uml.FASTEST, switch=True))
         images = [lab.disk, lab.home / "second"]
         for image in images:
             image.touch()
-            os.truncate(image, 100 << 20)
-        yield Site(lab, stack.enter_context(closing(Lio(lab, images))), stack)
+            os.truncate(image, megabytes << 20)
+        yield Site(lab, stack.enter_context(closing(Lio(lab, images))), stack, archive(more))
