@@ -139,6 +139,11 @@ def without_the_module(line: str) -> str:
     return line.replace("setup volume", "setup volume --without-safe-writes")
 
 
+def with_waiver(text: str) -> str:
+    """A controld.toml of the manual for such a machine. Any other file stays as it is."""
+    return text.replace("[kernel]\n", "[kernel]\nsafe_writes = false\n")
+
+
 @cache
 def corosync_key() -> bytes:
     """A corosync key, generated as the manual describes."""

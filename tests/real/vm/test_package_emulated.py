@@ -9,7 +9,7 @@ import pytest
 
 from tests.real.vm.lab.pair import DISK, both, machines, run, types
 from tests.real.vm.lab.pool import VmLab
-from tests.support.manual import snippets
+from tests.support.manual import snippets, with_waiver
 from tests.support.systemd_guests import (
     MOUNT,
     O2CB,
@@ -51,7 +51,7 @@ def test_switch_to_the_classic_driver_and_purge_succeed(pair: Pair) -> None:
         ("modules-load.d/ocfs2.conf", "text modules-load.d"),
         ("fstab", "text fstab"),
     ):
-        run(n1, f"echo '{snippets(info)[0]}' >/etc/{path}")
+        run(n1, f"echo '{with_waiver(snippets(info)[0])}' >/etc/{path}")
     run(n1, f"systemctl disable --no-reload writer; {WIPE}")
     types(n1, "classic")
     types(n1, "classic volume")

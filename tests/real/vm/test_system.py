@@ -18,7 +18,7 @@ from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.debian import PROGRAMS, WHEELS
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.system import SHARED, System
-from tests.support.manual import corosync_key, snippets, typed
+from tests.support.manual import corosync_key, snippets, typed, with_waiver
 from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, pid, ready, stays_mounted
 
 QUICKLY = 30.0
@@ -32,7 +32,7 @@ def written() -> dict[str, str | bytes]:
         "/etc/modules-load.d/ocfs2.conf": snippets("text modules-load.d")[0],
         "/etc/corosync/corosync.conf": snippets("text corosync.conf")[0],
         "/etc/corosync/authkey": corosync_key(),
-        "/etc/ocfs2/controld.toml": snippets("toml controld.toml")[0],
+        "/etc/ocfs2/controld.toml": with_waiver(snippets("toml controld.toml")[0]),
         "/etc/fstab": snippets("text fstab")[0],
         f"{POINT}/.keep": "",
     }
@@ -62,7 +62,7 @@ def with_links() -> dict[str, str | bytes]:
         "/etc/modules-load.d/ocfs2.conf": f"{module.NAME}\nocfs2_stack_user\n",
         "/etc/corosync/corosync.conf": conf.replace(second, ""),
         "/etc/dlm/dlm.conf": "enable_fencing=0\n",
-        "/etc/ocfs2/controld.toml": snippets("toml controld.toml")[1],
+        "/etc/ocfs2/controld.toml": with_waiver(snippets("toml controld.toml")[1]),
         "/etc/fstab": snippets("text fstab")[0].replace(O2CB, f"{OCFS2},x-systemd.after=dlm.service"),
         "/etc/systemd/system/multi-user.target.d/links.conf": f"[Unit]\nWants={OCFS2}\n",
     }

@@ -310,7 +310,7 @@ class RealLab(Lab):
         self.nodes[REAL] = RealNode(self, home)
         # Debian's clients have this name built in.
         text = home.config.read_text().replace(json.dumps(str(home.clients)), json.dumps(CLIENTS))
-        text = re.sub(r"(?s)\[kernel\]\n.*?\n\n", '[kernel]\ndriver = "links"\n\n', text)
+        text = re.sub(r"(?s)\[kernel\]\n.*?\n\n", '[kernel]\ndriver = "links"\nsafe_writes = false\n\n', text)
         home.config.write_text(text)
         # The node's directory shows the real tree, and its boot id is the guest's.
         tree = home.root / "kernel" / "tree"
