@@ -9,12 +9,16 @@ import libo2cb.system
 
 SYSTEM = Path(libo2cb.system.__file__).parent
 FILESYSTEMS = ("ocfs2", "gfs2")
-OPTIONAL = {"gfs2_iomap_end"}
+OPTIONAL = {"gfs2_iomap_end", "gfs2_iomap_next"}
 """Without these a module loads, and lacks one cure."""
 
 
 def source(fstype):
     return (SYSTEM / "safe_writes" / f"{fstype}_safe_writes.c").read_text()
+
+
+def probed(fstype):
+    return set(re.findall(rf'\.symbol_name = "({fstype}_\w+)"', source(fstype)))
 
 
 def needs(fstype):
@@ -23,14 +27,13 @@ def needs(fstype):
 
 @pytest.mark.parametrize("fstype", FILESYSTEMS)
 def test_each_probed_function_of_the_filesystem_is_needed_without_an_alternative(fstype):
-    probed = set(re.findall(rf'\.symbol_name = "({fstype}_\w+)"', source(fstype)))
-    assert probed
-    assert probed <= set(needs(fstype))
+    assert probed(fstype)
+    assert probed(fstype) <= set(needs(fstype))
 
 
 @pytest.mark.parametrize("fstype", FILESYSTEMS)
 def test_the_needs_name_exactly_the_functions_that_the_module_looks_for(fstype):
-    wanted = set(re.findall(rf'(?:\.symbol_name = |find_function\()"({fstype}_\w+)"', source(fstype)))
+    wanted = probed(fstype) | set(re.findall(r'find_function\("(\w+)"', source(fstype)))
     assert set("|".join(needs(fstype)).split("|")) == wanted - OPTIONAL
 
 
