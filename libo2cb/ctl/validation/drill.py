@@ -52,7 +52,8 @@ def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure
         drill = _plan(config, daemons, point)  # anything may have been mounted or written while the question stood
     directory = validated.directory(config)
     mount = table.mounted().get(point)
-    with_module = mount is not None and mount.fstype == "ocfs2" and safe_writes.works()
+    fstype = mount.fstype if mount else ""
+    with_module = safe_writes.works(fstype)
     signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # a suspended tracer would keep corosync stopped
     with ExitStack() as running:
         with ExitStack() as undo:
@@ -63,10 +64,10 @@ def run(config: Config, daemons: Daemons, argument: str, output: Output, *, sure
             undo.callback(running.close)
             output.progress(f"writing to {drill.scratch}")
             with _failing_as(f"{drill.scratch} cannot be written"):
-                records.prepare(drill, with_module=with_module)
+                records.prepare(drill, fstype, with_module=with_module)
                 _have_it_watched(daemons, drill)
                 notes.start_clock()
-                running.enter_context(records.writing(drill, notes, with_module=with_module))
+                running.enter_context(records.writing(drill, notes, fstype, with_module=with_module))
             with _failing_as("corosync cannot be stopped through ptrace"):
                 released = running.enter_context(silence.stopped(corosync_pid(), drill.seconds))
             undo.pop_all()

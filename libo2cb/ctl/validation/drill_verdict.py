@@ -108,10 +108,15 @@ def records_line(journal: Journal, lost: Sequence[Entry]) -> CheckLine:
     if any(entry.kind not in NEED_THE_MODULE for entry in lost):
         return failed(TOPIC, what, _DAMAGED)
     if lost:
-        why = f"all of them direct or forced writes, which {safe_writes.NAME} has not protected on the drill's kernel"
+        module = safe_writes.name("gfs2" if journal.of(Kind.MAPPED) else "ocfs2")  # only GFS2 gets mapped records
+        kinds = listed(sorted({entry.kind for entry in lost}), "or")
+        why = f"all of them {kinds} writes, which {module} has not protected on the drill's kernel"
         return failed(TOPIC, f"{what}, {why}", f"report that, and use the safe settings in {safe_writes.MANUAL}")
     if not count:
         return skipped(TOPIC, f"no record was written to {point}", AGAIN)
-    direct, forced = len(journal.of(Kind.DIRECT)), len(journal.of(Kind.FORCED))
-    among = f", among them {direct} direct and {forced} forced" if direct or forced else ""
+    special = []
+    for kind in sorted(NEED_THE_MODULE):
+        if written := journal.of(kind):
+            special.append(f"{len(written)} {kind}")
+    among = f", among them {listed(special)}" if special else ""
     return passed(TOPIC, f"{point} has all of {counted(count, 'acknowledged record')}{among}")

@@ -5,8 +5,10 @@ once the others have stopped the volume, a create waits for a lock while it hold
 fsync would wait behind it. A block of an existing file needs no new lock. So with those the node really writes until
 the fence stops it.
 
-Where the module ocfs2_safe_writes works, each block is followed by the two kinds that OCFS2 loses without it: a forced
-write, and a first direct write into a cluster. The direct one comes last, because a later commit would hide its loss.
+Where the filesystem's kernel module works, each block is followed by two kinds that can be lost without it. The first
+is a forced write. The second is a first direct write into a cluster on OCFS2, and a write through a mapping into a hole
+on GFS2. It comes last, because a later commit would hide its loss. Neither would do on the other filesystem, where it
+can need a new lock.
 """
 
 import hashlib
@@ -17,15 +19,16 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
-from libo2cb.ctl.validation.journal import NEED_THE_MODULE, RECORDS, Drill, Entry, Journal, Kind, Writer
+from libo2cb.ctl.validation.journal import RECORDS, Drill, Entry, Journal, Kind, Writer
 from libo2cb.files import sync
 
 RECORD_BYTES: Final = 4096
 FILES: Final = 20
 PAUSE_SECONDS: Final = 0.2
 _SPARE_SECONDS: Final = 60.0
-_FILES: Final = {Kind.BLOCK: "blocks", Kind.FORCED: "forced", Kind.DIRECT: "direct"}
+_FILES: Final = {Kind.BLOCK: "blocks", Kind.FORCED: "forced", Kind.DIRECT: "direct", Kind.MAPPED: "mapped"}
 """The files that hold many records. A record's number is its place there."""
+_WITH_MODULE: Final = {"ocfs2": (Kind.FORCED, Kind.DIRECT), "gfs2": (Kind.FORCED, Kind.MAPPED)}
 
 
 def _content(drill: Drill, kind: Kind, record: int) -> bytes:
@@ -36,20 +39,29 @@ def _capacity(drill: Drill) -> int:
     return int((drill.seconds + _SPARE_SECONDS) / PAUSE_SECONDS)
 
 
-def prepare(drill: Drill, *, with_module: bool = False) -> None:
-    """Make the scratch directory, and allocate all blocks. Raises OSError."""
+def _kinds(fstype: str, *, with_module: bool) -> tuple[Kind, ...]:
+    return (Kind.BLOCK, *_WITH_MODULE[fstype]) if with_module else (Kind.BLOCK,)
+
+
+def _direct_stride(drill: Drill) -> int:
+    """Each direct record gets a cluster of its own, as far as half of the free space allows."""
+    volume = os.statvfs(drill.scratch)
+    share = volume.f_bavail * volume.f_frsize // 2 // _capacity(drill)
+    return max(min(volume.f_bsize, share) // RECORD_BYTES, 1) * RECORD_BYTES
+
+
+def prepare(drill: Drill, fstype: str = "ocfs2", *, with_module: bool = False) -> None:
+    """Make the scratch directory, and the files that hold many records. Raises OSError."""
     drill.scratch.mkdir(mode=0o700)
-    for kind in (Kind.BLOCK, Kind.FORCED) if with_module else (Kind.BLOCK,):
+    for kind in _kinds(fstype, with_module=with_module):
         with (drill.scratch / _FILES[kind]).open("xb") as file:
-            for _ in range(_capacity(drill)):
-                file.write(bytes(RECORD_BYTES))
-    if with_module:
-        # Each record gets a cluster of its own, as far as half of the free space allows.
-        volume = os.statvfs(drill.scratch)
-        share = volume.f_bavail * volume.f_frsize // 2 // _capacity(drill)
-        stride = max(min(volume.f_bsize, share) // RECORD_BYTES, 1) * RECORD_BYTES
-        with (drill.scratch / _FILES[Kind.DIRECT]).open("xb") as file:
-            os.posix_fallocate(file.fileno(), 0, stride * _capacity(drill))
+            if kind is Kind.DIRECT:
+                os.posix_fallocate(file.fileno(), 0, _direct_stride(drill) * _capacity(drill))
+            elif kind is Kind.MAPPED:
+                file.truncate(RECORD_BYTES * _capacity(drill))
+            else:
+                for _ in range(_capacity(drill)):
+                    file.write(bytes(RECORD_BYTES))
     sync(*drill.scratch.iterdir(), drill.scratch, drill.scratch.parent)
 
 
@@ -72,16 +84,39 @@ def _write_direct(descriptor: int, content: bytes, offset: int) -> None:
     os.fdatasync(descriptor)
 
 
+def _write_mapped(descriptor: int, content: bytes, offset: int) -> None:
+    """The kernel copies the record from a file in memory.
+
+    If Python stored it, an I/O error would end the program with SIGBUS, and a wait would stop all of its threads.
+    """
+    with (
+        mmap.mmap(descriptor, 0) as mapping,
+        memoryview(mapping)[offset : offset + len(content)] as place,
+        os.fdopen(os.memfd_create("record"), "r+b", buffering=0) as source,
+    ):
+        source.write(content)
+        if os.preadv(source.fileno(), [place], 0) != len(content):
+            raise OSError("a short write")
+    os.fdatasync(descriptor)
+
+
+_WRITERS: Final = {
+    Kind.BLOCK: _write,
+    Kind.FORCED: _write_forced,
+    Kind.DIRECT: _write_direct,
+    Kind.MAPPED: _write_mapped,
+}
+
+
 def _appender(drill: Drill, journal: Writer, kind: Kind, files: ExitStack) -> Callable[[int], None]:
     """Open the file of this kind, and return a function that writes its n-th record."""
-    descriptor = os.open(drill.scratch / _FILES[kind], os.O_WRONLY | (os.O_DIRECT if kind is Kind.DIRECT else 0))
+    descriptor = os.open(drill.scratch / _FILES[kind], os.O_RDWR | (os.O_DIRECT if kind is Kind.DIRECT else 0))
     files.callback(os.close, descriptor)
     stride = os.fstat(descriptor).st_size // _capacity(drill) // RECORD_BYTES
-    write = {Kind.BLOCK: _write, Kind.FORCED: _write_forced, Kind.DIRECT: _write_direct}[kind]
 
     def add(number: int) -> None:
         begun, record = journal.now(), number * stride
-        write(descriptor, _content(drill, kind, record), record * RECORD_BYTES)
+        _WRITERS[kind](descriptor, _content(drill, kind, record), record * RECORD_BYTES)
         journal.note(kind, begun, record)
 
     return add
@@ -97,7 +132,7 @@ def _add_files(drill: Drill, journal: Writer) -> None:
 
 
 @contextmanager
-def writing(drill: Drill, journal: Writer, *, with_module: bool = False) -> Iterator[None]:
+def writing(drill: Drill, journal: Writer, fstype: str = "ocfs2", *, with_module: bool = False) -> Iterator[None]:
     """Write the drill's files and its first block, and go on writing blocks for as long as the context lasts.
 
     A writer that hangs is not awaited.
@@ -107,8 +142,8 @@ def writing(drill: Drill, journal: Writer, *, with_module: bool = False) -> Iter
     """
     _add_files(drill, journal)
     stop = threading.Event()
-    files, kinds = ExitStack(), (Kind.BLOCK, *(NEED_THE_MODULE if with_module else ()))
-    appenders = [_appender(drill, journal, kind, files) for kind in kinds]
+    files = ExitStack()
+    appenders = [_appender(drill, journal, kind, files) for kind in _kinds(fstype, with_module=with_module)]
 
     def add_block(number: int) -> None:
         for add in appenders:

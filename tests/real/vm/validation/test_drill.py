@@ -85,10 +85,11 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
 
 
 @pytest.mark.apart
-def test_with_the_module_the_drill_also_keeps_direct_and_forced_records():
-    with empty_cluster(Plan(0, FASTEST, 2, "power", ("ocfs2",))) as cluster:
+@pytest.mark.parametrize(("fstype", "one", "other"), [("ocfs2", "direct", "forced"), ("gfs2", "forced", "mapped")])
+def test_with_the_module_the_drill_also_keeps_further_records(fstype, one, other):
+    with empty_cluster(Plan(0, FASTEST, 2, "power", (fstype,))) as cluster:
         safe_writes.load(cluster, 1)
-        assert re.search(r"among them [1-9]\d+ direct and [1-9]\d+ forced", passes(cluster, 1, "off by"))
+        assert re.search(rf"among them [1-9]\d+ {one} and [1-9]\d+ {other}", passes(cluster, 1, "off by"))
 
 
 @pytest.mark.apart

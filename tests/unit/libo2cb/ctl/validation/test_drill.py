@@ -1,6 +1,7 @@
 """The parts of the drill that need no cluster: its silence, its records and its verdict."""
 
 import errno
+import re
 import signal
 import subprocess
 import sys
@@ -62,19 +63,28 @@ def test_each_lost_or_changed_record_is_found_and_a_torn_entry_is_ignored(tmp_pa
     assert drill_verdict.records_line(found, records.lost(found)).what.startswith(f"{tmp_path} has lost 2 of ")
 
 
-@pytest.mark.parametrize("kind", [Kind.DIRECT, Kind.FORCED])
-def test_with_the_module_direct_and_forced_records_are_written_and_their_loss_is_told_apart(tmp_path, kind):
+@pytest.mark.parametrize(
+    ("fstype", "kind", "counted"),
+    [
+        ("ocfs2", Kind.DIRECT, r"\d+ direct and \d+ forced$"),
+        ("ocfs2", Kind.FORCED, r"\d+ direct and \d+ forced$"),
+        ("gfs2", Kind.MAPPED, r"\d+ forced and \d+ mapped$"),
+        ("gfs2", Kind.FORCED, r"\d+ forced and \d+ mapped$"),
+    ],
+)
+def test_with_the_module_further_records_are_written_and_their_loss_is_told_apart(tmp_path, fstype, kind, counted):
     drill = Drill(str(tmp_path), "F", "token", "boot", 1.0, False)
     notes = journal.Writer(tmp_path / "state", drill)
-    records.prepare(drill, with_module=True)
-    with records.writing(drill, notes, with_module=True):
-        until("more is written", lambda: len(journal.read(tmp_path / "state").of(Kind.DIRECT)) > 1)
+    records.prepare(drill, fstype, with_module=True)
+    with records.writing(drill, notes, fstype, with_module=True):
+        until("more is written", lambda: len(journal.read(tmp_path / "state").of(kind)) > 1)
     found = journal.read(tmp_path / "state")
-    assert " direct and " in drill_verdict.records_line(found, records.lost(found)).what
+    assert re.search(f"has all of .* among them {counted}", drill_verdict.records_line(found, records.lost(found)).what)
     with (drill.scratch / kind).open("r+b") as file:
         file.write(bytes(8))
     line = drill_verdict.records_line(found, records.lost(found))
-    assert (line.grade, "lost 1 of" in line.what, "ocfs2_safe_writes" in line.what) == ("wrong", True, True)
+    assert line.grade == "wrong"
+    assert re.search(f"lost 1 of .* {kind} writes, which {fstype}_safe_writes ", line.what)
 
 
 @pytest.mark.parametrize("content", [b"", b"[]\n", b'{"version": 1}\n', b'{"version": 2}\n'])
