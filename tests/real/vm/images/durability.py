@@ -20,11 +20,11 @@ from typing import Final
 from tests.real.vm.images.volatile_disk import BLOCK, SLOW, VolatileDisk
 
 DISK_BYTES: Final = 512 << 20
-_POINT: Final = Path("/mnt/durability")
-FILE: Final = _POINT / "file"
+POINT: Final = Path("/mnt/durability")
+FILE: Final = POINT / "file"
 CLUSTER: Final = 64 << 10
 _FIRST, _SECOND = CLUSTER, CLUSTER + 8 * BLOCK
-_PUNCH_HOLE, _BLKFLSBUF, _MS_RDONLY = 3, 0x1261, 1
+PUNCH_HOLE, MS_RDONLY, _BLKFLSBUF = 3, 1, 0x1261
 _IDLE_POLLS: Final = 10
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -32,6 +32,25 @@ _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 def _require(result: int) -> None:
     if result:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def fallocate(descriptor: int, mode: int, start: int, size: int) -> None:
+    """The system call, which Python offers only without a mode."""
+    _require(_LIBC.fallocate(descriptor, mode, ctypes.c_long(start), ctypes.c_long(size)))
+
+
+def syncfs(descriptor: int) -> None:
+    """The system call."""
+    _require(_LIBC.syncfs(descriptor))
+
+
+def _behind_multipath(path: str) -> str:
+    """A device that has this disk as its only path."""
+    table = f"0 {DISK_BYTES // 512} multipath 0 0 1 1 round-robin 0 1 1 {path} 1"
+    subprocess.run(("modprobe", "-a", "dm_multipath", "dm_round_robin"), check=True)
+    for words in (("create", "lun", "--table", table), ("mknodes",)):
+        subprocess.run(("dmsetup", *words), check=True, env=os.environ | {"DM_DISABLE_UDEV": "1"})
+    return "/dev/mapper/lun"
 
 
 def prepare(place: str) -> None:
@@ -44,22 +63,25 @@ def prepare(place: str) -> None:
         elif place == "preallocated":
             os.posix_fallocate(file.fileno(), CLUSTER, 2 * CLUSTER)
         elif place == "discarded":
-            _require(_LIBC.fallocate(file.fileno(), _PUNCH_HOLE, ctypes.c_long(CLUSTER), ctypes.c_long(CLUSTER)))
+            fallocate(file.fileno(), PUNCH_HOLE, CLUSTER, CLUSTER)
         elif place == "shared":  # as far as the volume can share extents
-            subprocess.run(("cp", "--reflink=auto", FILE, _POINT / "copy"), check=True)
+            subprocess.run(("cp", "--reflink=auto", FILE, POINT / "copy"), check=True)
         os.utime(FILE, (0, 0))  # or the result would depend on whether the clock ticks before the write
-        _require(_LIBC.syncfs(file.fileno()))
+        syncfs(file.fileno())
 
 
 class Trials:
     """Each begins on the same, empty filesystem."""
 
-    def __init__(self, writer: str, mkfs: list[str], options: str, *, flush_overtakes: bool = True) -> None:
+    def __init__(
+        self, writer: str, mkfs: list[str], options: str, *, flush_overtakes: bool = True, multipath: bool = False
+    ) -> None:
         self._writer, self._options = writer, options
         self._fstype = mkfs[0].removeprefix("mkfs.")
         self._disk = VolatileDisk(DISK_BYTES, flush_overtakes=flush_overtakes)
-        _POINT.mkdir(parents=True, exist_ok=True)
-        subprocess.run((*mkfs, self._disk.path), check=True, stdout=subprocess.DEVNULL)
+        self._device = _behind_multipath(self._disk.path) if multipath else self._disk.path
+        POINT.mkdir(parents=True, exist_ok=True)
+        subprocess.run((*mkfs, self._device), check=True, stdout=subprocess.DEVNULL)
         with self._mounted(self._disk.stable | self._disk.cache):
             FILE.touch()  # OCFS2 writes megabytes for its first inode
         self._empty = self._disk.stable | self._disk.cache
@@ -105,24 +127,29 @@ class Trials:
         return blocks
 
     def _has(self, blocks: dict[int, bytes], texts: dict[int, bytes]) -> bool:
-        # GFS2 does not wait for the last write of a replay, so a writable mount can fail: test_gfs2_replay.py.
-        with self._mounted(blocks, _MS_RDONLY):
+        with self._after_power_loss(blocks):
             data = FILE.read_bytes()
-            while self._disk.is_busy():
-                time.sleep(0.01)
         return all(data[at : at + BLOCK] == text.ljust(BLOCK, b"\0") for at, text in texts.items())
 
     @contextmanager
+    def _after_power_loss(self, blocks: dict[int, bytes]) -> Iterator[None]:
+        # GFS2 does not wait for the last write of a replay, so a writable mount can fail: test_gfs2_replay.py.
+        with self._mounted(blocks, MS_RDONLY):
+            yield
+            while self._disk.is_busy():
+                time.sleep(0.01)
+
+    @contextmanager
     def _mounted(self, blocks: dict[int, bytes], flags: int = 0) -> Iterator[None]:
-        with Path(self._disk.path).open("rb") as device:
+        with Path(self._device).open("rb") as device:
             fcntl.ioctl(device, _BLKFLSBUF)
         self._disk.stable, self._disk.cache = dict(blocks), {}
-        source, fstype, options = (it.encode() for it in (self._disk.path, self._fstype, self._options))
-        _require(_LIBC.mount(source, bytes(_POINT), fstype, flags, options))
+        source, fstype, options = (it.encode() for it in (self._device, self._fstype, self._options))
+        _require(_LIBC.mount(source, bytes(POINT), fstype, flags, options))
         try:
             yield
         finally:
-            _require(_LIBC.umount(bytes(_POINT)))
+            _require(_LIBC.umount(bytes(POINT)))
 
 
 if __name__ == "__main__":

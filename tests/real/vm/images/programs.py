@@ -9,7 +9,7 @@ from tests.real.vm.images.failover import mariadb_server
 CLIENT: Final = f"/usr/bin/python3 -B {Path(__file__).with_name('database_client.py')}"
 PREPARE: Final = "cd /; chmod 1777 /dev/shm; install -d -o nobody -m 700 /run/db /srv/vm/db"
 NFS_SERVER: Final = """modprobe nfsd; mountpoint -q /proc/fs/nfsd || mount -t nfsd nfsd /proc/fs/nfsd
-    echo 0 >/proc/sys/fs/leases-enable; touch /var/lib/nfs/{etab,rmtab}
+    touch /var/lib/nfs/{etab,rmtab}
     echo '/srv/vm 10.9.0.2(rw,sync,fsid=0,no_root_squash,no_subtree_check)' >/etc/exports
     exportfs -r; rpc.mountd -N 3; rpc.nfsd -N 3 --grace-time 10 2"""
 

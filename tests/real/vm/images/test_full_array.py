@@ -1,4 +1,4 @@
-"""The finding writes_refused, on a thin pool that runs full."""
+"""The finding writes_refused, and paused guests, on a thin pool that runs full."""
 
 import json
 from contextlib import contextmanager
@@ -8,7 +8,7 @@ import pytest
 from tests.real.vm.images.image import Image, Qemu
 from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.images.vm import Vm
-from tests.real.vm.lab import uml
+from tests.real.vm.lab import safe_writes, uml
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import Rig, stock
 from tests.support.stock_guests import typed
@@ -56,22 +56,46 @@ def test_status_asks_for_the_operator_until_the_finding_is_waived():
         cluster.until("status is OK", lambda: cluster.run(1, "ours ocfs2_ctl status").code == 0)
 
 
+def paused_guest(cluster, image):
+    """A guest whose write the pool has refused. The pool has space again."""
+    image.create(cluster.guests[1])
+    machine = Vm(cluster, 1, image)
+    machine.await_flushes(2)
+    machine._ask("stop")
+    typed(cluster, 1, FILL)
+    machine._ask("cont")
+    cluster.until("the guest is paused", lambda: is_paused(machine))
+    cluster.until("it is found", lambda: findings(cluster))
+    typed(cluster, 1, EXTEND)
+    return machine
+
+
+def is_paused(machine):
+    return machine._ask("query-status")["status"] == "io-error"
+
+
+def assert_that_a_stop_loses_nothing(cluster, machine, image):
+    machine.quit()
+    image.add_ledger(machine.ledger)
+    typed(cluster, 1, "sync; echo 1 >/proc/sys/vm/drop_caches")  # refused pages can still be there, marked clean
+    assert image.damage(cluster.guests[1]) == []
+    assert image.flushed
+
+
 @pytest.mark.apart
 @pytest.mark.parametrize("remote", [False, True])
 def test_a_paused_guest_that_is_stopped_has_all_its_flushed_writes(remote):
     with thin_volume(remote=remote) as cluster:
         image = Image.new("/srv/vm/disk", "qcow2", 256, Qemu(suite="trixie"))
-        image.create(cluster.guests[1])
-        machine = Vm(cluster, 1, image)
-        machine.await_flushes(2)
-        machine._ask("stop")
-        typed(cluster, 1, FILL)
+        assert_that_a_stop_loses_nothing(cluster, paused_guest(cluster, image), image)
+
+
+@pytest.mark.apart
+def test_with_the_module_a_resumed_guest_is_paused_again_and_loses_nothing():
+    with thin_volume(remote=False) as cluster:
+        safe_writes.load(cluster, 1)
+        image = Image.new("/srv/vm/disk", "qcow2", 256, Qemu("writeback", "io_uring", "trixie"))
+        machine = paused_guest(cluster, image)
         machine._ask("cont")
-        cluster.until("the guest is paused", lambda: machine._ask("query-status")["status"] == "io-error")
-        cluster.until("it is found", lambda: findings(cluster))
-        typed(cluster, 1, EXTEND)
-        machine.quit()
-        image.add_ledger(machine.ledger)
-        typed(cluster, 1, "sync; echo 1 >/proc/sys/vm/drop_caches")  # the refused pages are still there, marked clean
-        assert image.damage(cluster.guests[1]) == []
-        assert image.flushed
+        cluster.until("the guest is paused again", lambda: is_paused(machine))
+        assert_that_a_stop_loses_nothing(cluster, machine, image)

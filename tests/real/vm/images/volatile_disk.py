@@ -4,6 +4,7 @@ It does the least that a disk may: a write is stable only if it was forced, or w
 dm-log-writes records the same, but cannot hold back one chosen write.
 """
 
+import errno
 import fcntl
 import os
 import select
@@ -25,6 +26,7 @@ _HAS_FLUSH_AND_FUA: Final = 0b1101
 _READ, _WRITE, _FLUSH = 0, 1, 3
 _REQUEST: Final = struct.Struct(">4xHH8sQI")
 _SUCCESS: Final = struct.pack(">II", 0x67446698, 0)
+_FAILURE: Final = struct.pack(">II", 0x67446698, errno.EIO)
 
 
 class _Write(NamedTuple):
@@ -47,6 +49,8 @@ class VolatileDisk:
         slow: the text that makes a write slow.
         held: set when a slow write has arrived.
         requests: how many have arrived.
+        refused: a write that contains this text fails; None for no text.
+        refuses_flushes: whether those fail.
     """
 
     def __init__(self, size: int, *, flush_overtakes: bool) -> None:
@@ -55,6 +59,8 @@ class VolatileDisk:
         self.cache: dict[int, bytes] = {}
         self.reorders, self.holds, self.held, self.requests = False, False, threading.Event(), 0
         self.slow = SLOW
+        self.refused: bytes | None = None
+        self.refuses_flushes = False
         self._pending: list[_Write] = []
         self._socket, theirs = socket.socketpair()
         self.path = "/dev/nbd0"
@@ -96,9 +102,14 @@ class VolatileDisk:
         self.requests += 1
         if kind == _WRITE:
             data = self._socket.recv(length, socket.MSG_WAITALL)
+            if self.refused is not None and self.refused in data:
+                self._socket.sendall(_FAILURE + handle)
+                return
             self._pending.append(_Write(handle, offset // BLOCK, data, bool(flags & 1)))
             if self.slow in data:
                 self.held.set()
+        elif kind == _FLUSH and self.refuses_flushes:
+            self._socket.sendall(_FAILURE + handle)
         elif kind == _FLUSH:
             for write in () if self._flush_overtakes else reversed(self._ready()):
                 self._complete(write)

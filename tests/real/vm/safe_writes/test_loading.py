@@ -1,0 +1,74 @@
+"""Beside which kernels the modules build and load, and whether what they declare in modinfo is true."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from tests.real.vm.lab import safe_writes, uml
+from tests.real.vm.lab.stock import Rig, stock
+
+pytestmark = pytest.mark.apart
+
+WITHOUT_OLD_DIRECT_IO = {"ocfs2_lock_get_block": "ocfs2_lock_map", "ocfs2_dio_wr_get_block": "ocfs2_dio_wr_map"}
+VARIANTS = {
+    "today's OCFS2": ("ocfs2", {}, True),
+    "direct I/O with iomap": ("ocfs2", WITHOUT_OLD_DIRECT_IO | {"ocfs2_direct_IO": "ocfs2_iomap_next"}, True),
+    "unknown direct I/O": ("ocfs2", WITHOUT_OLD_DIRECT_IO, False),
+    "a probed function of OCFS2 is gone": ("ocfs2", {"ocfs2_dir_open": "ocfs2_open_dir"}, False),
+    "a probed function of GFS2 is gone": ("gfs2", {"gfs2_open_common": "gfs2_open_shared"}, False),
+    "a called function of GFS2 is gone": ("gfs2", {"withdraw_show": "withdrawn_show"}, False),
+    "an optional function of GFS2 is gone": ("gfs2", {"gfs2_iomap_end": "gfs2_iomap_done"}, True),
+}
+"""No kernel with these changes is packaged, so today's stands in, with renamed functions."""
+
+
+def output(*command):
+    return subprocess.run(command, check=True, capture_output=True, text=True).stdout
+
+
+def built(fstype, folder=safe_writes.FOLDER):
+    return safe_writes.module("uml", uml.FASTEST, folder).with_name(f"{fstype}_safe_writes.ko")
+
+
+def has_all_needs(fstype, filesystem):
+    symbols = set(output("nm", "--defined-only", "--format=just-symbols", filesystem).split())
+    needs = output("modinfo", "--field=needs", built(fstype)).split()
+    return all(symbols & set(need.split("|")) for need in needs)
+
+
+@pytest.mark.parametrize("variant", VARIANTS)
+def test_a_module_loads_exactly_where_its_needs_are_met(variant):
+    fstype, renamed, loads = VARIANTS[variant]
+    [today] = uml.fetch(uml.FASTEST).modules.rglob(f"{fstype}.ko")
+    with stock(Rig(1, 0, 0, suite=uml.FASTEST, control="nobody")) as cluster:
+        changed = cluster.guests[1].out / today.name
+        output("objcopy", *(f"--redefine-sym={old}={new}" for old, new in renamed.items()), today, changed)
+        cluster.run(1, f"modprobe {fstype} && rmmod {fstype} && insmod /out/{today.name}").check()
+        assert (cluster.run(1, safe_writes.load_command("uml", uml.FASTEST, fstype)).code == 0) == loads
+        assert has_all_needs(fstype, changed) == loads
+
+
+def copy_of_the_source(tmp_path, first_lines):
+    folder = shutil.copytree(safe_writes.FOLDER, tmp_path / "source")
+    (folder / "probes.h").write_text(first_lines + (folder / "probes.h").read_text())
+    return folder
+
+
+@pytest.mark.parametrize(("fstype", "helper"), [("ocfs2", "__blockdev_direct_IO"), ("gfs2", "iomap_release_folio")])
+def test_a_kernel_without_one_filesystem_need_not_export_its_helpers(tmp_path, fstype, helper):
+    """An unresolved symbol would fail the build of both modules."""
+    option = f"CONFIG_{fstype.upper()}_FS"
+    folder = copy_of_the_source(tmp_path, f"#undef {option}\n#undef {option}_MODULE\n")
+    assert helper in output("nm", "--undefined-only", built(fstype))
+    undefined = output("nm", "--undefined-only", built(fstype, folder))
+    assert helper not in undefined
+    assert "jbd2" not in undefined
+
+
+@pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
+def test_a_change_of_a_shared_header_changes_the_checksum(tmp_path, fstype):
+    folder = copy_of_the_source(tmp_path, "#define A_LATER_RELEASE\n")
+    before, after = (output("modinfo", "--field=srcversion", it) for it in (built(fstype), built(fstype, folder)))
+    assert before.strip()
+    assert before != after
