@@ -1,7 +1,8 @@
 """Where GFS2 needs the mount option errors=panic, and its price. For `check` and `setup volume`.
 
-If the disk refuses the record that commits a transaction, GFS2 withdraws, and yet fsync succeeds. A fence that only
-takes the disks away can cause just that. With the option the node stops before fsync returns.
+If the disk refuses the record that commits a transaction, GFS2 withdraws, and yet its own fsync succeeds. A fence that
+only takes the disks away can cause just that. With the option the node stops before fsync returns, also for a file that
+the module gfs2_safe_writes does not protect.
 """
 
 from collections.abc import Iterable, Iterator
@@ -18,7 +19,10 @@ from libo2cb.volumes.fstab import FstabLine
 OPTION: Final = "errors=panic"
 FLAG: Final = "--errors-panic"
 PRICE: Final = "if the whole array fails with I/O errors, every node that writes to the volume panics"
-_RISK: Final = "a fence leaves this node running, and GFS2's fsync can then acknowledge a write that is lost"
+_RISK: Final = (
+    "a fence leaves this node running, and wherever the module gfs2_safe_writes does not work, GFS2's fsync can then"
+    " acknowledge a write that is lost"
+)
 
 
 def is_set(entry: FstabLine) -> bool:

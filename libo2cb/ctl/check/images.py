@@ -16,7 +16,7 @@ from libo2cb.volumes.fstab import FstabLine
 
 STORAGE_CFG: Final = Path("/etc/pve/storage.cfg")
 _MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
-_GFS2_RISK: Final = "on GFS2, where a node's failure can give an image's blocks to another file"
+_GFS2_RISK: Final = "on GFS2, where a node's failure can leave an image with the blocks of another file"
 _GFS2_REMEDY: Final = f"move the images to OCFS2 or to logical volumes: see {_MANUAL}"
 _MAX_LINKS: Final = 40
 _DIRECT_CACHE_MODES: Final = frozenset({"none", "directsync"})
