@@ -11,6 +11,7 @@ from libo2cb.ctl.check import barriers
 from libo2cb.volumes import profile
 from tests.real.vm.images import durability
 from tests.real.vm.lab import cache, safe_writes
+from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
 
 _OCFS2: Final = ("mkfs.ocfs2", "-qF", "-M", "local")
@@ -32,6 +33,7 @@ def play(
     with_module: bool = True,
     packages: Sequence[str] = (),
     logs_errors: bool = False,
+    real_kprobes: bool = False,
 ) -> dict[tuple, object]:
     """The result of each scene.
 
@@ -43,12 +45,14 @@ def play(
         with_module: whether our kernel modules are loaded.
         packages: what the scenes need.
         logs_errors: whether the filesystem has a reason to complain. A crash of the kernel still fails the test.
+        real_kprobes: whether the guest runs in QEMU, with the suite's usual kernel.
     """
     mkfs, options = VOLUMES[volume]
     writer = cache.program(Path(durability.__file__).with_name("durable_write.c"))
     job = {"writer": str(writer), "mkfs": mkfs, "options": options, "scenes": scenes}
     packages = ("gfs2-utils", *(cache.lacking(*packages) if packages else ()))
-    with stock(Rig(1, 0, 0, suite=suite, control="nobody", packages=packages)) as cluster:
+    fields = {"nodes": 1, "volumes": 0, "suite": suite, "control": "nobody", "packages": packages}
+    with stock(emulated("the real kprobes", **fields) if real_kprobes else Rig(**fields)) as cluster:
         cluster.run(1, "modprobe -a nbd loop gfs2").check()
         if with_module:
             safe_writes.load(cluster, 1)

@@ -6,7 +6,8 @@ import subprocess
 import pytest
 
 from tests.real.vm.lab import safe_writes, uml
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.stock import NEWEST, Rig, stock
+from tests.real.vm.safe_writes import scenes
 
 pytestmark = pytest.mark.apart
 
@@ -47,6 +48,12 @@ def test_a_module_loads_exactly_where_its_needs_are_met(variant):
         cluster.run(1, f"modprobe {fstype} && rmmod {fstype} && insmod /out/{today.name}").check()
         assert (cluster.run(1, safe_writes.load_command("uml", uml.FASTEST, fstype)).code == 0) == loads
         assert has_all_needs(fstype, changed) == loads
+
+
+@pytest.mark.parametrize("suite", ["", "trixie", NEWEST], ids=["6.1-qemu", "6.12-qemu", "newest-qemu"])
+def test_both_load_with_real_kprobes_and_the_private_call_orders_a_mapped_file(suite):
+    """That call differs between kernels. A kernel that is too new for it fails here: read its source then."""
+    assert scenes.play("gfs2_aimed", suite, "gfs2", [("mapping",)], real_kprobes=True) == {("mapping",): 0}
 
 
 def copy_of_the_source(tmp_path, first_lines):
