@@ -1,5 +1,6 @@
 """What the kernel modules declare about themselves agrees with their code. tests/real/vm/safe_writes loads them."""
 
+import hashlib
 import re
 from pathlib import Path
 
@@ -41,3 +42,11 @@ def test_dkms_installs_each_module_that_is_built():
     built = re.findall(r"(\w+)\.o\b", (SYSTEM / "safe_writes/Kbuild").read_text())
     installed = re.findall(r"(?m)^BUILT_MODULE_NAME\[\d\]=(\w+)$", (SYSTEM / "config/dkms.conf").read_text())
     assert built == installed == [f"{fstype}_safe_writes" for fstype in FILESYSTEMS]
+
+
+@pytest.mark.parametrize("fstype", FILESYSTEMS)
+def test_a_change_of_a_shared_header_changes_each_modules_own_file(fstype):
+    """Otherwise srcversion would stay, and nobody would be told that the new module needs a reboot."""
+    headers = b"".join(path.read_bytes() for path in sorted((SYSTEM / "safe_writes").glob("*.h")))
+    line = f'MODULE_VERSION("{hashlib.sha256(headers).hexdigest()[:8]}");'
+    assert line in source(fstype).splitlines(), f"{fstype}_safe_writes.c needs {line}"

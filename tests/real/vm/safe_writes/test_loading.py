@@ -56,17 +56,13 @@ def test_both_load_with_real_kprobes_and_the_private_call_orders_a_mapped_file(s
     assert scenes.play("gfs2_aimed", suite, "gfs2", [("mapping",)], real_kprobes=True) == {("mapping",): 0}
 
 
-def copy_of_the_source(tmp_path, first_lines):
-    folder = shutil.copytree(safe_writes.FOLDER, tmp_path / "source")
-    (folder / "probes.h").write_text(first_lines + (folder / "probes.h").read_text())
-    return folder
-
-
 @pytest.mark.parametrize(("fstype", "helper"), [("ocfs2", "__blockdev_direct_IO"), ("gfs2", "iomap_release_folio")])
 def test_a_kernel_without_one_filesystem_need_not_export_its_helpers(tmp_path, fstype, helper):
     """An unresolved symbol would fail the build of both modules."""
     option = f"CONFIG_{fstype.upper()}_FS"
-    folder = copy_of_the_source(tmp_path, f"#undef {option}\n#undef {option}_MODULE\n")
+    folder = shutil.copytree(safe_writes.FOLDER, tmp_path / "source")
+    header = folder / "probes.h"
+    header.write_text(f"#undef {option}\n#undef {option}_MODULE\n{header.read_text()}")
     assert helper in output("nm", "--undefined-only", built(fstype))
     undefined = output("nm", "--undefined-only", built(fstype, folder))
     assert helper not in undefined
@@ -74,8 +70,10 @@ def test_a_kernel_without_one_filesystem_need_not_export_its_helpers(tmp_path, f
 
 
 @pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
-def test_a_change_of_a_shared_header_changes_the_checksum(tmp_path, fstype):
-    folder = copy_of_the_source(tmp_path, "#define A_LATER_RELEASE\n")
+def test_another_version_has_another_checksum(tmp_path, fstype):
+    folder = shutil.copytree(safe_writes.FOLDER, tmp_path / "source")
+    source = folder / f"{fstype}_safe_writes.c"
+    source.write_text(source.read_text().replace('MODULE_VERSION("', 'MODULE_VERSION("0'))
     before, after = (output("modinfo", "--field=srcversion", it) for it in (built(fstype), built(fstype, folder)))
     assert before.strip()
     assert before != after
