@@ -15,7 +15,35 @@ CHANNEL: Final = "ocfs2_controld.keys"
 VERSION: Final = 1
 """An incompatible version would need a different CPG group."""
 MAX_KEY: Final = 2**64 - 1
+_MAX_SESSION: Final = 2**24 - 1
 _FIRST: Final = ("key", "registering", "disks", "uncovered")
+
+
+@frozen
+class Session:
+    """An iSCSI session of a node.
+
+    Attributes:
+        initiator: the node's name, as it spells it: LIO heeds the capitals when it compares sessions.
+        target: the target's name.
+        group: the tag of the target's portal group.
+        number: the kernel's, from which open-iscsi makes the ISID.
+        user: a digest of the CHAP user's name; empty without CHAP.
+    """
+
+    initiator: str
+    target: str
+    group: int
+    number: int
+    user: str = ""
+
+
+@frozen
+class Unanswered:
+    """A failed node for which a login has been unanswered, and all the sessions that its fence has to end."""
+
+    node: int
+    sessions: tuple[Session, ...]
 
 
 @frozen
@@ -32,6 +60,9 @@ class Announcement:
         devices: its disks as they are configured, even those that are gone.
         in_use: those that hold a volume in use, each by its identifier or else as configured; None if not said.
         former: other keys that its earlier boots, or a renamed peer's, may have left on the disks.
+        sessions: all its iSCSI sessions; None if not said.
+        boots_from_iscsi: it logs in before its iscsid runs.
+        unanswered: the logins of which it knows, whichever member has sent them.
     """
 
     key: int
@@ -43,6 +74,9 @@ class Announcement:
     devices: tuple[str, ...] = ()
     in_use: tuple[str, ...] | None = None
     former: tuple[int, ...] = ()
+    sessions: tuple[Session, ...] | None = None
+    boots_from_iscsi: bool = False
+    unanswered: tuple[Unanswered, ...] = ()
 
 
 def encode(announcement: Announcement) -> bytes:
@@ -61,6 +95,31 @@ def valid_keys(value: object) -> tuple[int, ...]:
     return tuple(it for it in value if type(it) is int and 0 < it <= MAX_KEY) if isinstance(value, list) else ()
 
 
+def valid_sessions(value: object) -> tuple[Session, ...] | None:
+    """The sessions in a list from JSON; None if there is anything else in it, because a part of them proves nothing."""
+    if not isinstance(value, list):
+        return None
+    sessions = []
+    for each in value:
+        match each:
+            case {"initiator": str(name), "target": str(target), "group": int(group), "number": int(number)} if (
+                0 <= number <= _MAX_SESSION and isinstance(user := each.get("user"), str)
+            ):
+                sessions.append(Session(name, target, group, number, user))
+            case _:
+                return None
+    return tuple(sessions)
+
+
+def _unanswered(value: object) -> tuple[Unanswered, ...]:
+    found = []
+    for each in value if isinstance(value, list) else ():
+        match each:
+            case {"node": int(node), "sessions": listed} if sessions := valid_sessions(listed):
+                found.append(Unanswered(node, sessions))
+    return tuple(found)
+
+
 def decode(payload: bytes) -> Announcement:
     """Parse an announcement. Raises BadMessage."""
     try:
@@ -74,7 +133,10 @@ def decode(payload: bytes) -> Announcement:
             initiators, devices, in_use = (_texts(data.get(name)) for name in ("initiators", "devices", "in_use"))
             split, former = data.get("split") is True, valid_keys(data.get("former"))
             return Announcement(
-                key, registering, tuple(disks), uncovered, split, initiators or (), devices or (), in_use, former
+                *(key, registering, tuple(disks), uncovered, split, initiators or (), devices or (), in_use, former),
+                sessions=valid_sessions(data.get("sessions")),
+                boots_from_iscsi=data.get("boots_from_iscsi", False) is not False,
+                unanswered=_unanswered(data.get("unanswered")),
             )
         case _:
             raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type")

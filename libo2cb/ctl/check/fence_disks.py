@@ -9,7 +9,7 @@ from typing import Final
 from libo2cb.config import ConfigError, Fencing, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence import sbd, sbd_settings, shared_disk
-from libo2cb.fence.scsi import multipath, nvme, record, tgt, topology
+from libo2cb.fence.scsi import listing, login, login_helper, multipath, nvme, record, tgt, topology
 from libo2cb.fence.scsi.abort import UNSEEN_ABORT_SECONDS
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks
 from libo2cb.fence.scsi.keys import Keys
@@ -19,7 +19,7 @@ from libo2cb.fence.scsi.tools import MPATHPERSIST, NVME_CLI
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.human import some
 from libo2cb.kernel.disks import block
-from libo2cb.status.check_line import CheckLine, failed, note
+from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.wording import shown
 from protocol.array_outage import RESET_SECONDS
 
@@ -44,7 +44,7 @@ def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iter
         disks = disks_of(agents_of(fencing, node), fencing.timeout)
         for disk in disks:
             yield from _check_reserved_disk(disk, run_dir)
-        yield from _note_plain_preempt(disks)
+        yield from _note_plain_preempt(disks, run_dir)
         if on_tgt := [disk.path for disk in disks if tgt.serves(disk.path)]:
             yield failed("fencing", f"{some(on_tgt)}: {tgt.FAULTS}", tgt.INSTEAD)
         if disks:
@@ -52,11 +52,29 @@ def check_fence_disks(fencing: Fencing, node: str, run_dir: Path | None) -> Iter
                 yield failed("fencing", why, do)
 
 
-def _note_plain_preempt(disks: Sequence[Disk]) -> Iterator[CheckLine]:
+def _note_plain_preempt(disks: Sequence[Disk], run_dir: Path | None) -> Iterator[CheckLine]:
     reasons = {disk.path: why for disk in disks if (why := disk.why_no_abort())}
+    if not reasons:
+        return
+    why_wait, do = _why_wait([disk for disk in disks if disk.path in reasons], run_dir)
     for why in dict.fromkeys(reasons.values()):
-        paths = some([path for path in reasons if reasons[path] == why])
-        yield note("fencing", f"a fence sends a plain PREEMPT to {paths}, and waits {UNSEEN_ABORT_SECONDS:g} s: {why}")
+        sends = f"a fence sends a plain PREEMPT to {some([path for path in reasons if reasons[path] == why])}"
+        if why_wait:
+            causes = "; ".join(dict.fromkeys((why, why_wait)))
+            yield note("fencing", f"{sends}, and waits {UNSEEN_ABORT_SECONDS:g} s: {causes}", do)
+        else:
+            yield passed("fencing", f"{sends}, and ends the failed node's sessions by a login under its name")
+
+
+def _why_wait(disks: Sequence[Disk], run_dir: Path | None) -> tuple[str, str]:
+    """Return why no login can take the place of the wait, and a remedy. Only the daemon knows the other nodes."""
+    for disk in disks:
+        if why := listing.read(disk, disk.live_paths()[0]).obstacle:
+            return why, ""
+    if why := login.why_unavailable():
+        return why, "apt-get install libiscsi7" if why == login_helper.NO_LIBRARY else ""
+    known = record.load(run_dir)
+    return known.why_wait if known else "", ""
 
 
 def _check_sbd(table: FenceDevice, timeout: float) -> Iterator[CheckLine]:

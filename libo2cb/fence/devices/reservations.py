@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, cast
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.proof import ASKABLE, FenceEffect, Proof
-from libo2cb.fence.scsi import abort, doubts, further_paths, record, rules, tools, validated
+from libo2cb.fence.scsi import abort, doubts, further_paths, listing, login, record, rules, sessions, tools, validated
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, on_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
@@ -20,6 +20,8 @@ from libo2cb.status.reason import RebootHere, RebootTested
 
 MULTIPATH_WAIT_SECONDS: Final = 5.0
 """The default of power_wait with multipath. Before 0.13, multipathd can register a key just after its removal."""
+_RETRY_SECONDS: Final = 1.0
+_FOR_WRITES: Final = (abort.Wait, sessions.LogIn, sessions.Hold)
 
 
 class NotEnforced(DeviceError):
@@ -31,6 +33,24 @@ class _DiskTest(NamedTuple):
 
     readings: list[rules.Reading]
     unknown: list[str]
+
+
+class _Sent(NamedTuple):
+    """A preemption that was sent.
+
+    Attributes:
+        failure: its error; empty if the disk has confirmed it.
+        listing: what the disk has shown before a plain PREEMPT; None if an abort was sent.
+    """
+
+    step: rules.Preempt
+    failure: str
+    listing: sessions.Listing | None
+
+    def added_to(self, progress: abort.Progress) -> abort.Progress:
+        if self.listing is None or self.failure:
+            return abort.after(progress, self.step, ok=not self.failure)
+        return abort.after_plain_preempt(progress, self.step, self.listing)
 
 
 class ReservationDevice(Device):
@@ -88,6 +108,7 @@ class ReservationDevice(Device):
         readings: dict[str, rules.Reading] = {}
         due = list(self._disks)
         tried: dict[rules.Preempt, str] = {}
+        drained_at = 0.0
         while True:
             readings |= zip(due, self._read_disks(due), strict=True)
             due = list(self._disks)
@@ -114,14 +135,27 @@ class ReservationDevice(Device):
                     delay = 0
                 case rules.Preempt():
                     batch = [it for it in rules.together(step, list(readings.values()), tried) if it not in tried]
-                    for each, failure, aborted in self._preempt(batch, own.key, readings, decide):
-                        tried[each], progress = failure, abort.after(progress, each, ok=aborted)
+                    for sent in self._preempt(batch, own.key, readings, decide):
+                        tried[sent.step], progress = sent.failure, sent.added_to(progress)
                     due = [each.disk for each in batch]
-                case _:
+                case abort.Drain():
                     self._require_enforcement()
                     progress = abort.after(progress, step)
                     following = self._next_step(own, list(readings.values()), progress)
-                    self._let_writes_end(step, readings, wait_follows=isinstance(following, abort.Wait))
+                    self._drain(readings)
+                    time.sleep(self._power_wait(wait_follows=isinstance(following, _FOR_WRITES)))
+                    drained_at = time.monotonic()
+                case abort.Wait():
+                    self._require_enforcement()
+                    why = f"no abort was seen to succeed on {step.disk}, and {step.why}"
+                    self.agent.note("off", f"waiting {step.seconds:g} s, because {why}")
+                    self._wait_until(drained_at + step.seconds)
+                    progress = abort.after(progress, step)
+                case _:
+                    progress = self._end_sessions(partial(self._next_step, own, list(readings.values())), progress)
+                    # The time of the logins counts towards the default of power_wait.
+                    rest = self._power_wait(wait_follows=False) - self._power_wait(wait_follows=True)
+                    self._wait_until(drained_at + rest)
 
     def _require_enforcement(self) -> None:
         """Raise NotEnforced if a validation has seen one of the disks accept the write of a node without a key."""
@@ -154,38 +188,86 @@ class ReservationDevice(Device):
         own: int,
         readings: Mapping[str, rules.Reading],
         decide: Callable[[], abort.Step],
-    ) -> list[tuple[rules.Preempt, str, bool]]:
-        """Send these commands together. Returns each that was sent, with its error and whether an abort was confirmed.
+    ) -> list[_Sent]:
+        """Send these commands together. Returns those that were sent.
 
         A command may have to wait for its turn, and quorum can be lost meanwhile. So each is decided once more.
         """
 
-        def send(disk: Disk) -> tuple[rules.Preempt, str, bool] | None:
+        def send(disk: Disk) -> _Sent | None:
             key, aborts = batch[0].key, not disk.why_no_abort()
+            listed = None if aborts else self._listing(disk, readings[disk.path])  # afterwards the key's part is gone
             if decide() != batch[0]:
                 return None
             answer = disk.send_preempt(key, own, abort=aborts, reading=readings[disk.path])
             failure = "" if answer.ok else answer.text
             done = "preempted and aborted" if aborts else "preempted without an abort"
             self.agent.note("off", f"key {key:#x} on {disk.path}: {failure or done}")
-            return rules.Preempt(disk.path, key), failure, answer.ok and aborts
+            return _Sent(rules.Preempt(disk.path, key), failure, listed)
 
         return list(filter(None, on_disks(send, (self._disks[each.disk] for each in batch))))
 
-    def _let_writes_end(
-        self, step: abort.Drain | abort.Wait, readings: dict[str, rules.Reading], *, wait_follows: bool
-    ) -> None:
-        if isinstance(step, abort.Drain):
-            on_disks(lambda disk: disk.drain(readings[disk.path]), self._disks.values())
-            time.sleep(self._power_wait(wait_follows=wait_follows))
-            return
-        self.agent.note("off", f"waiting {step.seconds:g} s, because no abort was seen to succeed on {step.disk}")
-        end = time.monotonic() + step.seconds
+    def _drain(self, readings: Mapping[str, rules.Reading]) -> None:
+        on_disks(lambda disk: disk.drain(readings[disk.path]), self._disks.values())
+
+    def _listing(self, disk: Disk, reading: rules.Reading) -> sessions.Listing:
+        if self._record().watcher is None:
+            return sessions.Listing("only ocfs2_controld logs in for a failed node")
+        return listing.read(disk, reading.paths[0].disk if reading.paths else disk.path)
+
+    def _end_sessions(self, decide: Callable[[abort.Progress], abort.Step], progress: abort.Progress) -> abort.Progress:
+        """Log in for as long as that is the next step, and return the progress.
+
+        The disks are not read meanwhile: a waiting login can keep this node's own connection to them from coming back.
+        """
+        noted = ""
+        while isinstance(step := decide(progress), sessions.LogIn | sessions.Hold):
+            self._require_wanted()
+            if isinstance(step, sessions.Hold):
+                line, succeeded = f"no login is sent, because {step.why}", False
+            else:
+                error, unanswered = self._log_in(step)
+                progress, succeeded = abort.after_login(progress, step, error, unanswered=unanswered), not error
+                line = f"login as {sessions.port_of(step.session)}: {error or 'its session has ended'}"
+                if step.due <= progress.logins.ended:
+                    self._watcher().answered(self._victim())
+            if line != noted:
+                self.agent.note("off", noted := line)
+            if not succeeded:
+                time.sleep(_RETRY_SECONDS)
+        return progress
+
+    def _log_in(self, step: sessions.LogIn) -> tuple[str, bool]:
+        """Send one login, and wait for its end. Returns its error, and whether it has been unanswered."""
+        watcher = self._watcher()
+        if (sent := login.begin(step.session, self._disks.values(), watcher)) is None:
+            return "this node has no session to that portal group", False
+        while True:
+            has_ended = sent.wait(_RETRY_SECONDS)
+            if sent.is_unanswered and sent.connected_at:
+                watcher.unanswered(self._victim(), step.due, sent.connected_at)
+            if has_ended:
+                return sent.error, sent.is_unanswered
+            self._require_wanted()
+
+    def _watcher(self) -> login.Watcher:
+        watcher = self._record().watcher
+        assert watcher is not None  # noqa: S101 (no other record has sessions)
+        return watcher
+
+    def _victim(self) -> int:
+        target = self._target(self._record().cluster)
+        return target.number if target else 0
+
+    def _wait_until(self, end: float) -> None:
         while (left := end - time.monotonic()) > 0:
-            # A new boot of the node cannot mount until this call is over.
-            if not self.context.is_wanted():
-                raise DeviceError(f"{self.agent.node} is back or fenced, or quorum is lost", "see ocfs2_ctl status")
+            self._require_wanted()
             time.sleep(min(left, 1.0))
+
+    def _require_wanted(self) -> None:
+        """A new boot of the node cannot mount until this call is over."""
+        if not self.context.is_wanted():
+            raise DeviceError(f"{self.agent.node} is back or fenced, or quorum is lost", "see ocfs2_ctl status")
 
     def test(self, *, runs: bool) -> str:
         """Read the disks. A node without a mount may not have registered yet; its own status then says why."""

@@ -4,6 +4,7 @@ The decisions, which do no I/O:
 
     rules.py          when to register a key, and when a node counts as fenced
     abort.py          when the writes of a node that has lost its key have ended
+    sessions.py       when a login to LIO shows that, in place of a wait
     paths.py          combines the answers of a disk's paths
     sharing.py        whether all nodes have the same fence disks
     dropping.py       when a disk may be taken out of the fence disks
@@ -24,6 +25,9 @@ Sending commands to the disks:
     nvme.py           those commands for NVMe
     sg_io.py          the frequent SCSI commands, without a process for each
     sg_io_helper.py   the program that sends them
+    listing.py        whether a disk's target may get a login, and which sessions have a key
+    login.py          a login under a failed node's name
+    login_helper.py   the program that sends it
     tools.py          runs the programs of sg.py and nvme.py
     outstanding.py    the commands that have timed out and are still in the kernel
 
@@ -31,6 +35,7 @@ What we know of the storage, and of the ways to it:
 
     array.py          the disks that are on an array, and whether they have a path
     iscsi_wait.py     iSCSI sessions, and how long their I/O waits for the array
+    iscsi_sessions.py this node's sessions, as it announces them
     multipath.py      the settings of multipath
     further_paths.py  the paths that a disk's name does not lead to
     initiators.py     the names by which the storage knows this node

@@ -7,15 +7,17 @@ Unless every disk has confirmed an abort to this fence, it then waits as well, o
 not trusted gets a plain PREEMPT (lio.py). Or an earlier attempt has timed out or lost its node, and its abort may still
 be running.
 
-This is a precaution. No command proves that a storage has no write left.
+This is a precaution. No command proves that a storage has no write left. But on LIO a login does, and sessions.py says
+when that takes the place of the wait.
 """
 
 from collections.abc import Sequence
+from dataclasses import field
 from typing import Final, TypeAlias
 
-from libo2cb.fence.scsi import rules
+from libo2cb.fence.scsi import rules, sessions
 from libo2cb.fence.scsi.rules import Cluster, Preempt, Reading, Registration
-from protocol.frozen import frozen, replace
+from protocol.frozen import EMPTY, frozen, replace
 
 UNSEEN_ABORT_SECONDS: Final = 30.0
 """The wait for an abort that no disk has confirmed.
@@ -39,12 +41,14 @@ class Progress:
         failed: all other preemptions, including those that were sent without an abort.
         drained: a read has got through each disk since the last of them.
         waited: the wait has passed since then.
+        logins: what it knows of the victim's sessions.
     """
 
     succeeded: frozenset[Preempt] = frozenset()
     failed: frozenset[Preempt] = frozenset()
     drained: bool = False
     waited: bool = False
+    logins: sessions.Attempt = field(default_factory=sessions.Attempt)
 
 
 @frozen
@@ -54,21 +58,25 @@ class Drain:
 
 @frozen
 class Wait:
-    """The step that waits for the victim's last writes, because this disk has not confirmed their abort."""
+    """The step that waits for the victim's last writes, because this disk has not confirmed their abort.
+
+    `why` says why no login has shown their end.
+    """
 
     disk: str
     seconds: float
+    why: str = field(default="", compare=False)
 
 
-Step: TypeAlias = rules.FenceStep | Drain | Wait
+Step: TypeAlias = rules.FenceStep | Drain | sessions.LogIn | sessions.Hold | Wait
 
 
 def next_step(
     victim: int, own: Registration, readings: Sequence[Reading], cluster: Cluster, progress: Progress
 ) -> Step:
-    """The next step of a fence: that of `rules.fence_step`, and once the keys are gone, the read and the wait.
+    """The next step: that of `rules.fence_step`, and once the keys are gone, the read, logins and the wait.
 
-    All disks have to be read anew after each step.
+    All disks have to be read anew after each step, except between two logins.
     """
     step = rules.fence_step(victim, own, readings, cluster)
     if not isinstance(step, rules.Done):
@@ -78,7 +86,17 @@ def next_step(
     key = next((node.key for node in cluster.nodes if node.number == victim), 0)
     confirmed = {it.disk for it in progress.succeeded if it.key == key} - {it.disk for it in progress.failed}
     unseen = [each.disk for each in readings if each.disk not in confirmed]
-    return Wait(unseen[0], UNSEEN_ABORT_SECONDS) if unseen and not progress.waited else step
+    disks, sent = [each.disk for each in readings], progress.succeeded | progress.failed
+    logins = progress.logins
+    if progress.waited or not unseen:  # only a login that has been unanswered is still needed
+        logins = replace(logins, removed=EMPTY)
+    match decision := sessions.decide(victim, cluster, logins, disks=disks, aborted=confirmed, sent=sent):
+        case sessions.LogIn() | sessions.Hold():
+            return decision
+        case sessions.Unproven(why) if unseen and not progress.waited:
+            return Wait(unseen[0], UNSEEN_ABORT_SECONDS, why)
+        case _:
+            return step
 
 
 def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) -> Progress:
@@ -88,8 +106,19 @@ def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) 
     if isinstance(step, Wait):
         return replace(progress, waited=True)
     if ok:
-        return Progress(progress.succeeded | {step}, progress.failed)
-    return Progress(progress.succeeded, progress.failed | {step})
+        return Progress(progress.succeeded | {step}, progress.failed, logins=progress.logins)
+    return Progress(progress.succeeded, progress.failed | {step}, logins=progress.logins)
+
+
+def after_plain_preempt(progress: Progress, step: Preempt, listing: sessions.Listing) -> Progress:
+    """Return the progress after a plain PREEMPT that the disk has confirmed. The listing is from before it."""
+    logins = replace(progress.logins, removed=progress.logins.removed.put(step, listing))
+    return replace(after(progress, step, ok=False), logins=logins)
+
+
+def after_login(progress: Progress, step: sessions.LogIn, error: str, *, unanswered: bool) -> Progress:
+    """Return the progress after a login, as `sessions.after` describes it."""
+    return replace(progress, logins=sessions.after(progress.logins, step, error, unanswered=unanswered))
 
 
 def command_name(*, aborts: bool) -> str:

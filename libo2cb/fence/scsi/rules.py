@@ -33,6 +33,7 @@ from typing import Final, TypeAlias
 from libo2cb.engine.advice import IF_DISKLESS_HERE
 from libo2cb.status.reason import RebootHere
 from protocol.frozen import frozen, replace
+from protocol.reservations import Session
 
 UNFENCE: Final = "ocfs2_ctl fence unfence"
 NO_SUCH_DEVICE: Final = "there is no such device"
@@ -120,6 +121,9 @@ class Node:
         split: it has announced that the paths of one of its disks disagree.
         devices: its disks as they are configured there, where they are known.
         in_use: those of its disks that hold a volume in use; None if it has not said.
+        sessions: its iSCSI sessions; None if it has not said.
+        boots_from_iscsi: it has announced that it logs in before its iscsid runs.
+        unanswered: if some member's login for it has been unanswered, the sessions that its fence has to end.
     """
 
     number: int
@@ -136,6 +140,9 @@ class Node:
     split: bool = False
     devices: frozenset[str] = frozenset()
     in_use: frozenset[str] | None = None
+    sessions: tuple[Session, ...] | None = None
+    boots_from_iscsi: bool = False
+    unanswered: frozenset[Session] = frozenset()
 
 
 @frozen

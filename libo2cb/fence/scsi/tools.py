@@ -78,6 +78,8 @@ With "registrants only", Linux's target tells the holder that it has preempted a
 """
 SG_COMPARE_AND_WRITE: Final = Tool("sg_compare_and_write_path", "sg3-utils", read="", register="")
 """sg_compare_and_write, which only tries whether a disk accepts a write."""
+SG_RAW: Final = Tool("sg_raw_path", "sg3-utils", read="", register="")
+"""sg_raw, which only tries whether a disk knows a command."""
 
 
 def tool_of(agent: FenceAgent) -> Tool | None:
@@ -178,19 +180,29 @@ def _split(program: str) -> tuple[str, ...]:
 
 
 def run(
-    path: str, program: str, tool: Tool, arguments: str, timeout: float, *, once: bool = False, given: bytes = b""
+    path: str,
+    program: str,
+    tool: Tool,
+    arguments: str,
+    timeout: float,
+    *,
+    once: bool = False,
+    given: bytes = b"",
+    after: str = "",
 ) -> Answer:
     """Send a command on one path. It is repeated after an error that may pass.
 
     Args:
         once: repeat it only if it has certainly not been carried out.
         given: the program's input.
+        after: the arguments that follow the path.
 
     Raises:
         NotStarted: this node is short of processes, memory or open files.
     """
     passing = {Outcome.ATTENTION} if once else {Outcome.ATTENTION, Outcome.NOT_READY, Outcome.FAILED}
     command = (*_split(program), *arguments.split(), *(("-d",) if tool in (SG_PERSIST, MPATHPERSIST) else ()), path)
+    command += tuple(after.split())
     answer = Answer(Outcome.FAILED)
     for _ in range(MAX_ATTEMPTS):
         result = outstanding.execute(path, Path(command[0]).name, command, timeout, given=given, kept=OUTPUT_BYTES)

@@ -5,11 +5,13 @@ configuration one by one. So each daemon announces the key that it really has.
 """
 
 from collections.abc import Callable
+from typing import Any
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
 from libo2cb.events import Event, log
 from ocfs2_controld.core.plugin import PluginContext
 from protocol.framing import BadMessage
+from protocol.frozen import replace
 from protocol.reservations import CHANNEL, Announcement, decode, encode
 
 
@@ -18,6 +20,7 @@ class KeyExchange:
 
     Args:
         changed: called after each event.
+        received: called before that, with each announcement of another node.
 
     Attributes:
         announced: by node id. That of a lost node stays, because its fence needs it.
@@ -25,12 +28,16 @@ class KeyExchange:
         inherited: those whose announcement is only known from the previous daemon's record.
     """
 
-    def __init__(self, context: PluginContext, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, context: PluginContext, changed: Callable[[], None], received: Callable[[Announcement], None]
+    ) -> None:
         self.announced: dict[int, Announcement] = {}
         self.present: set[int] = set()
         self.inherited: frozenset[int] = frozenset()
         self._context = context
         self._changed = changed
+        self._received = received
+        self._amendments: dict[str, Any] = {}
         self._channel = context.channel(CHANNEL)
         self._ours: Announcement | None = None
         self._local = 0
@@ -44,12 +51,21 @@ class KeyExchange:
 
     async def announce(self, local: int, ours: Announcement) -> None:
         """Announce our key if it has changed. The first call joins the group."""
+        ours = replace(ours, **self._amendments)
         before, self._ours, self._local = self._ours, ours, local
         self.announced[local] = ours
         if before is None:
             await self._channel.start(self._context.guard(self._receive))
         elif ours != before and self._awaited is not None:
             self._channel.send(encode(ours))
+
+    def amend(self, **fields: Any) -> None:
+        """Change these fields in our present announcement, and in all later ones."""
+        self._amendments |= fields
+        if self._ours is not None and (ours := replace(self._ours, **fields)) != self._ours:
+            self._ours = self.announced[self._local] = ours
+            if self._awaited is not None:
+                self._channel.send(encode(ours))
 
     async def close(self) -> None:
         """Leave the group."""
@@ -83,3 +99,4 @@ class KeyExchange:
             self.announced[node] = announcement
             self.inherited -= {node}
             self.present.add(node)
+            self._received(announcement)

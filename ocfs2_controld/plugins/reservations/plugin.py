@@ -32,10 +32,11 @@ from ocfs2_controld.plugins.reservations import view
 from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
 from ocfs2_controld.plugins.reservations.former_keys import FormerKeys
+from ocfs2_controld.plugins.reservations.logins import Logins
 from ocfs2_controld.plugins.reservations.missing_keys import MissingKeys
 from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
 from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey, targets
-from protocol.frozen import replace
+from protocol.frozen import EMPTY, replace
 from protocol.reservations import Announcement
 
 METHOD: Final = "scsi"
@@ -60,7 +61,9 @@ class Reservations(Plugin):
         super().__init__(context)
         self._fencing = context.config.fencing
         self._run = context.config.sockets.run
-        self._exchange = KeyExchange(context, self._follow)
+        self._exchange = KeyExchange(context, self._follow, self._take_announcement)
+        self._logins = Logins(context, self._exchange, self._follow)
+        self._follows_sessions = False
         self._connections = Connections(self._run)
         self._returned = ReturnedKeys(context)
         self._former = FormerKeys(self._run if in_sandbox(context.config) else STATE_DIR)
@@ -96,6 +99,7 @@ class Reservations(Plugin):
     def update(self, state: State) -> None:
         """Follow the cluster."""
         old, self._state = self._state, state
+        self._logins.update(state)
         parts = ("engine", "channel", "table", "locals", "mounts", "kernel_read")
         moved = old is None or any(getattr(state, part) is not getattr(old, part) for part in parts)
         if moved or (old and old.fencing.locked_out != state.fencing.locked_out):
@@ -105,12 +109,20 @@ class Reservations(Plugin):
         """Show how keys are removed, and what is wrong with the disks although mounts go ahead."""
         tests = tuple(outcome(report.local_name or "", METHOD, why, do) for why, do in self._faults())
         fencing = report.fencing.model_copy(update={"tests": (*report.fencing.tests, *tests)})
+        changes: dict[str, object] = {}
         if self._survey is not None:
-            plain = self._survey.without_abort
-            way = abort.command_name(aborts=not plain)
-            way += f" and {abort.UNSEEN_ABORT_SECONDS:g} s wait" if plain else ""
+            plain, why_wait = self._survey.without_abort, self._logins.why_wait
+            way, seconds = abort.command_name(aborts=not plain), f"{abort.UNSEEN_ABORT_SECONDS:g} s"
+            if plain:
+                way += " and login" if why_wait == "" else f" and {seconds} wait"
+            if plain and why_wait:
+                changes["notes"] = (*report.notes, f"a fence waits {seconds} for a node's last writes: {why_wait}")
             fencing = fencing.model_copy(update={"preemption": way, "plain_preempt": plain})
-        return report.model_copy(update={"fencing": fencing})
+        return self._logins.extend_report(report.model_copy(update={"fencing": fencing, **changes}))
+
+    def running_arrays(self) -> set[str]:
+        """The identifiers of the disks whose array is known to be running, although it may accept no login."""
+        return self._logins.running_arrays()
 
     def _faults(self) -> Iterator[tuple[str, str]]:
         if self._survey and self._survey.uncovered:
@@ -156,14 +168,33 @@ class Reservations(Plugin):
 
     def _view(self, state: State, found: Survey) -> rules.Cluster:
         announced, complete = self._exchange.announced.copy(), self._exchange.complete
-        now = self.context.now()
-        return view.cluster(state, found.keys, announced, exchanged=complete, positional=found.positional, now=now)
+        return view.cluster(
+            state,
+            found.keys,
+            announced,
+            exchanged=complete,
+            positional=found.positional,
+            silent=announced.keys() - self._exchange.present.copy() - {state.engine.local},
+            held=self._logins.held,
+            now=self.context.now(),
+        )
+
+    def _to_inspect(self) -> tuple[list[Disk], rules.Cluster, object] | None:
+        """See Logins.inspect."""
+        if not self.without_abort or self._state is None or view.is_node_lost(self._state):
+            return None
+        if self._first_disk is None or self._first_disk.error:
+            return None
+        disks = [disk for disk in self.disks if disk.path in self.without_abort]
+        return disks, self.cluster(), (self._first_disk.listed, len(self._first_disk.paths))
 
     def _for_fence(self, state: State) -> record.Record | None:
         """Safe in the thread of a fence, because all that it reads is immutable or copied."""
         own, found, inherited = self._own, self._survey, self._exchange.inherited
         known = self._view(state, found) if found else record.unknown_cluster(state.engine.local)
-        return record.Record(self._boot, own, view.doubting(known, inherited)) if own.key else None
+        return (
+            record.Record(self._boot, own, view.doubting(known, inherited), watcher=self._logins) if own.key else None
+        )
 
     @property
     def _has_key(self) -> bool:
@@ -182,6 +213,9 @@ class Reservations(Plugin):
         members = {engine.name(number): announced[number].initiators for number in others}
         return initiators.clash(self._initiators, members, registered=self._has_key)
 
+    def _take_announcement(self, announcement: Announcement) -> None:
+        self._logins.adopt(announcement)
+
     def _follow(self) -> None:
         """Record a change at once, even while a disk hangs, and have the task look at it."""
         if self._state is None:
@@ -196,6 +230,7 @@ class Reservations(Plugin):
 
     def _save(self) -> asyncio.Future[None]:
         new = record.Record(self._boot, self._own, self.cluster(), self._watched(), self._returned.names)
+        new = replace(new, held=self._logins.held, why_wait=self._logins.why_wait or "")
         return self._writer.do(partial(self._write, new))
 
     def _watched(self) -> frozenset[int]:
@@ -219,6 +254,7 @@ class Reservations(Plugin):
     async def _restore(self) -> None:
         """Take over from the previous daemon of this boot."""
         known = await self._writer.do(partial(record.load, self._run))
+        self._logins.start(known.held if known is not None and known.boot == self._boot else EMPTY)
         if known is not None and known.boot == self._boot:
             self._own, self._is_recorded = known.own, bool(known.own.disks)
             self._returned.inherited, self._returned.names = known.locked_out, known.returned
@@ -305,6 +341,10 @@ class Reservations(Plugin):
                     raise
                 # corosync or LVM is away for now, and our key must be watched all the same.
             self._surveyed = inputs(state)
+        if self._survey is not None and not self._follows_sessions:
+            self._follows_sessions = True
+            self.context.spawn(self._logins.announce_sessions())
+            self.context.spawn(self._logins.inspect(self._to_inspect))
         if self._survey is not None and self._server is None:
             with suppress(OSError):  # the key must be watched all the same; status names the directory
                 self._server = await asyncio.start_unix_server(self._requested, self._run / request.SOCKET)

@@ -18,7 +18,16 @@ from tests.real.vm.scsi import lio, tgt
 from tests.real.vm.scsi.lio_setup import TARGET
 from tests.support.manual import DOCS, typed
 
-PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *lio.PACKAGES)
+PACKAGES: Final = (
+    "sg3-utils",
+    "libsgutils2-1.46-2",
+    "libiscsi7",
+    "librdmacm1",
+    "libibverbs1",
+    "libnl-3-200",
+    "libnl-route-3-200",
+    *lio.PACKAGES,
+)
 MULTIPATH_PACKAGES: Final = (
     *("multipath-tools", "kpartx", "liburcu8", "libaio1", "libdevmapper1.02.1", "dmsetup"),
     *("udev", "libsystemd-shared", "sg3-utils-udev"),

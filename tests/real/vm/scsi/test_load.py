@@ -15,7 +15,7 @@ def test_a_busy_survivor_keeps_the_disk_when_it_fences_the_holder(paths):
     with cluster_on(Storage(paths=paths)) as cluster:
         cluster.mount_all()
         holder = cluster.target.holder()
-        assert "PREEMPT and 30 s wait" in " ".join(cluster.run(holder, "ours ocfs2_ctl status").out.split())
+        cluster.wait(holder, "ours ocfs2_ctl status | tr -s '\\n ' ' ' | grep 'PREEMPT and login'")
         cluster.target.slow_down(10)
         load = Load(cluster, 3 - holder)
         cluster.power_off(holder)

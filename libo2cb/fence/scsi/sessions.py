@@ -1,0 +1,212 @@
+"""Decides when a login may take the place of the wait for a fenced node's last writes. Pure.
+
+An iSCSI login with the name and ISID of an existing session replaces that session (RFC 7143, 6.3.5). LIO answers it
+only when all commands of the old one have ended. But it gives the same answer if it finds no such session, and old
+versions can crash. So a fence relies on logins only under these conditions, and otherwise sends none and waits:
+
+1. The target is a LIO on which that is known to be safe (listing.py).
+2. The victim and every member have announced their sessions. The victim's are exactly those for which each disk has
+   listed its key before the PREEMPT.
+3. The victim is no member, no other node has its initiator name, and it does not boot from iSCSI.
+4. This call has removed the victim's key, and no other, from every disk.
+5. Every login succeeds. After a quick refusal the fence waits. An unanswered login shows that the target still holds a
+   write, so from then on no wait is long enough, for any member: each session needs a login that succeeds.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, TypeAlias
+
+from libo2cb.fence.scsi.rules import Cluster, Node, Preempt
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
+from protocol.reservations import Session
+
+OPEN_ISCSI: Final = 0x00023D
+"""The first half of the ISIDs of open-iscsi. The second is the number of the session."""
+UNANSWERED_SECONDS: Final = 5.0
+"""After this time a login counts as unanswered, even if it fails later. LIO refuses a wrong name or secret at once."""
+
+
+@frozen
+class Listing:
+    """What a disk has shown of its target and its registrations.
+
+    Attributes:
+        obstacle: why no login may be relied on for this disk; the other fields then mean nothing.
+        targets: the names of the iSCSI targets through which this node reaches it.
+        ports: for each key, the initiator ports that have registered it, each as `port_of` writes it.
+    """
+
+    obstacle: str = ""
+    targets: frozenset[str] = frozenset()
+    ports: FrozenMap[int, tuple[str, ...]] = EMPTY
+
+
+@frozen
+class Attempt:
+    """What one fence call knows of the victim's sessions.
+
+    Attributes:
+        removed: the plain preemptions that the disks have confirmed, each with the disk's listing from before it.
+        ended: the sessions for which a login has succeeded.
+        unanswered: all the sessions, once the login for one of them has been unanswered.
+        refusal: the error of the last login that has failed.
+    """
+
+    removed: FrozenMap[Preempt, Listing] = EMPTY
+    ended: frozenset[Session] = frozenset()
+    unanswered: frozenset[Session] = frozenset()
+    refusal: str = ""
+
+
+@frozen
+class HeldWrite:
+    """A login for a failed node has been unanswered since this monotonic time, so all these sessions need one."""
+
+    sessions: frozenset[Session]
+    since: float
+
+
+@frozen
+class LogIn:
+    """The step that replaces one session. `due` are all that have to be replaced."""
+
+    session: Session
+    due: frozenset[Session]
+
+
+@frozen
+class Hold:
+    """The step that lets a moment pass: the target holds a write, but a login would hit a node that is running."""
+
+    why: str
+
+
+@frozen
+class Ended:
+    """The result that the victim's writes have ended."""
+
+
+@frozen
+class Unproven:
+    """The result that the fence has to wait for the victim's writes, with the reason."""
+
+    why: str
+
+
+Decision: TypeAlias = LogIn | Hold | Ended | Unproven
+
+
+def port_of(session: Session) -> str:
+    """The name of a session in a disk's list of registrations. LIO writes it in lower case."""
+    return f"{session.initiator.lower()},i,0x{OPEN_ISCSI:06x}{session.number:06x}"
+
+
+def decide(
+    victim: int,
+    cluster: Cluster,
+    attempt: Attempt,
+    *,
+    disks: Sequence[str],
+    aborted: Collection[str],
+    sent: Collection[Preempt],
+) -> Decision:
+    """What a fence does about the victim's sessions, once its key is gone from all disks.
+
+    Args:
+        disks: all fence disks.
+        aborted: those that have confirmed an abort, and so need no login.
+        sent: every preemption that this call has sent.
+    """
+    node = next((node for node in cluster.nodes if node.number == victim), None)
+    if node is None:
+        return Unproven("the node's sessions are not known")
+    owed = attempt.unanswered.union(node.unanswered)
+    if pending := owed - attempt.ended:
+        why = _in_use(node, owed, cluster)
+        return Hold(why) if why else LogIn(min(pending, key=port_of), owed)
+
+    expected = [Preempt(disk, node.key) for disk in disks]
+    needed = [each for each in expected if each.disk not in aborted]
+    if set(sent) != set(expected) or not all(each in attempt.removed for each in needed):
+        return Unproven(f"this attempt has not removed the key of {node.name}, and no other, from every disk")
+    listings = {each.disk: attempt.removed[each] for each in needed}
+    if why := obstacle(node, cluster, listings):
+        return Unproven(why)
+
+    due = frozenset(_sessions_for(node, listings.values()))
+    if not (pending := due - attempt.ended):
+        return Ended()
+    return Unproven(attempt.refusal) if attempt.refusal else LogIn(min(pending, key=port_of), due)
+
+
+def after(attempt: Attempt, step: LogIn, error: str, *, unanswered: bool) -> Attempt:
+    """Return the attempt after a login. `error` is empty if it has succeeded, which it may do after a long time."""
+    if unanswered:
+        attempt = replace(attempt, unanswered=step.due)
+    if error:
+        return replace(attempt, refusal=f"the login as {step.session.initiator} has failed: {error}")
+    return replace(attempt, ended=attempt.ended | {step.session})
+
+
+def obstacle(victim: Node, cluster: Cluster, listings: Mapping[str, Listing]) -> str:
+    """Why conditions 1 to 3 forbid a login for this node; empty if they do not. The listings are by disk."""
+    if why := _unfit_disk(listings):
+        return why
+    for node in cluster.nodes:
+        if node.sessions is None and (node.member or node.number == victim.number):
+            return f"{node.name} has not announced its iSCSI sessions: its ocfs2_controld is older, or was not running"
+    # Its next boot may already have the same session, and no iscsid yet that would restore it.
+    if victim.boots_from_iscsi:
+        return f"{victim.name} boots from iSCSI"
+    theirs = _sessions_for(victim, listings.values())
+    if why := _in_use(victim, theirs, cluster):
+        return why
+    for disk, listing in listings.items():
+        announced = sorted(map(port_of, _sessions_for(victim, [listing])))
+        if not announced or announced != sorted(listing.ports.get(victim.key, ())):
+            return f"the registrations of {victim.name} on {disk} are not those of its iSCSI sessions"
+    return _out_of_reach(victim, theirs, cluster)
+
+
+def _unfit_disk(listings: Mapping[str, Listing]) -> str:
+    return next((listing.obstacle for listing in listings.values() if listing.obstacle), "")
+
+
+def _sessions_for(node: Node, listings: Iterable[Listing]) -> list[Session]:
+    targets = {target for listing in listings for target in listing.targets}
+    return [session for session in node.sessions or () if session.target in targets]
+
+
+def _in_use(victim: Node, theirs: Iterable[Session], cluster: Cluster) -> str:
+    """Why a login could end the session of a node that is running: the victim has rebooted, or has a clone."""
+    if victim.member:
+        return f"{victim.name} is a member of the cluster"
+    names = {session.initiator.lower() for session in theirs}
+    for node in cluster.nodes:
+        if node.number != victim.number and any(each.initiator.lower() in names for each in node.sessions or ()):
+            return f"{node.name} has the same iSCSI initiator name as {victim.name}"
+    return ""
+
+
+def _out_of_reach(victim: Node, theirs: Iterable[Session], cluster: Cluster) -> str:
+    """Why a login would fail. It takes the portal and the CHAP secret from one of this node's own sessions."""
+    ours = next((node.sessions or () for node in cluster.nodes if node.number == cluster.local), ())
+    for session in theirs:
+        beside = [own for own in ours if (own.target, own.group) == (session.target, session.group)]
+        if not beside:
+            return f"{victim.name} uses portal group {session.group} of {session.target}, and this node does not"
+        if all(own.user != session.user for own in beside):
+            return f"{victim.name} has another CHAP user than this node"
+    return ""
+
+
+def outlook(cluster: Cluster, listings: Mapping[str, Listing]) -> str:
+    """Why the fence of some member would have to wait if that node failed now; empty if none would. For status."""
+    if why := _unfit_disk(listings):
+        return why
+    for node in cluster.nodes:
+        has_key = any(node.key in listing.ports for listing in listings.values())
+        may_be_fenced = node.member and node.number != cluster.local and has_key
+        if may_be_fenced and (why := obstacle(replace(node, member=False), cluster, listings)):
+            return why
+    return ""

@@ -1,0 +1,218 @@
+"""Fences on LIO that end the failed node's sessions by a login, and those that must wait instead."""
+
+import json
+import time
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.fence.scsi.abort import UNSEEN_ABORT_SECONDS
+from protocol.array_outage import RESET_SECONDS
+from tests.real.vm.lab.corosync import OCFS2
+from tests.real.vm.lab.stock import stock
+from tests.real.vm.scsi.held_write import SECRET, HeldWrite, WithChap, close_session
+from tests.real.vm.scsi.lab import Storage
+from tests.real.vm.scsi.lio_setup import IQN
+
+pytestmark = pytest.mark.apart
+LOAD = "sh -c 'while dd if=/dev/zero of=/mnt/0/load{} bs=1M count=4 oflag=direct conv=notrunc; do sleep 0.2; done'"
+IS_RECONNECTING = "! grep -q LOGGED_IN /sys/class/iscsi_session/*/state"
+
+
+def rig(storage=Storage(), nodes=2, **fields):  # noqa: B008 (immutable)
+    return replace(storage.rig(nodes, 1, 0), **fields)
+
+
+def ctl(cluster, number, command):
+    return " ".join(cluster.run(number, f"ours ocfs2_ctl {command}").out.split())
+
+
+def shows(cluster, number, text, command="status"):
+    said = []
+
+    def has_text():
+        said.append(ctl(cluster, number, command))
+        return text in said[-1]
+
+    try:
+        cluster.until(f"{command} says: {text}", has_text, 90)
+    except AssertionError as error:
+        error.add_note(said[-1])
+        raise
+
+
+def mount_and_expect_logins(cluster):
+    cluster.mount_all()
+    for number in cluster.on:
+        shows(cluster, number, "reservations (PREEMPT and login)")
+
+
+def fence_of(cluster, number):
+    """Wait for a fence to count, and return the log line of the last call on this node."""
+    cluster.event(number, OCFS2, "life_fenced")
+    return cluster.lines(number, OCFS2, "fence_answered")[-1]
+
+
+def held_write_in_status(cluster, number):
+    waits = json.loads(cluster.run(number, "ours ocfs2_ctl status --json").out)["ocfs2"]["waits"]
+    return next((wait for wait in waits if wait["code"] == "write_held"), None)
+
+
+def has_kept_its_connection(cluster, number):
+    return not cluster.run(number, "dmesg | grep 'detected conn error'").out
+
+
+@pytest.mark.parametrize("paths", [1, 2])
+def test_a_death_costs_no_wait_if_the_target_holds_no_write(paths):
+    with stock(rig(Storage(paths=paths))) as cluster:
+        mount_and_expect_logins(cluster)
+        assert "by a login under its name" in ctl(cluster, 1, "check")
+        victim = cluster.target.holder()
+        for number in cluster.on:
+            cluster.begin(number, LOAD.format(number), "load")
+        cluster.run(victim, "echo kept >/mnt/0/file; sync /mnt/0/file /mnt/0").check()
+        cluster.power_off(victim)
+        assert cluster.run(3 - victim, "echo on >>/mnt/0/file; cat /mnt/0/file").check() == "kept\non\n"
+        fence = fence_of(cluster, 3 - victim)
+        assert fence["output"].count("its session has ended") == paths
+        assert float(fence["seconds"]) < UNSEEN_ABORT_SECONDS / 2
+        assert has_kept_its_connection(cluster, 3 - victim)
+
+
+def test_the_fence_outlasts_a_write_behind_which_the_victim_had_begun_to_reconnect():
+    """With CHAP, LIO fails each login after 15 s that waits behind another one."""
+    with stock(rig(WithChap(), suite="sid")) as cluster:
+        write = HeldWrite(cluster, 100)
+        mount_and_expect_logins(cluster)
+        write.send(2)
+        cluster.target.cut([2])
+        cluster.wait(2, IS_RECONNECTING)
+        cluster.target.repair([2])
+        is_logging_in = "ss -Htn state established | grep -q :3260"
+        cluster.wait(2, is_logging_in)
+        cluster.power_off(2)
+        assert not cluster.until("status names the write", lambda: held_write_in_status(cluster, 1))["needs_operator"]
+        assert SECRET not in cluster.run(1, "ps axeww | grep 'login_helpe[r]'").check()
+        cluster.until("status asks for an operator", lambda: held_write_in_status(cluster, 1)["needs_operator"])
+        status = ctl(cluster, 1, "status")
+        assert "[write_held] why the array still holds a write of n2" in status
+        assert "ocfs2_ctl fence ack n2" in status
+        print(cluster.run(1, "ours ocfs2_ctl status").out)
+        fence_of(cluster, 1)
+        assert write.has_landed
+        cluster.until("status forgets the write", lambda: not held_write_in_status(cluster, 1))
+        assert not cluster.run(1, f"grep -rlsD skip {SECRET[:-1]}[t] /out/*.jsonl /run/ocfs2").out
+
+
+def test_neither_a_new_daemon_nor_another_node_counts_the_fence_before_the_write():
+    with stock(rig(nodes=3)) as cluster:
+        write = HeldWrite(cluster, 90)
+        mount_and_expect_logins(cluster)
+        write.send(3)
+        cluster.power_off(3)
+        cluster.until("the other member knows of the write", lambda: held_write_in_status(cluster, 2))
+        cluster.stop(1, OCFS2)
+        cluster.stop(2, OCFS2)
+        cluster.each(lambda number: cluster.start(number, OCFS2), cluster.on)
+        cluster.until("the new daemon knows of the write", lambda: held_write_in_status(cluster, 2))
+        cluster.begin(2, "ours ocfs2_ctl fence now --yes-i-am-sure n3", "fence")
+        cluster.until("the fence", lambda: any(cluster.lines(it, OCFS2, "life_fenced") for it in cluster.on))
+        assert write.has_landed
+
+
+@pytest.mark.parametrize("crashes", [False, True], ids=["the array runs", "the array crashes"])
+def test_a_survivor_whose_reconnect_waits_behind_the_login_resets_only_if_the_array_is_gone(crashes):
+    setup = rig()
+    with stock(replace(setup, fencing=f"{setup.fencing}\ncache_survives = false")) as cluster:
+        write = HeldWrite(cluster, 3 * RESET_SECONDS)
+        mount_and_expect_logins(cluster)
+        write.send(2)
+        cluster.power_off(2)
+        cluster.until("the login waits", lambda: held_write_in_status(cluster, 1))
+        close_session(cluster, 1)
+        cluster.wait(1, IS_RECONNECTING)
+        lost_at = time.monotonic()
+        if crashes:
+            cluster.target.guest.power_off()
+            cluster.until("the survivor resets", lambda: not cluster.on)
+            assert time.monotonic() - lost_at < 1.5 * RESET_SECONDS
+            return
+        fence_of(cluster, 1)
+        assert write.landed_at - lost_at > RESET_SECONDS
+        cluster.run(1, "echo on >/mnt/0/file; sync /mnt/0/file").check()
+
+
+def reboot_before_the_fence(cluster):
+    """n2 has its new session before n1 learns of its death. It has the same ISID as the old one."""
+    cluster.run(1, f"pkill -STOP -x {OCFS2}").check()
+    cluster.power_off(2)
+    cluster.formed()
+    cluster.boot(2)
+
+
+def test_a_victim_that_has_rebooted_into_the_cluster_is_left_alone():
+    with stock(rig()) as cluster:
+        mount_and_expect_logins(cluster)
+        reboot_before_the_fence(cluster)
+        cluster._corosync(2)
+        cluster.formed()
+        cluster.run(1, f"pkill -CONT -x {OCFS2}").check()
+        cluster.begin(1, "ours ocfs2_ctl fence now --yes-i-am-sure n2", "fence")
+        assert "n2 is a member of the cluster" in fence_of(cluster, 1)["output"]
+        assert has_kept_its_connection(cluster, 2)
+
+
+def test_a_node_that_boots_from_iscsi_is_left_alone():
+    with stock(rig()) as cluster:
+        mount_and_expect_logins(cluster)
+        cluster.run(2, "mkdir -p /run/initramfs; echo eth1 >/run/initramfs/open-iscsi.interface").check()
+        cluster.start(2, OCFS2, anew=True)
+        shows(cluster, 1, "a fence waits 30 s for a node's last writes: n2 boots from iSCSI")
+        shows(cluster, 1, "n2 boots from iSCSI", "check")
+        reboot_before_the_fence(cluster)
+        cluster.run(2, "pkill -KILL -x iscsid").check()  # an initramfs has none
+        cluster.run(1, f"pkill -CONT -x {OCFS2}").check()
+        assert "n2 boots from iSCSI" in fence_of(cluster, 1)["output"]
+        cluster.run(2, "dd if=/dev/sda of=/dev/null count=1 iflag=direct").check()
+        assert has_kept_its_connection(cluster, 2)
+
+
+def test_a_clone_with_the_victims_name_is_left_alone():
+    with stock(rig(nodes=3)) as cluster:
+        cluster.mount_all(1, 2)
+        shows(cluster, 1, "reservations (PREEMPT and login)")
+        rename = f"iscsiadm -m node -u; iscsiadm -m node -o update -n iface.initiatorname -v {IQN}:n2"
+        cluster.run(3, f"{rename}; iscsiadm -m node -l").check()
+        shows(cluster, 1, "PREEMPT and 30 s wait")
+        cluster.run(3, "dmesg -C").check()
+        cluster.power_off(2)
+        assert "n3 has the same iSCSI initiator name as n2" in fence_of(cluster, 1)["output"]
+        assert has_kept_its_connection(cluster, 3)
+
+
+def test_status_follows_what_forbids_a_login():
+    with stock(rig()) as cluster:
+        mount_and_expect_logins(cluster)
+        session = cluster.run(2, "iscsiadm -m session -r 1 -o new; ls /sys/class/iscsi_session").check().split()[-1]
+        shows(cluster, 1, "the registrations of n2 on")
+        cluster.run(2, f"iscsiadm -m session -r {session.removeprefix('session')} -u").check()
+        shows(cluster, 1, "reservations (PREEMPT and login)")
+
+        cluster.run(1, "rm /usr/lib/*/libiscsi.so*").check()
+        assert "libiscsi is not installed" in ctl(cluster, 1, "check")
+
+        cluster.run(2, "sed -i 's/^options = {/&plain_preempt = true, /' /etc/ocfs2/controld.toml").check()
+        cluster.start(2, OCFS2, anew=True)
+        shows(cluster, 2, "a fence waits 30 s for a node's last writes: the option plain_preempt is set")
+
+        cluster.power_off(2)
+        fence = fence_of(cluster, 1)
+        assert "libiscsi is not installed" in fence["output"]
+        assert float(fence["seconds"]) >= UNSEEN_ABORT_SECONDS
+
+
+def test_an_old_target_gets_no_login():
+    """Linux 6.1 can crash when a session is replaced after a reset."""
+    with stock(rig(suite="bookworm")) as cluster:
+        shows(cluster, 1, "the target does not list its commands")
+        assert "PREEMPT and 30 s wait" in ctl(cluster, 1, "status")
