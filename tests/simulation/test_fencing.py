@@ -5,8 +5,14 @@ import pytest
 from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.fencing import ArrayRun, ManyDisksRun, OperatorRun, ReservationsRun
+from tests.simulation.lio import LioRun
 from tests.simulation.many import everywhere, failures, in_all_styles
 from tests.simulation.shrink import failure_of
+
+LOGIN_RULES = (
+    *("1-any-target", "2-the-list-is-ignored", "3-a-boot-from-iscsi", "3-a-clone", "5-a-refusal-is-a-success"),
+    *("5-one-session-is-enough", "5-a-later-call-only-waits"),
+)
 
 
 def test_no_seed_with_reservations_violates_an_invariant():
@@ -32,6 +38,14 @@ def test_no_seed_on_an_unreliable_array_violates_an_invariant():
     assert {"second path dies", "empty answers", "slow aborts", "key comes back"} <= coverage.faults.keys()
 
 
+@pytest.mark.long
+def test_no_seed_on_a_target_that_holds_writes_violates_an_invariant():
+    runs = list(in_all_styles(LioRun, (0, 2)))
+    for run in runs:
+        run.go()
+    assert all(run.cluster.logins for run in runs)
+
+
 @pytest.mark.parametrize(
     ("kind", "edit", "invariant"),
     [
@@ -44,6 +58,7 @@ def test_no_seed_on_an_unreliable_array_violates_an_invariant():
         pytest.param(ArrayRun, "a-fence-counts-before-its-read", "invariant 23", marks=pytest.mark.apart),
         pytest.param(ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23", marks=pytest.mark.apart),
         pytest.param(ArrayRun, "an-empty-answer-is-a-fence", "invariant 24", marks=pytest.mark.apart),
+        *(pytest.param(LioRun, f"login-{name}", "invariant 23", marks=pytest.mark.apart) for name in LOGIN_RULES),
     ],
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
@@ -52,6 +67,6 @@ def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ManyDisksRun, ArrayRun])
+@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ManyDisksRun, ArrayRun, LioRun])
 def test_a_thousand_runs_violate_no_invariant(kind):
     assert list(everywhere(0, 500, kind)) == []

@@ -1,0 +1,111 @@
+"""Seeded runs with reservations on a LIO that holds the writes of failed nodes."""
+
+from tests.cluster.checked import OCFS2
+from tests.cluster.lio_target import LioTarget
+from tests.simulation.episodes import WALKS
+from tests.simulation.fencing import ArrayFaults, ArrayRun, ReservationsCheckedCluster
+from tests.simulation.scheduler import PATIENCE, STEPS
+
+
+class LioCheckedCluster(LioTarget, ReservationsCheckedCluster):
+    """The checked cluster on such a target."""
+
+
+class LioFaults(ArrayFaults):
+    """The faults of the target and of the nodes' sessions. Those that a fence reads only once come between fences."""
+
+    cluster: LioCheckedCluster
+
+    def on_writes_are_held(self, seconds):
+        self.cluster.hold_seconds = seconds
+        return True
+
+    def on_logins_are_refused(self):
+        self.cluster.refuses = True
+        return True
+
+    def on_setup_changes(self, what, n, other):
+        w = self.cluster
+        if w.san.calls or any(w.known.values()) or (what == "clone" and n == other):
+            return False
+        match what:
+            case "old target":
+                w.is_old = True
+            case "session without a key":
+                w.add_session(n, registered=False, announced=True)
+            case "unannounced session":
+                w.add_session(n, registered=True, announced=False)
+            case "older release":
+                w.announce_nothing(n)
+            case "boots from iSCSI":
+                w.boot_from_iscsi(n)
+            case "clone":
+                w.clone(other, n)
+            case "clone with an older release":
+                w.clone(other, n)
+                w.announce_nothing(other)
+        return True
+
+
+SETUPS = (
+    *("old target", "session without a key", "unannounced session", "older release", "boots from iSCSI", "clone"),
+    "clone with an older release",
+)
+
+
+class LioRun(ArrayRun):
+    """One seeded run on that target. It has the episodes of ReservationsRun, but not the faults of other arrays."""
+
+    kind, faults_kind = LioCheckedCluster, LioFaults
+
+    def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
+        super().__init__(seed, size=size, steps=steps, recorded=recorded)
+        self.episodes = [each for each in self.episodes if each not in vars(ArrayRun).values()]
+        self.episodes += [LioRun.unusual_setup, LioRun.long_hold] * len(self.episodes)
+
+    def play(self):
+        """Few episodes fit into a run, so each begins with one of its own."""
+        self.recover(PATIENCE)
+        (self.unusual_setup, self.unusual_setup, self.long_hold)[self.seed % 3]()
+        super().play()
+
+    def unusual_setup(self):
+        """The target holds a write for a time that the wait covers, and a condition of the login may not be met."""
+        r = self.random
+        self._mount_everywhere()
+        victim = self.somebody()
+        self.fault("writes are held", r.choice((3.0, 25.0, 25.0)))
+        if self.chance(0.15):
+            self.fault("logins are refused")
+        elif self.chance(0.8):
+            self.fault("setup changes", r.choice(SETUPS), victim, self.somebody())
+        self.fault(*r.choice((("cut", (victim,), ()), ("power off", victim, ()))))
+        self._rest(80.0)
+        self.fault("array repaired")
+
+    def long_hold(self):
+        """While a login waits, its call, its daemon or its node may end, or the victim may come back."""
+        r, w = self.random, self.cluster
+        self._mount_everywhere()
+        self.fault("writes are held", r.choice((20.0, 150.0, 150.0)))
+        victim = self._cut_one_off()
+        for _ in range(8):
+            if not any(w.known.values()):
+                self._rest(7.0)
+        if w.san.calls:
+            caller, other = w.san.calls[0].caller, self.somebody()
+            for fault in r.choice(
+                (
+                    [("agent times out", 0)],
+                    [("kill", caller, OCFS2), ("start", caller, OCFS2)],
+                    [("power off", caller, ())],
+                    [("logins are refused",)],
+                    [("fence now", other, victim)],
+                    [("heal",)],
+                    [("agent times out", 0), ("kill", victim, OCFS2), ("heal",)],
+                )
+            ):
+                self.fault(*fault)
+        self.walk(r.choice(WALKS))
+        self._rest(r.choice((60.0, 200.0)))
+        self.fault("array repaired")
