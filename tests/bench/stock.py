@@ -7,6 +7,8 @@ The last node joins and leaves; the others keep their volumes mounted. No figure
     freeze-N        the last node is killed with a lock on each of N volumes: from corosync's new membership on n1 until
                     a write has returned there on all of them. The fence command returns at once.
     ping_pong...    locks per second, as CTDB's ping_pong reports them, with these options: on two nodes, or alone
+    locks           microseconds for the POSIX locks of real programs (real_locks.py): a file's first lock, a later one,
+                    the wait beside a program of n1 that keeps relocking, and SQLite alone and beside n1's commits
     idle            the share of n1's processor that is not idle, in 4 s with 20 volumes mounted and no I/O
     return          a node dies after it has read a large tree, and boots at once: the longest pause of a survivor's
                     writer from that node's first attempt to mount until it has mounted, and that time. It has three
@@ -23,6 +25,7 @@ import shlex
 import sys
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
@@ -49,7 +52,7 @@ PING_PONGS = {
     "ping_pong": ("", 2),
 }
 """By row: options and nodes."""
-ROWS = ("idle", "mount", *PING_PONGS, *FREEZES, "return")
+ROWS = ("idle", "mount", "locks", *PING_PONGS, *FREEZES, "return")
 VOLUMES = FREEZES | {"idle": 20}
 """The rows that may need several. All rows of a run have as many as the largest needs."""
 MOUNTS_PER_RUN = 3
@@ -177,17 +180,49 @@ def ping_pong(cluster: StockCluster, options: str, nodes: int, runs: int) -> lis
     return rates
 
 
+def real_locks(cluster: StockCluster) -> Samples:
+    """One mean for each kind of lock, on the last node."""
+    program = shlex.join((sys.executable, "-IS", str(Path(__file__).with_name("real_locks.py"))))
+    folder, last = f"/mnt/0/locks{next(_FILE_NUMBERS)}", cluster.on[-1]
+    commit, query = (f"sql {folder}/db '{it}'" for it in ("insert into t values(1)", "select count(*) from t"))
+    found: Samples = {}
+
+    def take(row: str, arguments: str) -> None:
+        found[f"{row}, us"] = [float(cluster.run(last, f"{program} {arguments}").check())]
+
+    @contextmanager
+    def beside(arguments: str) -> Iterator[None]:
+        pid = cluster.run(1, f"{program} {arguments} >/dev/null 2>&1 & echo $!; sleep 0.2").check().strip()
+        yield
+        cluster.run(1, f"kill {pid} && while [ -e /proc/{pid}/fd/3 ]; do sleep 0.01; done").check()
+
+    cluster.run(last, f"mkdir {folder} && {program} lock {folder}/warm 5").check()
+    take("first lock of a file", f"lock {folder}/file 60")
+    take("later lock", f"lock {folder}/file 60")
+    with beside(f"relock {folder}/busy"):
+        take("wait beside a program that relocks", f"wait {folder}/busy 8 0.03")
+    take("SQLite commit, one node", f"{commit} 30 0")
+    take("SQLite query, one node", f"{query} 100 0")
+    with beside(f"{commit} 100000 0.047"):
+        take("SQLite commit, two nodes", f"{commit} 20 0.031")
+        take("SQLite query, two nodes", f"{query} 20 0.031")
+    return found
+
+
 def _samples(cluster: StockCluster, plan: Plan, runs: int) -> Iterator[Samples]:
     if "idle" in plan.rows:
         yield {"idle, % busy": _timed(cluster, 1, "idle", runs)}
     if "mount" in plan.rows:
         yield visits(cluster, MOUNTS_PER_RUN * runs)
-    if rows := [row for row in plan.rows if row in PING_PONGS]:
+    if rows := [row for row in plan.rows if row in PING_PONGS or row == "locks"]:
         _timed(cluster, plan.nodes, "mount", 1)
         # A node's first mount starts the helper for test reads, once. That would spoil one of a few short reports.
         cluster.run(plan.nodes, "sleep 1").check()
         for row in rows:
-            yield {f"{row}, locks/s": ping_pong(cluster, *PING_PONGS[row], runs)}
+            if row == "locks":
+                yield from (real_locks(cluster) for _ in range(runs))
+            else:
+                yield {f"{row}, locks/s": ping_pong(cluster, *PING_PONGS[row], runs)}
         _timed(cluster, plan.nodes, "umount", 1)
     for row in [row for row in plan.rows if row in FREEZES] * runs:
         yield {f"{row}, ms": [freeze(cluster, FREEZES[row])]}
