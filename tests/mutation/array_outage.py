@@ -12,6 +12,7 @@ OF_ARRAY_OUTAGES = tuple(
         ("idleness-counts", "min(look.detection, DETECTION_SECONDS)", "look.detection"),
         ("detection-does-not-count", "0.0 if look.answered else", "0.0 if True else"),
         ("a-pause-counts", "min(seconds, MAX_STEP)", "seconds"),
+        ("a-waiting-login-is-ignored", "if look.login_waits:", "if False:"),
         ("a-peer-is-ignored", "if look.read_by_peer and", "if False and"),
         ("a-peer-vouches-for-the-keys", "look.read_by_peer and danger is Danger.CACHE", "look.read_by_peer"),
         ("a-peer-vouches-for-ever", " and self.silent < PEER_SECONDS", ""),

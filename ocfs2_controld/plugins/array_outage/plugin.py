@@ -29,6 +29,7 @@ from ocfs2_controld.plugins.array_outage.kernel import ArrayDisk, Paths
 from ocfs2_controld.plugins.health.disks import DiskProber
 from ocfs2_controld.plugins.health.problems import DiskProbe
 from ocfs2_controld.plugins.mount_guard.notes import COUNTDOWN
+from ocfs2_controld.plugins.reservations.plugin import Reservations
 from protocol import array_outage
 from protocol.array_outage import ANNOUNCED, CANCELLED, Lost, Read
 
@@ -198,6 +199,7 @@ class ArrayOutage(Plugin):
                 read_by_peer=disk.identity in self._read_by_peers,
                 awaited=now.busy or bool(probe and probe.pending),
                 detection=disk.detection,
+                login_waits=disk.identity in self._running_arrays(),
             )
         self._paths, self._read_by_peers = paths, set()
         self._clocks = rule.advance(self._clocks, self._risks(), looks, seconds)
@@ -215,6 +217,11 @@ class ArrayOutage(Plugin):
         lost = [risk.disk for risk, clock in self._clocks.items() if clock.lost and risk.danger is rule.Danger.CACHE]
         if lost:
             self._channel.send(array_outage.encode(Lost(tuple(disks[name].identity for name in lost), holds)))
+
+    def _running_arrays(self) -> set[str]:
+        """The identifiers of the disks whose array runs, although a fence's login keeps all others waiting."""
+        reservations = self.context.plugin("reservations")
+        return reservations.running_arrays() if isinstance(reservations, Reservations) else set()
 
     def _report(self, readiness: FencingReadiness) -> bool:
         """Tell the controller of a change. Returns whether there was one."""
@@ -251,7 +258,7 @@ class ArrayOutage(Plugin):
         why = f"{self._state.engine.name(counting[0])} has lost its array, and may reset itself" if counting else ""
         self._report(FencingReadiness(_PEER_COUNTDOWN, why))
 
-        answering = {disk.identity for disk in self._disks if disk.title in read}
+        answering = {disk.identity for disk in self._disks if disk.title in read} | self._running_arrays()
         if vouched := answering & self._lost_elsewhere():
             self._channel.send(array_outage.encode(Read(tuple(sorted(vouched)))))
 

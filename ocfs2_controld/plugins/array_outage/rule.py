@@ -54,6 +54,7 @@ class Look:
         read_by_peer: another node has read it.
         awaited: some I/O is waiting for its answer.
         detection: for how long a dead path of it can look usable.
+        login_waits: its array has acknowledged the connection of a fence's login, behind which all other logins wait.
     """
 
     has_path: bool
@@ -61,6 +62,7 @@ class Look:
     read_by_peer: bool = False
     awaited: bool = False
     detection: float = DETECTION_SECONDS
+    login_waits: bool = False
 
 
 class Risk(NamedTuple):
@@ -77,7 +79,7 @@ class Clock:
     Attributes:
         silent: the seconds since the disk last answered. It begins with the usual time of a detection.
         lost: it has no path.
-        vouched: the last answer was to another node.
+        vouched: the last answer was to another node, or to a waiting login.
     """
 
     silent: float = DETECTION_SECONDS
@@ -130,6 +132,9 @@ def _advanced(clock: Clock, danger: Danger, look: Look, step: float) -> Clock:
         # Without pings the detection has no limit, and a disk that has been asked nothing would seem long dead.
         limit = look.detection if look.awaited else min(look.detection, DETECTION_SECONDS)
         return Clock(0.0 if look.answered else min(clock.silent + step, limit))
+    # A connection that still stands shows that the array has not restarted, so it has lost neither cache nor keys.
+    if look.login_waits:
+        return Clock(0.0, lost=True, vouched=True)
     # A read shows that the array has not crashed. It does not show that this node is still allowed to write.
     if look.read_by_peer and danger is Danger.CACHE:
         return Clock(0.0, lost=True, vouched=True)

@@ -19,6 +19,7 @@ LOOKS = {
     "a": Look(has_path=True, awaited=True),  # asked, and silent
     "-": Look(has_path=False),
     "p": Look(has_path=False, read_by_peer=True),
+    "l": Look(has_path=False, login_waits=True),
 }
 
 
@@ -41,6 +42,11 @@ def test_the_time_that_the_transport_needs_to_notice_the_outage_counts(detection
 def test_without_pings_the_whole_wait_for_an_answer_counts_but_no_idle_time():
     assert play("w" + "a" * 45 + "-", detection=math.inf)[1] == 46
     assert play("w" + "s" * 600 + "-" * 10, detection=math.inf)[1] is None
+
+
+@pytest.mark.parametrize("disk", [CACHED, FORGETFUL])
+def test_the_time_runs_from_the_last_acknowledgement_of_a_waiting_login(disk):
+    assert play("w" + "l" * 100 + "-" * 60, disk, in_doubt=True)[1] == 125
 
 
 def test_a_slow_array_resets_nobody_and_leaves_time_for_a_new_login():
