@@ -25,7 +25,7 @@ MAKEFILE = """all modules:
 clean:
 """
 WRITABLE_MODULES = """set -e; modules=/usr/lib/modules/$(uname -r)
-    mount --mkdir --bind $modules /run/modules; umount $modules; cp -a /run/modules/modules.* $modules
+    mount --mkdir --bind $modules /run/modules; umount -l $modules; cp -a /run/modules/modules.* $modules
     cp -as /run/modules/kernel $modules; echo 'deb [trusted=yes] file:/run/headers ./' >>/etc/apt/sources.list"""
 
 
@@ -33,9 +33,12 @@ def archive_with_headers(home):
     release = uml.fetch(uml.FASTEST).modules.name
     tree, archive = home / "headers", home / "archive"
     build = tree / "usr/lib/modules" / release / "build"
-    sources = {"new": safe_writes.FOLDER, "old": chroot.previous_source() / "libo2cb/system/safe_writes"}
-    for age, source in sources.items():
-        shutil.copytree(safe_writes.module("uml", uml.FASTEST, source).parent, build / age)
+    old = chroot.previous_source()
+    shutil.copytree(safe_writes.module("uml", uml.FASTEST).parent, build / "new")
+    with pytest.MonkeyPatch.context() as patch:  # each release has its own stand-in for kprobes
+        patch.setattr(safe_writes, "_KPROBES", old / "tests/real/vm/lab/uml_kprobes.h")
+        built = safe_writes.module("uml", uml.FASTEST, old / "libo2cb/system/safe_writes")
+    shutil.copytree(built.parent, build / "old")
     for directory in (build / "include", tree / "DEBIAN", archive):
         directory.mkdir()
     (build / "Makefile").write_text(MAKEFILE)
