@@ -10,9 +10,14 @@ OF_LOGINS = tuple(
     Mutation(f"login-{name}", "invariant 23", *edit)
     for name, *edit in (
         ("1-any-target", SESSIONS, " if listing.obstacle), ", " if False), "),
-        ("1-any-vendor", LISTING, 'if vendor != "LIO-ORG":', "if False:"),
-        ("1-tcmu", LISTING, 'if model.startswith("TCMU"):', "if False:"),
-        ("1-an-old-target", LISTING, '    return "" if answer.ok else', '    return "" if True else'),
+        ("1-any-vendor", LISTING, '"device/vendor") != "LIO-ORG":', '"device/vendor") == "":'),
+        ("1-tcmu", LISTING, '.startswith("TCMU"):', ' == "":'),
+        (
+            "1-an-old-target",
+            LISTING,
+            "path, answer = _ask_for_commands(disk, paths)",
+            "path, answer = paths[0], Answer(Outcome.DONE)",
+        ),
         ("despite-the-option", LISTING, "if disk.agent.option(PLAIN_PREEMPT):", "if False:"),
         ("2-a-member-need-not-announce", SESSIONS, "(node.member or node.number ==", "(node.number =="),
         ("2-an-earlier-daemon-speaks", f"{PLUGIN}/view.py", "if number in silent and", "if False and"),

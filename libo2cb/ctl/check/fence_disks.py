@@ -69,7 +69,7 @@ def _note_plain_preempt(disks: Sequence[Disk], run_dir: Path | None) -> Iterator
 def _why_wait(disks: Sequence[Disk], run_dir: Path | None) -> tuple[str, str]:
     """Return why no login can take the place of the wait, and a remedy. Only the daemon knows the other nodes."""
     for disk in disks:
-        if why := listing.read(disk, disk.live_paths()[0]).obstacle:
+        if why := listing.read(disk, disk.live_paths()).obstacle:
             return why, ""
     if why := login.why_unavailable():
         return why, "apt-get install libiscsi7" if why == login_helper.NO_LIBRARY else ""

@@ -213,7 +213,7 @@ class ReservationDevice(Device):
     def _listing(self, disk: Disk, reading: rules.Reading) -> sessions.Listing:
         if self._record().watcher is None:
             return sessions.Listing("only ocfs2_controld logs in for a failed node")
-        return listing.read(disk, reading.paths[0].disk if reading.paths else disk.path)
+        return listing.read(disk, [each.disk for each in reading.paths])
 
     def _end_sessions(self, decide: Callable[[abort.Progress], abort.Step], progress: abort.Progress) -> abort.Progress:
         """Log in for as long as that is the next step, and return the progress.

@@ -8,7 +8,7 @@ from libo2cb.fence.scsi import iscsi_sessions, tools
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.sessions import Listing
 from libo2cb.fence.scsi.tables import PLAIN_PREEMPT
-from libo2cb.fence.scsi.tools import SG_PERSIST, SG_RAW, Outcome
+from libo2cb.fence.scsi.tools import SG_PERSIST, SG_RAW, Answer, Outcome
 from libo2cb.kernel.disks import block
 from protocol.frozen import FrozenMap
 
@@ -18,15 +18,22 @@ _KEY: Final = re.compile(r"^\s*Key=0x([0-9a-f]+)\s*$", re.MULTILINE)
 _PORT: Final = re.compile(r"port id: (\S+,i,0x[0-9a-f]{12})\s*$", re.MULTILINE)
 
 
-def read(disk: Disk, path: str) -> Listing:
-    """Ask a disk whose abort is not trusted, on one of its paths."""
+def read(disk: Disk, paths: Sequence[str]) -> Listing:
+    """Ask a disk whose abort is not trusted, on the first of these paths that is not on standby."""
     if disk.agent.option(PLAIN_PREEMPT):
         return Listing(f"the option {PLAIN_PREEMPT} is set")
     sessions = iscsi_sessions.of_paths(disk.all_paths)
     if not all(sessions):
         return Listing("the disk is not reached by iSCSI")
-    if why := _unsafe_target(disk, path):
+    if why := _unsafe_name(disk):
         return Listing(why)
+    # Until May 2023, LIO could free a session whose commands a reset had aborted, and then crash. No initiator can see
+    # the fix. The nearest sign is that LIO lists its commands.
+    path, answer = _ask_for_commands(disk, paths)
+    if answer.outcome is Outcome.UNSUPPORTED:
+        return Listing("the target does not list its commands, as LIO does from Linux 6.2")
+    if not answer.ok:
+        return Listing(f"the target cannot be asked for its commands: {answer.text}")
     program = disk.agent.option(SG_PERSIST.option) or "sg_persist"
     answer = tools.run(path, program, SG_PERSIST, f"{SG_PERSIST.read} --read-full-status", disk.timeout)
     if not answer.ok:
@@ -45,28 +52,21 @@ def parse(status: str) -> FrozenMap[int, tuple[str, ...]]:
     return FrozenMap(ports)
 
 
-def unsafe_names(names: Sequence[tuple[str, str]]) -> str:
-    """Why a disk whose paths show these vendors and models may get no login; empty if it may. Pure."""
-    for vendor, model in names:
+def _unsafe_name(disk: Disk) -> str:
+    for device in map(block.in_sysfs, disk.all_paths):
         # NAS boxes keep old kernels, or have changed how a connection is closed.
-        if vendor != "LIO-ORG":
+        if device is None or block.attribute(device, "device/vendor") != "LIO-ORG":
             return "the target does not call itself LIO-ORG"
         # It ends a command at a time-out, although the write may still land.
-        if model.startswith("TCMU"):
+        if block.attribute(device, "device/model").startswith("TCMU"):
             return "the target's backstore is in user space (TCMU)"
     return ""
 
 
-def _unsafe_target(disk: Disk, path: str) -> str:
-    """Until May 2023, LIO could free a session whose commands a reset had aborted, and then crash.
-
-    No initiator can see the fix. The nearest sign is that LIO lists its commands, as it does from Linux 6.2.
-    """
-    devices = filter(None, map(block.in_sysfs, disk.all_paths))
-    names = [(block.attribute(it, "device/vendor"), block.attribute(it, "device/model")) for it in devices]
-    if why := unsafe_names(names):
-        return why
-    answer = tools.run(path, "sg_raw", SG_RAW, "--readonly --request=4096", disk.timeout, after=_REPORT_COMMANDS)
-    if answer.outcome is Outcome.UNSUPPORTED:
-        return "the target does not list its commands, as LIO does from Linux 6.2"
-    return "" if answer.ok else f"the target cannot be asked for its commands: {answer.text}"
+def _ask_for_commands(disk: Disk, paths: Sequence[str]) -> tuple[str, Answer]:
+    path, answer = "", Answer(Outcome.FAILED, text="the disk has no path")
+    for path in paths:
+        answer = tools.run(path, "sg_raw", SG_RAW, "--readonly --request=4096", disk.timeout, after=_REPORT_COMMANDS)
+        if answer.outcome not in {Outcome.STANDBY, Outcome.NOT_READY}:
+            break
+    return path, answer

@@ -186,7 +186,7 @@ def _explained(nodes: Sequence[Lost], reasons: Mapping[int, Reason]) -> tuple[Lo
 def _why_wait(disks: Sequence[Disk], cluster: Cluster) -> str:
     listings = {}
     for disk in disks:
-        listings[disk.path] = found = listing.read(disk, disk.live_paths()[0])
+        listings[disk.path] = found = listing.read(disk, disk.live_paths())
         if found.obstacle:
             return found.obstacle
     return login.why_unavailable() or sessions.outlook(cluster, listings)

@@ -56,10 +56,14 @@ def test_only_a_recent_lio_under_its_own_name_may_get_a_login(tmp_path, monkeypa
     write(device / "device", vendor=change.get("vendor", "LIO-ORG "), model=change.get("model", "IBLOCK"))
     monkeypatch.setattr(block, "in_sysfs", lambda _: device)
     output = registration("2", 1)
-    monkeypatch.setattr(tools, "run", lambda _, program, *__, **___: Answer(change.get(program, Outcome.DONE), output))
+
+    def run(path, program, *_, **__):
+        return Answer(Outcome.STANDBY if path == "standby" else change.get(program, Outcome.DONE), output)
+
+    monkeypatch.setattr(tools, "run", run)
     disk = Mock(all_paths=["/dev/sda"])
     disk.agent.option = {"plain_preempt": change.get("option")}.get
-    found = listing.read(disk, "/dev/sda")
+    found = listing.read(disk, ["standby", "/dev/sda"])
     assert why in found.obstacle
     assert (bool(found.obstacle), found.targets) == (bool(why), set() if why else {"iqn.disks"})
 
