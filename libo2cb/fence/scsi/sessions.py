@@ -152,15 +152,15 @@ def obstacle(victim: Node, cluster: Cluster, listings: Mapping[str, Listing]) ->
     """Why conditions 1 to 3 forbid a login for this node; empty if they do not. The listings are by disk."""
     if why := _unfit_disk(listings):
         return why
+    theirs = _sessions_for(victim, listings.values())
+    if why := _in_use(victim, theirs, cluster):
+        return why
     for node in cluster.nodes:
         if node.sessions is None and (node.member or node.number == victim.number):
             return f"{node.name} has not announced its iSCSI sessions: its ocfs2_controld is older, or was not running"
     # Its next boot may already have the same session, and no iscsid yet that would restore it.
     if victim.boots_from_iscsi:
         return f"{victim.name} boots from iSCSI"
-    theirs = _sessions_for(victim, listings.values())
-    if why := _in_use(victim, theirs, cluster):
-        return why
     for disk, listing in listings.items():
         announced = sorted(map(port_of, _sessions_for(victim, [listing])))
         if not announced or announced != sorted(listing.ports.get(victim.key, ())):

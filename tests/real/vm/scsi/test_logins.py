@@ -50,6 +50,11 @@ def mount_and_expect_logins(cluster):
         shows(cluster, number, "reservations (PREEMPT and login)")
 
 
+def restart_daemon(cluster, number):
+    cluster.stop(number, OCFS2, "USR1")
+    cluster.start(number, OCFS2, anew=True)
+
+
 def fence_of(cluster, number):
     """Wait for a fence to count, and return the log line of the last call on this node."""
     cluster.event(number, OCFS2, "life_fenced")
@@ -169,7 +174,7 @@ def test_a_node_that_boots_from_iscsi_is_left_alone():
     with stock(rig()) as cluster:
         mount_and_expect_logins(cluster)
         cluster.run(2, "mkdir -p /run/initramfs; echo eth1 >/run/initramfs/open-iscsi.interface").check()
-        cluster.start(2, OCFS2, anew=True)
+        restart_daemon(cluster, 2)
         shows(cluster, 1, "a fence waits 30 s for a node's last writes: n2 boots from iSCSI")
         shows(cluster, 1, "n2 boots from iSCSI", "check")
         reboot_before_the_fence(cluster)
@@ -184,9 +189,14 @@ def test_a_clone_with_the_victims_name_is_left_alone():
     with stock(rig(nodes=3)) as cluster:
         cluster.mount_all(1, 2)
         shows(cluster, 1, "reservations (PREEMPT and login)")
-        rename = f"iscsiadm -m node -u; iscsiadm -m node -o update -n iface.initiatorname -v {IQN}:n2"
-        cluster.run(3, f"{rename}; iscsiadm -m node -l").check()
-        shows(cluster, 1, "PREEMPT and 30 s wait")
+        clone = f"""
+            iscsiadm -m node -u; pkill -x iscsid; while pgrep -x -r R,S iscsid; do sleep 0.2; done
+            echo InitiatorName={IQN}:n2 >/etc/iscsi/initiatorname.iscsi
+            setsid iscsid -f >/out/iscsid.output 2>&1 </dev/null &
+            until iscsiadm -m node -l; do sleep 0.5; done
+        """
+        cluster.run(3, clone).check()
+        shows(cluster, 1, "n3 has the same iSCSI initiator name as n2")
         cluster.run(3, "dmesg -C").check()
         cluster.power_off(2)
         assert "n3 has the same iSCSI initiator name as n2" in fence_of(cluster, 1)["output"]
@@ -206,14 +216,14 @@ def test_status_follows_what_forbids_a_login():
         cluster.run(2, f"ours replace {OCFS2} from {previous}").check()
         shows(cluster, 1, "n2 has not announced its iSCSI sessions")
         cluster.until("the older daemon is ready", lambda: cluster.ready(2, OCFS2))
-        cluster.start(2, OCFS2, anew=True)
+        restart_daemon(cluster, 2)
         shows(cluster, 1, "reservations (PREEMPT and login)")
 
         cluster.run(1, "rm /usr/lib/*/libiscsi.so*").check()
         assert "libiscsi is not installed" in ctl(cluster, 1, "check")
 
         cluster.run(2, "sed -i 's/^options = {/&plain_preempt = true, /' /etc/ocfs2/controld.toml").check()
-        cluster.start(2, OCFS2, anew=True)
+        restart_daemon(cluster, 2)
         shows(cluster, 2, "a fence waits 30 s for a node's last writes: the option plain_preempt is set")
 
         cluster.power_off(2)
