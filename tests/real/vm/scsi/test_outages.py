@@ -86,7 +86,8 @@ def endure(cluster, end):
 @pytest.mark.parametrize("scene", OUTAGES)
 def test_who_resets_and_that_no_fsync_succeeds_for_lost_data(scene, answer, paths):
     backstore, outages = OUTAGES[scene]
-    storage = (Storage if paths == 1 else LateStorage)(paths=paths, disguised=True, backstore=backstore)
+    # The worse of multipath's defaults: it queues nothing for an unknown array, and tests LIO's paths by reads.
+    storage = (Storage if paths == 1 else LateStorage)(paths=paths, disguised=scene == "cuts", backstore=backstore)
     with site(nodes=2, storage=storage) as cluster:
         cluster.check_kernel_log = lambda: None  # the kernel reports tasks that wait for two minutes
         if paths > 1:

@@ -54,7 +54,7 @@ def test_without_pings_the_setup_refuses_and_the_check_fails_but_a_crash_still_r
         cluster.check_kernel_log = lambda: None
         disk = cluster.disks[0].device
         for setup in (f"fence setup scsi --yes {disk}", f"setup volume --yes --format {disk} /srv/vm"):
-            assert "noop_out_interval is 0" in typed(cluster, 1, f"ocfs2_ctl {setup}", fails=True)
+            assert "noop_out_interval is 0" in typed(cluster, 1, f"ocfs2_ctl {setup} --no-wait-for-array", fails=True)
             typed(cluster, 1, f"ocfs2_ctl {setup} --wait-for-array")
         typed(cluster, 1, f"sed -i /^cache_survives/d /etc/ocfs2/controld.toml; {WRITE.format('old')}")
         assert "noop_out_interval is 0" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
