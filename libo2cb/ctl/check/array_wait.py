@@ -177,6 +177,8 @@ def _look(
     is_classic = entry is not None and entry.fstype == "ocfs2" and engine_kind(config.engine.kind).classic_volumes
     waited_for = cached_disks.cached_array_disks(device) if cached else []
     resets = traits(config.kernel.driver).lockspaces and not is_classic and bool(waited_for)
+    if resets:
+        limits += tuple(filter(None, map(_of_iscsi_paths, filter(block.is_multipath, waited_for))))
     name = entry.mount_point if entry else source
     return _Volume(source, name, limits, cached, tuple(units), should_wait, resets)
 
@@ -281,9 +283,20 @@ def _of_iscsi(disk: Path, session: Path) -> _Limit:
         do = 'follow "From one path to multipath" in recipes.md for this disk too'
         return _Limit(holds, outlasts, "its iSCSI session also carries a path of multipath", do)
     cause = "iSCSI's replacement_timeout" if outlasts == holds else "the time-out of the disk's commands"
+    return _Limit(holds, outlasts, cause, _add_to_the_list(disk), "scsi")
+
+
+def _of_iscsi_paths(unit: Path) -> _Limit | None:
+    """Return after how long a stall the kernel drops the paths of a multipath device; None if that is late enough."""
+    seconds = min((_seconds(file.parent, file.name) for file in iscsi_wait.path_timeouts(unit)), default=math.inf)
+    if seconds >= iscsi_wait.PATH_COMMAND_SECONDS:
+        return None
+    return _Limit(2 * seconds, 2 * seconds, "the time-out of its paths' commands", _add_to_the_list(unit), "scsi")
+
+
+def _add_to_the_list(disk: Path) -> str:
     name = shlex.quote(stable_path(block.device_node(disk.name)))
-    do = f"run: echo {name} >>{iscsi_wait.LIST}; udevadm trigger --settle {name}"
-    return _Limit(holds, outlasts, cause, do, "scsi")
+    return f"run: echo {name} >>{iscsi_wait.LIST}; udevadm trigger --settle {name}"
 
 
 def _of_nvme(controllers: Iterable[Path]) -> _Limit | None:

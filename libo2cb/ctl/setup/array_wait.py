@@ -31,7 +31,7 @@ class Waiting:
 
     Attributes:
         retries: no_path_retry of the multipath devices, by their WWIDs.
-        iscsi: the names of the disks with one iSCSI path.
+        iscsi: the names of the disks for `iscsi_wait.LIST`.
         notes: what to tell the operator, also about the disks that are left alone.
     """
 
@@ -73,6 +73,14 @@ def on_multipath(
     return Waiting(retries=FrozenMap(retries), notes=tuple(notes))
 
 
+def outlasting_stalls(waiting: Waiting, units: Mapping[str, Path]) -> Waiting:
+    """Also give the commands on the iSCSI paths of these multipath devices more time. Their loss resets the node."""
+    names = sorted(name for name, unit in units.items() if iscsi_wait.path_timeouts(unit))
+    seconds = iscsi_wait.PATH_COMMAND_SECONDS
+    notes = [f"Commands to {name} get {seconds} s, so that a slow array does not seem gone" for name in names]
+    return Waiting(waiting.retries, tuple(names), (*waiting.notes, *notes))
+
+
 def on_single_paths(units: Mapping[str, Path], timeout: float, obstacles: Mapping[str, str]) -> Waiting:
     """Decide which of these disks without multipath will wait.
 
@@ -110,7 +118,7 @@ def does_not_wait(name: str, obstacle: str) -> str:
 
 
 def _listed_units() -> set[Path]:
-    """Return the disks that have been set up to wait with one iSCSI path, by their directories in sysfs."""
+    """Return the disks that have been set up to wait in `iscsi_wait.LIST`, by their directories in sysfs."""
     units = set()
     for name in iscsi_wait.listed():
         if device := block.in_sysfs(name):

@@ -16,6 +16,7 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.scsi import tables, topology
 from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, wwid
 from libo2cb.fence.scsi.tools import MPATHPERSIST, SG_PERSIST
+from libo2cb.volumes.write_cache import volatile_cache
 
 MULTIPATH_CONF: Final = Path("/etc/multipath.conf")
 MULTIPATH_FILE: Final = Path("/etc/multipath/conf.d/ocfs2-controld.conf")
@@ -63,7 +64,11 @@ def plan(
     else:
         choose = partial(array_wait.on_single_paths, found.units, fencing.timeout)
     survives = reservations.ask_about_cache(fencing, found, ask)
-    waiting = choose(reservations.must_not_wait(config, found, engine, survives=survives))
+    obstacles = reservations.must_not_wait(config, found, engine, survives=survives)
+    waiting = choose(obstacles)
+    if multipath and not survives:
+        resetting = {disk: unit for disk, unit in found.units.items() if volatile_cache(unit) and disk not in obstacles}
+        waiting = array_wait.outlasting_stalls(waiting, resetting)
     changes = (
         *_multipath_changes(waiting.retries, for_keys=multipath),
         *array_wait.iscsi_changes(waiting.iscsi),

@@ -26,6 +26,12 @@ COMMAND_ATTEMPTS: Final = 6
 An array that has booted answers its first command with a unit attention, which needs a retry. So with the default of
 30 s, a write would fail after an outage of three minutes, however long the session waits.
 """
+PATH_COMMAND_SECONDS: Final = 60
+"""The least time-out of the commands on the paths of a multipath device in LIST. Their sessions are left alone.
+
+The kernel drops a session when a command has timed out twice. With the default of 30 s, an array whose disks stall
+would soon seem gone, which resets the node. A longer time would delay the failover from a controller that hangs.
+"""
 LIST: Final = Path("/etc/ocfs2/iscsi-wait")
 """The file that names the disks that wait, one on each line."""
 RECORD: Final = Path("/run/ocfs2-iscsi-wait/raised")
@@ -92,14 +98,24 @@ def _recorded() -> dict[Path, _Raised]:
     return {file: raised for file, raised in found.items() if _seconds(file) == raised.after}
 
 
+def path_timeouts(device: Path) -> list[Path]:
+    """Return the files in sysfs with the time-outs of the commands on the iSCSI paths of a device."""
+    return [(path / "device/timeout").resolve() for path in block.leaves(device) if session_of(path)]
+
+
 def _least_values(names: Iterable[str]) -> dict[Path, int]:
     """Return the files in sysfs with the time-outs of these disks, each with the least value that it must have.
 
     All sessions to a disk count, because its name may lead to another session than the one that is mounted.
     """
-    named = {leaf for device in filter(None, map(block.in_sysfs, names)) for leaf in block.leaves(device)}
+    least: dict[Path, int] = {}
+    named: set[Path] = set()
+    for device in filter(None, map(block.in_sysfs, names)):
+        if block.is_multipath(device):
+            least |= dict.fromkeys(path_timeouts(device), PATH_COMMAND_SECONDS)
+        else:
+            named.update(block.leaves(device))
     identifiers = {block.attribute(disk, "device/wwid") for disk in named} - {""}
-    least = {}
     for session in map(Path.resolve, SESSIONS.glob("*")):
         disks = disks_of(session)
         is_wanted = any(disk in named or block.attribute(disk, "device/wwid") in identifiers for disk in disks)

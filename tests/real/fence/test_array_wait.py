@@ -381,6 +381,25 @@ def test_on_multipath_each_disk_decides_for_itself(machine):
     assert dict(waiting.retries) == {"31": "180"}
 
 
+def test_after_a_no_the_iscsi_paths_of_multipath_outlast_a_stall_but_their_sessions_fail_over(machine):
+    for session, name in enumerate(("sda", "sdb"), 1):
+        machine.iscsi(name, "1", session, seconds=5)
+        (machine.sys / name).symlink_to(block.in_sysfs(name))  # the stand-in for mpathpersist looks there
+    disk = Lun(Path(machine.mapped("dm-0", "mpath-31", "sda", "sdb"))).path
+    machine.multipathd("on")
+
+    def timeouts():
+        return [block.attribute(block.in_sysfs(name), "device/timeout") for name in ("sda", "sdb")]
+
+    assert (machine.set_up(disk), timeouts()) == (0, ["30", "30"])
+    machine.report_cache("sda")
+    early, cache = check_array_wait(load(machine.config), [FstabLine(1, str(disk), ())])
+    assert "a slow array can reset this node" in early.what
+    assert (run_advice(machine, early), timeouts(), machine.sessions()) == (0, ["60", "60"], ["5", "5"])
+    assert list(check_array_wait(load(machine.config), [FstabLine(1, str(disk), ())])) == [cache]
+    assert (machine.set_up("--wait-for-array", disk), timeouts()) == (0, ["30", "30"])
+
+
 def test_a_wait_outlasts_the_change_to_multipath(machine):
     disk = machine.multipath_lun().path
     machine.report_cache("sda")
