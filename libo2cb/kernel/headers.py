@@ -6,7 +6,6 @@ program it prints what apt-get has to install before modules can be built; with 
 
 import os
 import re
-import subprocess
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
@@ -138,6 +137,8 @@ def _codename(root: Path) -> str:
 
 def _installed_packages(root: Path) -> dict[str, Package]:
     """Ask dpkg for the packages of kernels and headers. Nothing is known on a system without it."""
+    import subprocess  # noqa: PLC0415 (a plain status starts faster without it)
+
     form = "${db:Status-Status};${db:Status-Want};${Package};${Version};${Depends}\n"
     command = ["/usr/bin/dpkg-query", f"--admindir={root / 'var/lib/dpkg'}", "--show", "--showformat", form]
     command += ["linux-*", "proxmox-*", "pve-*"]

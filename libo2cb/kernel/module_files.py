@@ -1,23 +1,16 @@
 """Reads the files of kernel modules, also those of a kernel that does not run."""
 
-import gzip
 import lzma
+import re
 import struct
 from collections import defaultdict
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from libo2cb.files import read_or_empty
-from libo2cb.programs import run_program
 
 _MODINFO_SECONDS: Final = 10.0
-_DECOMPRESSORS: Final[dict[str, Callable[[bytes], bytes]]] = {
-    ".ko": bytes,
-    ".xz": lzma.decompress,
-    ".gz": gzip.decompress,
-}
 _ELF64_LITTLE_ENDIAN: Final = b"\x7fELF\x02\x01"
 _SECTION_TABLE: Final = struct.Struct("<40xQ10xHH")
 """In the file's header: where the table of the sections is, the size of an entry, and their number."""
@@ -49,6 +42,8 @@ def is_empty(file: Path) -> bool:
 
 def describe(file: Path) -> dict[str, list[str]]:
     """Return the values of each field that modinfo shows; nothing if it cannot read the file."""
+    from libo2cb.programs import run_program  # noqa: PLC0415 (a plain status starts faster without it)
+
     fields = defaultdict(list)
     with suppress(OSError):
         for line in run_program(("modinfo", str(file)), _MODINFO_SECONDS).stdout.splitlines():
@@ -59,9 +54,23 @@ def describe(file: Path) -> dict[str, list[str]]:
 
 def symbols(file: Path) -> set[str]:
     """Return the names in a module's symbol table, where kprobes look; none if that cannot be read."""
-    with suppress(OSError, EOFError, LookupError, ValueError, lzma.LZMAError, struct.error):
-        return _symbols_of_elf(_DECOMPRESSORS[file.suffix](file.read_bytes()))
+    with suppress(ValueError, struct.error):
+        return _symbols_of_elf(_image(file))
     return set()
+
+
+def source_version(file: Path) -> str:
+    """Return the checksum of a module's source; empty if it is unknown. Each status asks, so this runs no modinfo."""
+    found = re.search(rb"srcversion=(\w+)\0", _image(file))
+    return found[1].decode() if found else ""
+
+
+def _image(file: Path) -> bytes:
+    """Debian and Proxmox VE compress their modules with xz, if at all. Of any other format, nothing is recognized."""
+    with suppress(OSError, lzma.LZMAError):
+        content = file.read_bytes()
+        return lzma.decompress(content) if file.suffix == ".xz" else content
+    return b""
 
 
 def _symbols_of_elf(image: bytes) -> set[str]:

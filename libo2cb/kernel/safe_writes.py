@@ -5,14 +5,11 @@ by its filesystem's type. Whatever cannot be found out counts as good.
 """
 
 import os
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.files import read_or_empty
 from libo2cb.kernel import headers, module_files, secure_boot
-from libo2cb.kernel.modules import MODPROBE_SECONDS
-from libo2cb.programs import run_program
 
 NAME: Final = "ocfs2_safe_writes"
 RISKS: Final = {
@@ -65,13 +62,6 @@ def works(fstype: str = "ocfs2") -> bool:
     return read_or_empty(directory(fstype) / "parameters/working") == "Y"
 
 
-def load(fstype: str) -> None:
-    """Load a filesystem and its module, if that is possible."""
-    if not directory(fstype).exists():
-        with suppress(OSError):
-            run_program(("modprobe", "--all", "--use-blacklist", fstype, name(fstype)), MODPROBE_SECONDS)
-
-
 def obstacle(fstype: str, *, was_tried: bool = False) -> Obstacle | None:
     """Return why the module does not work in the running kernel; None if it does, or will at the first mount.
 
@@ -118,8 +108,8 @@ def is_outdated(fstype: str) -> bool:
     if not directory(fstype).exists():
         return False
     file = module_files.find(ROOT, os.uname().release, name(fstype))
-    installed = module_files.describe(file).get("srcversion") if file else None
-    return installed is not None and installed != [read_or_empty(directory(fstype) / "srcversion")]
+    installed = module_files.source_version(file) if file else ""
+    return installed not in {"", read_or_empty(directory(fstype) / "srcversion")}
 
 
 def outdated(fstype: str) -> str:

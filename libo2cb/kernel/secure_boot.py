@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.files import read_or_empty
-from libo2cb.programs import run_program
 
 _DEBIAN_CERTIFICATE: Final = "/var/lib/dkms/mok.pub"
 _UBUNTU_CERTIFICATE: Final = "/var/lib/shim-signed/mok/MOK.der"
@@ -32,6 +31,8 @@ def certificate(root: Path) -> str:
 
 def is_enrolled(root: Path) -> bool | None:
     """Whether the firmware has that certificate; None if mokutil cannot tell, or the next boot is to enroll it."""
+    from libo2cb.programs import run_program  # noqa: PLC0415 (a plain status starts faster without it)
+
     said = ""
     with suppress(OSError):
         # Its exit code means different things in different releases.

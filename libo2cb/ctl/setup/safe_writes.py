@@ -1,11 +1,14 @@
 """Decides the key kernel.safe_writes for `setup volume`."""
 
 import argparse
+from contextlib import suppress
 
 from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.kernel import safe_writes
+from libo2cb.kernel.modules import MODPROBE_SECONDS
 from libo2cb.kernel.safe_writes import WAIVER_FLAG, Obstacle
+from libo2cb.programs import run_program
 from libo2cb.volumes.safe_writes import exposed, node_volumes
 
 
@@ -23,7 +26,7 @@ def decide(options: argparse.Namespace, config: Config, fstype: str, *, is_writa
     if not is_writable:
         return config.kernel.safe_writes
     if not options.dry_run:
-        safe_writes.load(fstype)
+        _load(fstype)
     volumes = node_volumes()
     if not config.kernel.safe_writes:
         types = {fstype, *exposed(config, volumes)}
@@ -36,6 +39,13 @@ def decide(options: argparse.Namespace, config: Config, fstype: str, *, is_writa
     waiver = f"To accept that risk on this node, read {safe_writes.MANUAL}, and add {WAIVER_FLAG}"
     what = f"nothing was changed, because {obstacle.why}. Without it, {obstacle.risk}"
     raise Failure(f"{what}. Do: {obstacle.do}. {waiver}")
+
+
+def _load(fstype: str) -> None:
+    """Load a filesystem and its module. If that fails, the obstacle says why."""
+    if not safe_writes.directory(fstype).exists():
+        with suppress(OSError):
+            run_program(("modprobe", "--all", "--use-blacklist", fstype, safe_writes.name(fstype)), MODPROBE_SECONDS)
 
 
 def _later_obstacle(fstype: str) -> Obstacle | None:
