@@ -39,14 +39,15 @@ static void keep_error(struct file *file, int error)
 	struct address_space *mapping = file->f_mapping;
 	errseq_t reported = 0;
 
-	/* If the remaining pages failed later, the next program to open the file would inherit that error. */
-	filemap_write_and_wait(mapping);
 	/* A failed commit or flush leaves no trace in the mapping. */
 	if (!filemap_check_wb_err(mapping, 0))
 		errseq_set(&mapping->wb_err, error);
-	errseq_check_and_advance(&mapping->wb_err, &reported);
+	/* As if it had seen no error yet. This comes before any wait, during which another thread's fsync would succeed. */
+	WRITE_ONCE(file->f_wb_err, 0);
 
-	WRITE_ONCE(file->f_wb_err, 0);	/* as if it had seen no error yet */
+	/* If the remaining pages failed later, the next program to open the file would inherit that error. */
+	filemap_write_and_wait(mapping);
+	errseq_check_and_advance(&mapping->wb_err, &reported);
 	invalidate_mapping_pages(mapping, 0, -1);
 }
 
