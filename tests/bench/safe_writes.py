@@ -50,13 +50,15 @@ def prepare(cluster: StockCluster, fstype: str, delay: int) -> None:
     if fstype == "ocfs2":
         layout = shlex.join(profile.layout(_MEGABYTES << 20, 2, small_files=False))
         make, options = f"mkfs.ocfs2 -qF -M local {layout} /dev/vda", profile.BARRIER
-    else:  # the setup formats only a disk without a volatile cache
-        make = "echo 'write through' >/sys/block/ubda/queue/write_cache; mkfs.gfs2 -qOK -p lock_nolock /dev/vda"
+        disk_cache = "write back"
+    else:
+        make = "mkfs.gfs2 -qOK -p lock_nolock -J 32 /dev/vda"
         options = barriers.TURN_OFF
+        disk_cache = "write through"  # the setup formats no other disk
     script = f"""set -e; export DM_DISABLE_UDEV=1; modprobe -a dm_delay {fstype}; {make}
         mount /dev/vda /mnt/0; dd if=/dev/zero of=/mnt/0/full bs=1M count=64; umount /mnt/0
         dmsetup create slow --table "0 $(blockdev --getsz /dev/vda) delay /dev/vda 0 {delay}"; dmsetup mknodes
-        mount -o {options} /dev/mapper/slow /mnt/0"""
+        echo {disk_cache} >/sys/block/dm-0/queue/write_cache; mount -o {options} /dev/mapper/slow /mnt/0"""
     cluster.run(1, script, 300).check()
 
 
