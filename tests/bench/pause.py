@@ -83,7 +83,7 @@ def measure(stack: str, paths: int, runs: int) -> dict[str, Any]:
         cluster.mount(1).check()
         cluster.begin(1, f"sh -c 'while {_WRITE.format(1)}; do sleep 0.2; done'", "load")
         pauses = [round(_pause(cluster), 1) for _ in range(runs)]
-        result: dict[str, Any] = {"pauses in s": pauses, "median": median(pauses)}
+        result: dict[str, Any] = {"pauses in s": pauses, "median": round(median(pauses), 1)}
         if held:
             result["pause with a held write"] = round(_pause(cluster, held), 1)
             result["it lands"] = "before the recovery" if held.has_landed else "after the recovery"
