@@ -90,13 +90,16 @@ def await_more(cluster, ledgers, count):
 
 def test_nothing_hangs_with_quotas_a_freeze_journaled_data_and_a_reader_on_another_node(cluster):
     cluster.shell("mount -o remount,quota=on /srv/web; mkdir /srv/web/journaled; chattr +j /srv/web/journaled")
+    survives_a_thaw = not cluster.shell("uname -r").startswith("6.1.")  # see kernel_faults/test_gfs2_thaw.py
     ledgers = begin_load(cluster, 1, "busy")
     journaled = f"sh -c '{program('gfs2_load')} appended /srv/web/journaled/file; echo FAILED'"
     ledgers["journaled"] = cluster.begin(1, journaled, "journaled")
     for _ in range(3):
         await_more(cluster, ledgers, 10)
         cluster.run(2, "cd /srv/web; cat busy/{appended,punched,mapped} journaled/file >/dev/null", SECONDS).check()
-        cluster.shell("sync; fsfreeze -f /srv/web; sync /srv/web /srv/web/older-file; fsfreeze -u /srv/web")
+        cluster.shell("sync")
+        if survives_a_thaw:
+            cluster.shell("fsfreeze -f /srv/web; sync /srv/web /srv/web/older-file; fsfreeze -u /srv/web")
     await_more(cluster, ledgers, 10)
     cluster.shell("pkill -x gfs2_load; while pgrep -x -r R,S,D gfs2_load; do sleep 0.1; done")
     cluster.shell("rm -r /srv/web/{busy,journaled}; mount -o remount,quota=off /srv/web")
