@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 from libo2cb.files import read_or_empty
 from libo2cb.kernel import headers, module_files, secure_boot
 
-NAME: Final = "ocfs2_safe_writes"
 RISKS: Final = {
     "ocfs2": "OCFS2 can lose acknowledged writes of databases, raw disk images and NFS clients",
     "gfs2": "GFS2 can lose fsynced and appended writes, and show the data of deleted files",

@@ -373,7 +373,7 @@ sub volume_warnings {
     return map { disk_warning($storeid, $scfg, $volname, $vmid, @$_) } @writable if filesystem_of($scfg) ne 'gfs2';
     return if @disks && !@writable;
     my $command = @writable ? ": qm disk move $vmid $writable[0][0] STORAGE --format qcow2" : '.';
-    return "$storeid:$volname is on GFS2, where a node's failure can give an image's blocks to another file."
+    return "$storeid:$volname is on GFS2, where a node's failure can leave an image with another file's blocks."
         . " Move it to a storage on OCFS2$command";
 }
 
@@ -424,8 +424,8 @@ sub activate_storage {
 sub refuse_new_disk_on_gfs2 {
     my ($storeid, $scfg) = @_;
     return if filesystem_of($scfg) ne 'gfs2';
-    die "storage '$storeid' takes no new guest disk: it is on GFS2, where a node's failure can give an image's blocks to"
-        . " another file, whatever the settings. Choose a storage on OCFS2\n";
+    die "storage '$storeid' takes no new guest disk: it is on GFS2, where a node's failure can leave an image with"
+        . " another file's blocks, whatever the settings. Choose a storage on OCFS2\n";
 }
 
 # Clones, moves, restores and imports allocate their images here too.
