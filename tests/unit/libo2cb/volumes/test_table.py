@@ -97,6 +97,7 @@ def test_the_check_judges_what_systemd_would_use(read, files, complaint):
 def test_a_volume_that_should_be_mounted_fails_only_the_strict_status_and_the_check(read, monkeypatch, files, missing):
     assert len([*check_mounted(table.expected_mounts(read(files), table.mounted()))]) == missing
     monkeypatch.setattr(common, "facts", lambda *_: samples.healthy())
+    monkeypatch.setattr(status, "needed", lambda *_: [])  # this machine has no module for those volumes
     facts = status.gatherer(str(ROOT / "libo2cb/system/config/controld.toml"), count_locks=False)()
     plain, strict = (json.loads(status.document(facts, strict=it)) for it in (False, True))
     assert (plain["exit"], strict["exit"], plain["unmounted"]) == (0, missing, ["/srv/vm"] if missing else [])
