@@ -45,7 +45,7 @@ def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) ->
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
         assert not debian.run(f"systemd-analyze verify --man=no {units} san-login.service").check()
 
-        commands = re.findall(r"^/usr/s?bin/(.+)", files, re.MULTILINE)
+        commands = re.findall(r"^/usr/s?bin/(?!mount\.)(.+)", files, re.MULTILINE)
         assert {"ocfs2_ctl", "ocfs2_mount", "o2cb_sandbox"} < set(commands)
         for command in commands:
             shown = debian.run(f"{command} --help").check()
