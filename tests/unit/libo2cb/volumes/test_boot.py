@@ -59,6 +59,16 @@ def test_a_failed_mount_is_started_again_and_then_its_service(node, capsys):
     assert pending.load() == pending.load_services(pending.WAITING) == []
 
 
+def test_a_mount_that_is_stopped_during_a_look_is_not_started(node):
+    def stop_meanwhile(*_):
+        node.states[MOUNT] = Attempt.ENDED
+        return {}
+
+    node.obstacles = stop_meanwhile
+    boot.look(node, WATCHED)
+    assert node.started == []
+
+
 @pytest.mark.parametrize(
     ("report", "why"),
     [
