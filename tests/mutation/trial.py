@@ -97,7 +97,10 @@ class _Crashes:
         self.found = []
 
     def pytest_exception_interact(self, call):
-        if call.excinfo.errisinstance(CRASHES):
+        # A test that stumbles over a wrong result, such as None for a time, has noticed it.
+        is_in_test = Path(call.excinfo.traceback[-1].path).is_relative_to(HERE / "tests")
+        has_noticed = is_in_test and call.excinfo.errisinstance((AttributeError, TypeError))
+        if call.excinfo.errisinstance(CRASHES) and not has_noticed:
             self.found.append(call.excinfo.value)
 
 
