@@ -81,7 +81,7 @@ KEYS = {
     "engine.volume": ("/other", f"dlm links classic {SANDBOXES}"),
     "kernel.root": ("/other", ""),
     "kernel.dirty_limit_mib": (7, SANDBOXES),
-    "kernel.safe_writes": (True, SANDBOXES),
+    "kernel.safe_writes": (False, SANDBOXES),
     "sockets.clients": ("@other", "classic"),
     "sockets.ordering": ("@other", ""),
     "sockets.run": ("/other", ""),
