@@ -28,7 +28,7 @@ def test_a_removed_node_keeps_its_name_and_its_fence_is_remembered():
             node.mount(volume, "/vm")
         lab.power_off("n3")
         for node in (n1, n2):
-            handed_over(node, '"inheritance": [[[3, ')
+            handed_over(node, '"inheritance":[[[3,')
         lab.hub("remove", node="n3")
         restart(n1, n2)
         n1.until_ocfs2("both are members", lambda r: r.groups and len(r.groups[0].members) == 2)
