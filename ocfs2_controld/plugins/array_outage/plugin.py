@@ -190,6 +190,7 @@ class ArrayOutage(Plugin):
 
     def _count(self, paths: dict[ArrayDisk, Paths], read: Collection[str], seconds: float) -> None:
         looks = {}
+        running_arrays = self._running_arrays()
         for disk, now in paths.items():
             # Linux 6.1 counts no requests for NVMe's native multipath, so there only the test reads tell.
             probe = self._probes.get(disk.title)
@@ -199,7 +200,7 @@ class ArrayOutage(Plugin):
                 read_by_peer=disk.identity in self._read_by_peers,
                 awaited=now.busy or bool(probe and probe.pending),
                 detection=disk.detection,
-                login_waits=disk.identity in self._running_arrays(),
+                login_waits=disk.identity in running_arrays,
             )
         self._paths, self._read_by_peers = paths, set()
         self._clocks = rule.advance(self._clocks, self._risks(), looks, seconds)
