@@ -20,6 +20,7 @@ WAIVER_FLAG: Final = "--without-safe-writes"
 MANUAL: Final = "/usr/share/doc/ocfs2-controld/docs/images.md"
 WAIVE: Final = "accept that risk with safe_writes = false under [kernel] in controld.toml"
 BUILD: Final = "/usr/lib/ocfs2-controld/build-module"
+SIGN: Final = f"apt-get install openssl; {BUILD} --remove; {BUILD}"
 REBOOT: Final = "reboot this node when it suits, after ocfs2_ctl ok-to-stop"
 ROOT: Path = Path("/")
 _FAILED_BUILDS: Final = "var/lib/ocfs2-controld/failed-builds"
@@ -177,8 +178,7 @@ def _rejected(fstype: str, release: str, fields: dict[str, list[str]]) -> Obstac
     what = f"Secure Boot rejects the module {name(fstype)} for the kernel {release}"
     enroll = secure_boot.how_to_enroll(ROOT)
     if "sig_id" not in fields:
-        sign = f"apt-get install openssl; {BUILD} --remove; {BUILD}"
-        return Obstacle(fstype, f"{what}, which is not signed", f"{sign}; unless its key is enrolled, {enroll}")
+        return Obstacle(fstype, f"{what}, which is not signed", f"{SIGN}; unless its key is enrolled, {enroll}")
     if fields.get("sig_key") not in _accepted_keys() and secure_boot.is_enrolled(ROOT) is False:
         return Obstacle(fstype, f"{what}, whose key is not enrolled", enroll)
     return None

@@ -69,7 +69,7 @@ def _unloadable(fstype: str, *, is_booted: bool) -> Obstacle | None:
     why = f"this kernel accepts only signed modules, as with Secure Boot, and would reject {safe_writes.name(fstype)}"
     do = secure_boot.how_to_enroll(root)
     if not (root / secure_boot.certificate(root).lstrip("/")).exists():
-        do = f"apt-get install openssl; {safe_writes.BUILD} --remove; {safe_writes.BUILD}; then {do}"
+        do = f"{safe_writes.SIGN}; then {do}"
     return Obstacle(fstype, why, do)
 
 
