@@ -12,7 +12,7 @@ from libo2cb.files import store
 
 
 def keep(config: Config, path: Path, text: str) -> None:
-    """Store the text that `config` was read from. A full run directory is no reason to fail."""
+    """Store the text that `config` was read from. A full run directory does not stop the daemon."""
     if config.engine.kind != "sandbox":  # a sandbox writes only into its own directory
         with suppress(OSError):
             store(_copy_of(path), text.encode(errors="surrogateescape"), mode=0o600)

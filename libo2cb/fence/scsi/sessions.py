@@ -7,7 +7,7 @@ versions can crash. So a fence relies on logins only under these conditions, and
 1. The target is a LIO on which that is known to be safe (listing.py).
 2. The victim and every member have announced their sessions. The victim's are exactly those for which each disk has
    listed its key before the PREEMPT.
-3. The victim is no member, no other node has its initiator name, and it does not boot from iSCSI.
+3. The victim is not a member, no other node has its initiator name, and it does not boot from iSCSI.
 4. This call has removed the victim's key, and no other, from every disk.
 5. Every login succeeds. After a quick refusal the fence waits. An unanswered login shows that the target still holds a
    write, so from then on no wait is long enough, for any member: each session needs a login that succeeds.
