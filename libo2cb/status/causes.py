@@ -13,7 +13,7 @@ from libo2cb.human import some
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import SEVERITY, Finding, Verdict
 from libo2cb.status.reason import ENTRY_PENDING, NODE_CHANGING, NODE_IN_USE, O2CB_ABSENT
-from protocol.health import DISK_FAULTS
+from protocol.health import Trait, has_trait
 
 MAX_VARIANTS: Final = 2
 """How many lines a cause may gain from further volumes, such as the names of their disks."""
@@ -33,7 +33,7 @@ def causes(facts: Facts, found: Sequence[Finding]) -> list[Finding]:
         follows = finding.verdict is Verdict.CHANGING and finding.code in told
         if finding.volumes or not (follows or (facts.silent and finding.code == O2CB_ABSENT)):
             # In an outage of the array, I/O may have begun to fail on one node while it still waits on another.
-            kind = () if finding.code in DISK_FAULTS else (finding.verdict, finding.code)
+            kind = () if has_trait(finding.code, Trait.DISK) else (finding.verdict, finding.code)
             alike[*kind, finding.summary or finding.head].append(finding)
     merged = [_merged(each) for each in alike.values()]
     kept = [finding for finding in merged if not _is_pending_mount(finding)]

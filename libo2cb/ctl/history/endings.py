@@ -12,12 +12,11 @@ from libo2cb.ctl.history.outages import MAX_REACTION
 from libo2cb.events import Event
 from libo2cb.human import took
 from protocol.array_outage import ANNOUNCED, CANCELLED
-from protocol.health import CUTS, DISK_FAULTS, Kind
+from protocol.health import Trait, has_trait
 
 MAX_PAUSE_AGE: Final = 30.0
 """Seconds within which the loss of the other nodes, or the end of the log, counts as caused by a pause."""
 _IN_USE: Final = frozenset({Event.REGION_MADE, Event.ADOPTED, Event.GROUP_FINISHED, Event.GROUP_STOPPED})
-_OF_DISKS: Final = DISK_FAULTS | {Kind.JOURNAL_ABORTED}
 EVENTS: Final = _IN_USE | {
     *(Event.REGION_REMOVED, Event.STARTING, Event.MEMBERS, Event.ENGINE_DOWN, Event.PUT_OUT, Event.SELF_FENCED),
     *(Event.KERNEL_PROBLEM, Event.KERNEL_PROBLEM_ENDED, Event.GROUP_RAN_ON, Event.NOTE, PAUSED),
@@ -93,9 +92,9 @@ class _Boot:
         match entry.event:
             case Event.MEMBERS | Event.ENGINE_DOWN if _isolates(entry) and not self._is_isolated():
                 self._isolation = entry
-            case Event.KERNEL_PROBLEM if entry.get("kind") in _OF_DISKS:
+            case Event.KERNEL_PROBLEM if has_trait(entry.get("kind"), Trait.STORAGE):
                 self._problems[subject] = "lost its disks", what
-            case Event.KERNEL_PROBLEM if entry.get("kind") in CUTS:
+            case Event.KERNEL_PROBLEM if has_trait(entry.get("kind"), Trait.CUT):
                 self._problems[subject] = "lost the DLM's links", what
             case Event.KERNEL_PROBLEM_ENDED if not self._reset:
                 self._problems.pop(subject, None)

@@ -32,7 +32,6 @@ from ocfs2_controld.plugins.health.replays import Replay
 from ocfs2_controld.status.reasons import title
 from protocol import health
 from protocol.health import (
-    DISK_FAULTS,
     OF_GFS2,
     Dropping,
     Joining,
@@ -43,17 +42,13 @@ from protocol.health import (
     ProbeMe,
     Problem,
     Problems,
+    Trait,
+    has_trait,
 )
 
 MAX_TEST_SECONDS: Final = 10.0
 TEST_SHARE: Final = 0.7
 """The part of timeouts.join that the port test may take."""
-_OF_THE_VOLUME: Final = frozenset(
-    {Kind.SLOT_LOST, Kind.JOURNAL_SKIPPED, Kind.LEFT_FROZEN, Kind.REPLAY_READ_ONLY, Kind.RECOVERY_LAST_STEP}
-)
-"""The kinds of problems that also concern a node which has yet to mount the volume."""
-_PASSING: Final = frozenset({Kind.RECONNECTING, Kind.RECOVERY_RUNNING, Kind.RECOVERY_LAST_STEP, Kind.REPLAY_RUNNING})
-"""The kinds that are logged only as warnings, because nothing has failed."""
 
 
 class KernelHealth(Plugin):
@@ -242,12 +237,12 @@ class KernelHealth(Plugin):
             self._log_problem(Event.KERNEL_PROBLEM_ENDED, "info", self._logged.pop(subject))
         for subject in sorted(present.keys() - self._logged.keys()):
             self._logged[subject] = present[subject]
-            level = "warning" if present[subject].kind in _PASSING else "error"
+            level = "warning" if has_trait(present[subject].kind, Trait.WARNING) else "error"
             self._log_problem(Event.KERNEL_PROBLEM, level, present[subject])
         self._log_replays(replayed)
 
     def _follow_disks(self, node: int, before: tuple[Problem, ...], after: tuple[Problem, ...]) -> None:
-        if any(x.kind in DISK_FAULTS for x in before) and not any(x.kind in DISK_FAULTS for x in after):
+        if any(has_trait(x.kind, Trait.DISK) for x in before) and not any(has_trait(x.kind, Trait.DISK) for x in after):
             self._disks_back[node] = time.monotonic()
 
     def _held(self, own: tuple[Problem, ...]) -> set[str]:
@@ -289,7 +284,7 @@ class KernelHealth(Plugin):
             for problem in situation.problems[node]:
                 shared = any(node in state.local(name).links for name in problem.lockspaces)
                 is_explained = holds.follows_from(problem, held) or situation.follows_from_long_work(problem)
-                if (shared or problem.kind in _OF_THE_VOLUME) and not is_explained:
+                if (shared or has_trait(problem.kind, Trait.WHOLE_VOLUME)) and not is_explained:
                     yield self._described(node, problem, situation)
 
     def _described(self, node: int, problem: Problem, situation: Situation) -> KernelProblem:

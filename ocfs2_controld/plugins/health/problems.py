@@ -14,7 +14,7 @@ from typing import Final
 from ocfs2_controld.plugins.health.recoveries import ClusterView, RecoveryTracker, breaks_network
 from ocfs2_controld.plugins.health.sample import MIN_RETRANSMITS, Filesystem, ReplayFailure, Sample
 from protocol.frozen import EMPTY, frozen
-from protocol.health import BEHIND_A_CUT, DISK_FAULTS, OF_GFS2, WORKING, Kind, Problem
+from protocol.health import BEHIND_A_CUT, OF_GFS2, WORKING, Kind, Problem, Trait, has_trait
 
 STALL_SECONDS: Final = 8.0
 READ_SECONDS: Final = 6.0
@@ -51,7 +51,6 @@ PROBE_SECTORS: Final = 16
 """The most that our test reads add to a disk's counter between two samples."""
 FREEZE_SECONDS: Final = 60.0
 """For how long a snapshot may keep GFS2 frozen."""
-_REPLAYS: Final = (Kind.REPLAY_RUNNING, Kind.REPLAY_STUCK, Kind.REPLAY_FAILED)
 _ALONE: Final = ClusterView()
 
 
@@ -209,13 +208,13 @@ class ProblemFinder:
     def _waits_for_recovery(self, problem: Problem, sample: Sample, view: ClusterView) -> bool:
         """Whether this is a replay or a mount that waits for lock recovery, or a mount that waits for a replay."""
         name = problem.lockspaces[0]
-        if problem.kind not in {Kind.REPLAY_STUCK, Kind.MOUNT_STUCK}:
+        if not has_trait(problem.kind, Trait.BEHIND_RECOVERY):
             return False
         if name in self._recoveries.in_last_step or view.reports(name, Kind.RECOVERY_LAST_STEP):
             return True
         if problem.kind is Kind.MOUNT_STUCK:
             replays_here = name in sample.filesystems and sample.filesystems[name].recovering
-            if replays_here or any(view.reports(name, kind) for kind in _REPLAYS):
+            if replays_here or any(view.reports(name, kind) for kind in Kind if has_trait(kind, Trait.REPLAYING)):
                 return True
         return name in sample.recoveries and not sample.recoveries[name].done
 
@@ -373,7 +372,7 @@ def _after_a_cut(
     problem = suspicion.problem
     if problem.kind is Kind.CONNECTION_DEAD:
         peers = returned & {problem.peer}
-    elif problem.kind in {Kind.RECOVERY_STUCK, Kind.MOUNT_STUCK}:
+    elif has_trait(problem.kind, Trait.BEHIND_RECONNECT):
         peers = returned & lockspaces[problem.lockspaces[0]].peers
     else:
         return None
@@ -388,8 +387,12 @@ def _after_a_cut(
 
 def _is_explained(problem: Problem, others: Iterable[Problem]) -> bool:
     """Whether this is a stuck mount or a long replay whose volume has another problem, which says better why."""
-    if problem.kind is Kind.REPLAY_RUNNING:
-        others = (other for other in others if other.kind in {*_REPLAYS, *DISK_FAULTS})
-    elif problem.kind is not Kind.MOUNT_STUCK:
+    if problem.kind not in {Kind.REPLAY_RUNNING, Kind.MOUNT_STUCK}:
         return False
-    return any(problem.lockspaces[0] in other.lockspaces and not other.idle for other in others)
+    for other in others:
+        if other.idle or problem.lockspaces[0] not in other.lockspaces:
+            continue
+        explains_replay = has_trait(other.kind, Trait.REPLAYING) or has_trait(other.kind, Trait.DISK)
+        if problem.kind is Kind.MOUNT_STUCK or explains_replay:
+            return True
+    return False

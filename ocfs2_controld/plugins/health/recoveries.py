@@ -13,7 +13,7 @@ from typing import Final
 
 from ocfs2_controld.plugins.health.sample import Sample
 from protocol.frozen import EMPTY, frozen
-from protocol.health import CUTS, WORKING, Kind, Problem
+from protocol.health import WORKING, Kind, Problem, Trait, has_trait
 
 WORK_SECONDS: Final = 10.0
 """For how long after its last sign of work this node says that it is working."""
@@ -47,8 +47,7 @@ class ClusterView:
 
 def breaks_network(problem: Problem, lockspace: str) -> bool:
     """Return whether a problem keeps the traffic of a lockspace from passing between two of its members."""
-    is_of_network = problem.kind in CUTS or problem.kind is Kind.NODE_SILENT
-    return is_of_network and not problem.idle and lockspace in problem.lockspaces
+    return has_trait(problem.kind, Trait.UNREACHED) and not problem.idle and lockspace in problem.lockspaces
 
 
 class RecoveryTracker:

@@ -7,7 +7,7 @@ from libo2cb.status.schema import KernelProblem, Ocfs2Report, StuckFencing, Stuc
 from ocfs2_controld.plugins.health.fence_advice import Situation
 from ocfs2_controld.plugins.stuck.machine import Machine
 from ocfs2_controld.plugins.stuck.rule import ABORTED, FAULTS, Verdict
-from protocol.health import PATH_FAULTS, Kind
+from protocol.health import Kind, Trait, has_trait
 from protocol.stuck import Cause
 
 
@@ -18,7 +18,7 @@ def with_countdown(report: Ocfs2Report, machine: Machine, situation: Situation, 
     freed = {name for node in nodes if node.obstacle is None for name in node.lockspaces}
 
     def shown(problem: KernelProblem) -> KernelProblem:
-        ends = problem.kind in PATH_FAULTS and doomed & {problem.node, problem.peer}
+        ends = has_trait(problem.kind, Trait.FENCEABLE) and doomed & {problem.node, problem.peer}
         ends = ends or (problem.kind == Kind.MOUNT_STUCK and freed.intersection(problem.lockspaces))
         return problem.model_copy(update={"needs_operator": False}) if ends else problem
 

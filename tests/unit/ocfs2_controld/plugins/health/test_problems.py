@@ -125,7 +125,8 @@ def test_after_a_cut_they_are_one_wait_that_needs_no_operator_and_counts_against
     blocked = after(10, lockspaces, sample, returned=frozenset({2}), ports={2: PortProbe(Reach.BLOCKED)})
     assert (Kind.PORT_BLOCKED, 2) in blocked
     _, reason = describe(Problem(Kind.RECONNECTING, ("vm",), 2), 1, situation(Engine()))
-    assert (reason.needs_operator, reason.do, Kind.RECONNECTING in health.PATH_FAULTS) == (False, "", False)
+    assert (reason.needs_operator, reason.do) == (False, "")
+    assert not health.has_trait(Kind.RECONNECTING, health.Trait.FENCEABLE)
 
 
 @pytest.mark.parametrize("name", ["frozen here", "frozen here on 6.1", "frozen by a peer"])
