@@ -23,6 +23,7 @@ Subcommands in one module: config.py, grow.py, metrics.py, ok_to_stop.py, replac
 Shared by several:
 
     operands.py    finds the node or the volume that an operand means
+    inquiry.py     asks corosync and the daemons of the other nodes
     lockspaces.py  the owner of each lockspace, and its locks
     services.py    what systemd is doing with the daemons
 """

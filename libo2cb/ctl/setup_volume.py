@@ -18,8 +18,8 @@ from libo2cb.config.text import plain
 from libo2cb.ctl.check import barriers, errors_panic
 from libo2cb.ctl.check.command import check
 from libo2cb.ctl.check.keys import foreign_reservation
-from libo2cb.ctl.check.peers import peer_settings
 from libo2cb.ctl.check.volumes import shared_volume_groups, too_few_slots
+from libo2cb.ctl.inquiry import peer_settings
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.ctl.setup import (
     boot_entry,

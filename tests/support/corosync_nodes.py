@@ -12,6 +12,7 @@ from tests.real.corosync import cluster
 from tests.real.corosync.lab import RealLab, Settings
 from tests.real.corosync.rings import SWITCH
 from tests.real.fence.agents import agent, device, plug
+from tests.support.reports import mentions
 from tests.support.waiting import until
 
 TWO = Settings(fencing="manual", grace=300.0, join_delay=300.0, corosync=cluster.Settings(two_node=True, token=2000))
@@ -46,6 +47,6 @@ def finding(node: Node, words: str) -> Finding:
     """Wait for the status finding that contains these words."""
 
     def found() -> Finding | None:
-        return next((it for it in findings(Facts(node.o2cb(), node.ocfs2())) if it.mentions(words)), None)
+        return next((it for it in findings(Facts(node.o2cb(), node.ocfs2())) if mentions(it, words)), None)
 
     return until(f"status of {node.name} says {words}", found)

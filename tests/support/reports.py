@@ -36,3 +36,8 @@ def cluster(size: int, kind: type[SimulatedCluster] = SimulatedCluster, **option
     sim.settle()
     sim.wait(1)
     return sim
+
+
+def mentions(finding, text):
+    """Whether any line of a finding contains this text."""
+    return text in finding.head or any(text in line for _, line in finding.lines)

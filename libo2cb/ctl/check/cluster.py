@@ -1,9 +1,7 @@
 """Checks the cluster as corosync reports it, which needs no daemon, and then the daemons' status."""
 
-import asyncio
 from collections.abc import Collection, Iterator
 
-from libo2cb import choose
 from libo2cb import peer_check as messages
 from libo2cb.config import Config
 from libo2cb.drivers import traits
@@ -18,7 +16,7 @@ from libo2cb.engine.advice import (
 )
 from libo2cb.engine.corosync.nodelist import TWO_NODE_LEFT
 from libo2cb.engine.kinds import remedies_for
-from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
+from libo2cb.engine.port import EngineUp, Members
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import bad_cluster_name, check_identity, node_limits
 from libo2cb.status.causes import causes
@@ -30,36 +28,6 @@ from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.status.verdict import Verdict, findings
 from libo2cb.volumes import doubtful_inode
 from protocol.identity import NodeIdentity
-
-
-async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
-    """Configuration and members, or why they cannot be read."""
-    setup = choose.choose_setup(config)
-    events: asyncio.Queue[MembershipEvent] = asyncio.Queue()
-    try:
-        port = choose.membership(config, messages.CHANNEL)
-    except O2cbError as error:
-        return failed("engine", error.head(), error.do)
-    await port.start(events.put_nowait)
-    engine = None
-    try:
-        async with asyncio.timeout(messages.ANSWER_SECONDS):
-            while True:
-                match event := await events.get():
-                    case EngineDown():
-                        return failed("engine", event.reason, setup.start_engine)
-                    case EngineUp():
-                        engine = event
-                    case Members() if engine:
-                        return engine, event
-                    case ShutdownAsked():
-                        port.answer_shutdown(event.question, True, "")
-    except TimeoutError:
-        return failed(
-            "engine", f"{config.engine.kind} does not answer within {messages.ANSWER_SECONDS:g} s", setup.revive_engine
-        )
-    finally:
-        await port.close()
 
 
 def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:

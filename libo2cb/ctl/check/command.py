@@ -36,6 +36,7 @@ from libo2cb.ctl.check.stacks import check_other_stacks
 from libo2cb.ctl.check.stuck import check_stuck, volume_devices
 from libo2cb.ctl.check.validation import check_validated
 from libo2cb.ctl.fence import test as fence_test
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.setup import proxmox
 from libo2cb.ctl.status.salvage import without_mistakes
 from libo2cb.daemon import running_stack
@@ -107,7 +108,7 @@ def lines(option: str | None) -> Iterator[CheckLine]:
 
 def _check_cluster(config: Config) -> Iterator[CheckLine]:
     """Check the membership, the daemons, fencing and the volumes, in that order."""
-    answer = asyncio.run(cluster.ask_engine(config))
+    answer = asyncio.run(ask_engine(config))
     facts = _facts(config)
     device_votes = False
     if isinstance(answer, CheckLine):

@@ -1,7 +1,6 @@
 """Checks that the other nodes have the same nodelist, settings and disks, and that the DLM's port is open both ways."""
 
 import asyncio
-import os
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
 
@@ -10,9 +9,10 @@ from libo2cb import peer_check as messages
 from libo2cb.config import Config, ConfigError
 from libo2cb.ctl.check.copies import check_backings
 from libo2cb.ctl.check.reconnect import other_reconnect
+from libo2cb.ctl.inquiry import Inquiry
 from libo2cb.engine.advice import IF_DISKLESS, IF_DISKLESS_HERE
 from libo2cb.engine.kinds import engine_kind
-from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
+from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.human import some
 from libo2cb.kernel.network import tcp
 from libo2cb.kernel.network.syn_probe import SynProbe
@@ -22,79 +22,6 @@ from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.schema import TreeNode
 from libo2cb.volumes.write_cache import NO_FLAG
 from libo2cb.wording import os_error_text
-from protocol import backing
-
-
-class Inquiry:
-    """Sends the check's questions to the daemons, and collects their answers.
-
-    Args:
-        local: this node's number.
-        detection: how long corosync may deliver nothing because a node has failed.
-    """
-
-    def __init__(self, config: Config, local: int, detection: float = 0.0) -> None:
-        self._timeout = messages.ANSWER_SECONDS + detection
-        self.channel = choose.channel(config, messages.CHANNEL)
-        self._me = (local, os.getpid())
-        self._events: asyncio.Queue[ChannelEvent] = asyncio.Queue()
-        self._present: set[int] | None = None
-        self.backings: dict[str, dict[int, tuple[backing.Backing, ...]]] = {}
-        """By lockspace and node, what the daemons have sent of their disks."""
-
-    async def join(self) -> None:
-        """Join the CPG group, and learn which nodes have a daemon in it."""
-        await self.channel.start(self._events.put_nowait)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(self._timeout):
-                while self._present is None:
-                    await self._next()
-
-    async def ask(self, word: str, nodes: Collection[int], *, disks: bool = False) -> dict[int, CheckMessage]:
-        """Ask a question; the answers of those of these nodes that reply in time."""
-        asker = "/".join(map(str, self._me))
-        answers: dict[int, CheckMessage] = {}
-        self.channel.send(CheckMessage(word, asker, disks).encode())
-        with suppress(TimeoutError):
-            async with asyncio.timeout(self._timeout):
-                while any(n in nodes and n not in answers for n in self._present or ()):
-                    if isinstance(event := await self._next(), Delivered):
-                        answer = CheckMessage.decode(event.payload)
-                        if answer and (answer.word, answer.asker) == (f"{word}!", asker):
-                            answers[event.sender.node] = answer
-                        elif answer and (answer.word, answer.asker) == ("disks!", asker):
-                            self._keep_backings(event.sender.node, answer)
-        return answers
-
-    def _keep_backings(self, node: int, answer: CheckMessage) -> None:
-        for fs, encoded in answer.backings.items():
-            with suppress(TypeError, KeyError):
-                self.backings.setdefault(fs, {})[node] = backing.from_json(encoded)
-
-    async def _next(self) -> ChannelEvent:
-        event = await self._events.get()
-        if isinstance(event, ChannelMembers):
-            self._present = {m.node for m in event.members if (m.node, m.pid) != self._me}
-        return event
-
-
-async def peer_settings(config: Config, engine: EngineUp, members: Collection[int]) -> dict[str, Mapping[str, str]]:
-    """The settings with which the daemons of the other members run, by name; as far as they answer."""
-    names = {node.number: node.name for node in engine.nodes if node.number in members and node.number != engine.local}
-    views = await peer_views(config, engine, members)
-    return {names[number]: view.settings for number, view in views.items() if number in names}
-
-
-async def peer_views(config: Config, engine: EngineUp, members: Collection[int]) -> dict[int, CheckMessage]:
-    """What the daemons of these members say of their nodes, by number; as far as they answer."""
-    inquiry = Inquiry(config, engine.local, engine.detection)
-    try:
-        await inquiry.join()
-        views = await inquiry.ask("look", members)
-        await inquiry.ask("heard", views)  # until then they would ignore a further check by this process
-    finally:
-        await inquiry.channel.close()
-    return views
 
 
 async def check_peers(

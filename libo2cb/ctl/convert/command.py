@@ -12,12 +12,12 @@ from libo2cb.command import common
 from libo2cb.config import Config, Engine, Kernel, system_files
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
-from libo2cb.ctl.check.cluster import ask_engine
 from libo2cb.ctl.check.stacks import o2cb_defaults
 from libo2cb.ctl.check.stuck import advised_here
 from libo2cb.ctl.convert.cluster_conf import MAX_BYTES, OldCluster, parse_cluster_conf
 from libo2cb.ctl.convert.dlm import translate
 from libo2cb.ctl.convert.dlm_conf import is_dlm_conf, parse_dlm_conf
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.usage.convert import DEFAULTS
 from libo2cb.engine.advice import TWO
 from libo2cb.engine.corosync.nodelist import MAX_RING_MEMBERS

@@ -11,9 +11,9 @@ from pathlib import Path
 from libo2cb.command import common
 from libo2cb.command.common import Failure
 from libo2cb.config import Config, Fencing, find_config
-from libo2cb.ctl.check.cluster import ask_engine
 from libo2cb.ctl.check.fencing import check_device_test, check_typed_options
 from libo2cb.ctl.check.output import print_lines
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.operands import node_name
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import IS_DISKLESS

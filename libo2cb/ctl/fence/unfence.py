@@ -7,8 +7,8 @@ import sys
 from libo2cb.command import common
 from libo2cb.command.common import Failure
 from libo2cb.config import Config
-from libo2cb.ctl.check.cluster import ask_engine
 from libo2cb.ctl.fence.test import require_devices
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.setup.changes import confirm
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for

@@ -12,7 +12,7 @@ from libo2cb.command import common
 from libo2cb.command.common import Failure, UsageError
 from libo2cb.config import DEFAULT_PATH, Config, ConfigError, find_config, system_files
 from libo2cb.ctl.check import corosync, o2cb
-from libo2cb.ctl.check.cluster import ask_engine
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.setup import changes
 from libo2cb.ctl.setup.o2cb import online_cluster
 from libo2cb.drivers import traits

@@ -10,7 +10,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.command import common
 from libo2cb.command.common import Failure
 from libo2cb.config import Config
-from libo2cb.ctl.check.cluster import ask_engine
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.validation import drill, drill_report, journal, suite
 from libo2cb.ctl.validation.daemons import Daemons
 from libo2cb.ctl.validation.output import LAST_DRILL, LAST_RESULT, Output

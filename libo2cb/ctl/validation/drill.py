@@ -16,7 +16,7 @@ from typing import Final
 from libo2cb.command import common
 from libo2cb.command.common import Failure
 from libo2cb.config import Config
-from libo2cb.ctl.check.peers import peer_settings
+from libo2cb.ctl.inquiry import peer_settings
 from libo2cb.ctl.validation import drill_verdict, journal, records, silence
 from libo2cb.ctl.validation.daemons import Daemons
 from libo2cb.ctl.validation.drill_conditions import lockspace_for_drill

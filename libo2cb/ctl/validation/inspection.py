@@ -13,7 +13,7 @@ from libo2cb.command import common
 from libo2cb.config import Config, ConfigError
 from libo2cb.ctl.check import command as check
 from libo2cb.ctl.check import validation
-from libo2cb.ctl.check.cluster import ask_engine
+from libo2cb.ctl.inquiry import ask_engine
 from libo2cb.ctl.validation.latency import measure_latency
 from libo2cb.ctl.validation.network import probe_network
 from libo2cb.engine.kinds import engine_kind

@@ -15,6 +15,7 @@ from tests.real.corosync.cluster import Cluster, Member, Settings, configuration
 from tests.real.corosync.lab import RealLab
 from tests.support.corosync_nodes import TWO, fenced_by_dummy, finding
 from tests.support.old_configuration import CONF, parts
+from tests.support.reports import mentions
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -140,7 +141,7 @@ def test_what_would_end_corosync_or_keep_it_from_starting_is_named(tmp_path):
             return lab.run(node, [sys.executable, "-m", "libo2cb.ctl", "ok-to-stop"], {}).wait() == 0
 
         lab.cluster.run(1, ("mount", "-o", "remount,bind,ro", "/var/lib/corosync")).check_returncode()
-        assert finding(n2, "corosync on n1 would exit").mentions("Read-only file system")
+        assert mentions(finding(n2, "corosync on n1 would exit"), "Read-only file system")
         names(n1, "corosync: .*Read-only file system", alone=False)
         assert (ok_to_stop(n1), ok_to_stop(n2)) == (True, False)
         lab.cluster.run(1, ("mount", "-o", "remount,bind,rw", "/var/lib/corosync")).check_returncode()

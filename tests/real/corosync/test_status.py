@@ -14,6 +14,7 @@ from tests.process.node import DAEMONS, O2CB
 from tests.real.corosync import cluster
 from tests.real.corosync.lab import RealLab, Settings
 from tests.support.corosync_nodes import finding
+from tests.support.reports import mentions
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
@@ -28,7 +29,7 @@ def test_node_renumbered_by_a_reload_is_healthy_after_a_restart() -> None:
         assert lab.cluster.reload(1).returncode == 0
         here = finding(n2, "systemctl restart corosync")
         assert here.verdict is Verdict.ACTION
-        assert here.mentions("as number 2, but the nodelist now has 5")
+        assert mentions(here, "as number 2, but the nodelist now has 5")
         assert finding(n1, "addition of node 2 waits").verdict is Verdict.ACTION
 
         lab.cluster.stop(2)
@@ -74,7 +75,7 @@ def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> N
 
         network.mute(1, ["10.99.0.2"])
         cut = time.monotonic()
-        assert finding(n1, "link 0 to n2 is down").mentions("repair the network to 10.99.0.2")
+        assert mentions(finding(n1, "link 0 to n2 is down"), "repair the network to 10.99.0.2")
         assert finding(lab["n2"], "link 0 to n1 is down").verdict is Verdict.ACTION
         print(f"named on both nodes after {time.monotonic() - cut:.1f} s")
         network.unmute(1, ["10.99.0.2"])
@@ -100,7 +101,7 @@ def test_addresses_that_the_kernel_still_uses_are_named_and_probed() -> None:
             conf = seat.directory / "etc" / "corosync.conf"
             conf.write_text(re.sub(r"ring0_addr.*\n", "", conf.read_text()))
         assert lab.cluster.reload(1).returncode == 0
-        assert finding(lab["n1"], "the kernel still uses 10.99.0.2").mentions("keep it, or restore it")
+        assert mentions(finding(lab["n1"], "the kernel still uses 10.99.0.2"), "keep it, or restore it")
         assert [grade for grade, _ in ports()] == ["note"]
         assert lab.cluster.run(2, ("ip", "addr", "del", "10.99.0.2/24", "dev", "eth0")).returncode == 0
         [(grade, what)] = ports()

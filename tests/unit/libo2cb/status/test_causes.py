@@ -7,6 +7,7 @@ from libo2cb.status.causes import causes
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.schema import JournalReplay, KernelProblem, ListedNode, Wait
 from libo2cb.status.verdict import exit_code, findings
+from tests.support.reports import mentions
 from tests.unit import samples
 
 
@@ -76,8 +77,8 @@ def test_one_of_two_nodes_cannot_distinguish_a_failure_from_a_partition():
     two = tuple(ListedNode(name=f"n{n}", number=n, address="-") for n in (1, 3))
     engine = facts.ocfs2.engine.model_copy(update={"members": (1,), "nodelist": two})
     [found] = findings(Facts(ocfs2=facts.ocfs2.model_copy(update={"engine": engine})))
-    assert found.mentions("n3 has failed or is cut off")
-    assert found.mentions("power off only one of the two")
+    assert mentions(found, "n3 has failed or is cut off")
+    assert mentions(found, "power off only one of the two")
 
 
 def test_an_unresponsive_o2cb_controld_is_one_cause():

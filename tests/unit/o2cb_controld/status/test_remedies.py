@@ -8,6 +8,7 @@ from libo2cb.status.finding import Verdict
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import exit_code
 from o2cb_controld import events as ev
+from tests.support.reports import mentions
 from tests.unit.node_scenarios import (
     Node,
     a_dead_node_is_linked,
@@ -77,7 +78,7 @@ def test_transient_state_needs_an_operator_after_a_minute() -> None:
     assert still_connected().after(59.0)[0].verdict is Verdict.CHANGING
     found = still_connected().after(66.0)
     assert found[0].verdict is Verdict.ACTION
-    assert found[0].mentions("dmesg")
+    assert mentions(found[0], "dmesg")
 
 
 def test_restart_clears_the_entries_of_another_cluster_but_replace_does_not() -> None:

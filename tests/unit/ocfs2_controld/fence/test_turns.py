@@ -15,7 +15,7 @@ from tests.cluster.stuck import LIMIT, StuckNodes
 from tests.simulation.administration import Administration
 from tests.simulation.older import NoHistory
 from tests.simulation.scheduler import begin
-from tests.support.reports import report
+from tests.support.reports import mentions, report
 
 HOUR = 3600.0
 
@@ -129,8 +129,8 @@ def test_each_node_that_has_tried_keeps_its_error_and_the_advice():
     it.on_seconds(30)
     for n, outlook in ((1, "next attempt in"), (2, "it is n1's turn"), (3, "it is n1's turn")):
         [found] = [x for x in findings(Facts(ocfs2=report(it.cluster, n))) if x.code == "fence_failed"]
-        assert found.mentions(f'on n{n}: attempt 2 failed, "login failed"; {outlook}')
-        assert found.mentions("ocfs2_ctl fence ack n4")
+        assert mentions(found, f'on n{n}: attempt 2 failed, "login failed"; {outlook}')
+        assert mentions(found, "ocfs2_ctl fence ack n4")
 
 
 def test_status_says_where_the_fence_of_a_stuck_node_has_failed():

@@ -17,7 +17,7 @@ from ocfs2_controld.status import reasons
 from protocol.identity import Life
 from tests.cluster.simulated import SimulatedCluster, uuid
 from tests.support.group_events import OLD, feed, started, statement, view
-from tests.support.reports import cluster, report
+from tests.support.reports import cluster, mentions, report
 from tests.transcripts.cluster_commands import Interpreter
 from tests.unit import samples
 from tests.unit.group_scenarios import mounted
@@ -40,9 +40,9 @@ def test_corosync_is_not_blamed_within_its_own_timeouts() -> None:
     sim.wait(25)
     found = findings(Facts(ocfs2=report(sim, 3)))
     assert {finding.verdict for finding in found} == {Verdict.CHANGING}
-    assert all(finding.mentions("corosync takes up to 66 s") for finding in found)
+    assert all(mentions(finding, "corosync takes up to 66 s") for finding in found)
     sim.wait(42)
-    assert findings(Facts(ocfs2=report(sim, 3)))[0].mentions("KILL corosync")
+    assert mentions(findings(Facts(ocfs2=report(sim, 3)))[0], "KILL corosync")
 
 
 def test_on_o2cb_the_wait_is_not_blamed_on_corosync() -> None:
@@ -50,7 +50,7 @@ def test_on_o2cb_the_wait_is_not_blamed_on_corosync() -> None:
     state = sim.nodes[3].ocfs2
     state.engine = replace(state.engine, detection=66.0, votes=Votes(single_partition=True))
     sim.wait(25)
-    assert findings(Facts(ocfs2=report(sim, 3)))[0].mentions("O2CB takes up to 66 s")
+    assert mentions(findings(Facts(ocfs2=report(sim, 3)))[0], "O2CB takes up to 66 s")
 
 
 def test_a_hung_engine_is_named_once_a_message_is_undelivered_for_too_long() -> None:
@@ -76,7 +76,7 @@ def test_corosync_is_not_blamed_for_messages_that_wait_behind_a_kernel_call(seco
     sim = hung()
     sim.now += seconds  # the state machine makes no step
     found = findings(Facts(ocfs2=report(sim, 3, kernel_call=("STOP of F", seconds))))
-    assert not any(finding.mentions("delivered") or finding.mentions("corosync") for finding in found)
+    assert not any(mentions(finding, "delivered") or mentions(finding, "corosync") for finding in found)
     assert [finding.code for finding in found if finding.head == "STOP of F waits"] == [code]
 
 

@@ -17,7 +17,7 @@ from protocol.frozen import replace
 from protocol.health import Kind, Problem
 from tests.cluster.hosts import Method
 from tests.cluster.manual import F
-from tests.support.reports import report
+from tests.support.reports import mentions, report
 from tests.support.stuck_scene import Scene
 
 STALL = KernelProblem(
@@ -45,7 +45,7 @@ def test_status_counts_down_to_the_fence_and_calls_no_operator():
     it.on_seconds(16.0)
     found, metrics = shown(it)
     seconds = int(re.search(r"n3 will be fenced by n1 in (\d+) s", found["stuck_fence"].head)[1])
-    assert found["stuck_fence"].mentions("its disk has failed or stalled")
+    assert mentions(found["stuck_fence"], "its disk has failed or stalled")
     assert metrics["ocfs2_stuck_fence_seconds"][1:3] == ({"node": "n3", "cause": "disk"}, pytest.approx(seconds, abs=1))
     assert not metrics["ocfs2_needs_operator"].value
     it.cluster.devices_unreachable = True
@@ -56,8 +56,8 @@ def test_status_counts_down_to_the_fence_and_calls_no_operator():
 
     it.on_seconds(65.0)
     found, metrics = shown(it)
-    assert found["stuck_not_fenced"].mentions("the fence has failed")
-    assert not found["stuck_not_fenced"].mentions("fence now"), "it would use the same device"
+    assert mentions(found["stuck_not_fenced"], "the fence has failed")
+    assert not mentions(found["stuck_not_fenced"], "fence now"), "it would use the same device"
     assert found["disk_stalled"].needs_operator
     assert "ocfs2_stuck_fence_seconds" not in metrics
 
@@ -71,8 +71,8 @@ def test_no_fence_is_promised_or_advised_at_any_time_of_an_outage():
         it.on_seconds(1.0)
         found, _ = shown(it, problems)
         assert "stuck_fence" not in found
-        assert not any(finding.mentions("fence now") for finding in found.values())
-    assert found["stuck_not_fenced"].mentions("common cause")
+        assert not any(mentions(finding, "fence now") for finding in found.values())
+    assert mentions(found["stuck_not_fenced"], "common cause")
 
 
 def test_a_node_that_has_noticed_an_outage_first_gets_no_countdown():
