@@ -47,7 +47,7 @@ def already_set_up(fencing: Fencing) -> list[Path]:
 
 def of_shared_groups() -> list[Path]:
     """The `cached_array_disks` of the active logical volumes in the shared groups that this node has started."""
-    groups = [lockspace.name.removeprefix("lvm_") for lockspace in shared_disk.LOCKSPACES.glob("lvm_*")]
+    groups = logical_volumes.started_groups(lockspace.name for lockspace in shared_disk.LOCKSPACES.glob("*"))
     found: set[Path] = set()
     for device in logical_volumes.uppermost(groups, block.BY_NUMBER):
         found.update(cached_array_disks(device))

@@ -15,6 +15,7 @@ from libo2cb.drivers import traits
 from libo2cb.human import counted
 from libo2cb.kernel.disks import block, silent_disks
 from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
+from libo2cb.kernel.disks.logical_volumes import started_groups
 from libo2cb.kernel.disks.superblock import (
     MAX_SHORT_NODE_ID,
     Corrupt,
@@ -69,7 +70,7 @@ def identities(paths: Iterable[str]) -> dict[str, object]:
 
 def shared_volume_groups() -> list[str]:
     """The volume groups for which lvmlockd has a lockspace on this node."""
-    return [space.name.removeprefix("lvm_") for space in Path("/", LOCKSPACES_DIRECTORY).glob("lvm_*")]
+    return started_groups(space.name for space in Path("/", LOCKSPACES_DIRECTORY).glob("*"))
 
 
 async def read_all(paths: Iterable[str]) -> Seen:

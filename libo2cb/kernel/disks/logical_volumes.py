@@ -1,9 +1,14 @@
 """The active logical volumes of volume groups, as the kernel has them. Nothing here runs LVM, or touches a disk."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from libo2cb.kernel.disks import block, identifiers
+
+
+def started_groups(lockspaces: Iterable[str]) -> list[str]:
+    """Return the volume groups for which lvmlockd has made one of these lockspaces."""
+    return [name.removeprefix("lvm_") for name in lockspaces if name.startswith("lvm_")]
 
 
 def uppermost(groups: Collection[str], devices: Path) -> list[Path]:

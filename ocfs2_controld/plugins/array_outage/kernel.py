@@ -79,7 +79,7 @@ class DiskFinder:
 
     def _open_logical_volumes(self, lockspaces: Iterable[str]) -> list[str]:
         """Return the device numbers of those that may be written, in the groups that lvmlockd has started."""
-        groups = {name.removeprefix("lvm_") for name in lockspaces if name.startswith("lvm_")}
+        groups = logical_volumes.started_groups(lockspaces)
         devices = logical_volumes.uppermost(groups, self._root / "sys/dev/block")
         return [block.attribute(device, "dev") for device in filter(logical_volumes.may_be_written, devices)]
 
