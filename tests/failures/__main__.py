@@ -53,7 +53,9 @@ def _options() -> argparse.Namespace:
     add("--no-panic", action="store_true", help="mount GFS2 without errors=panic, also with reservations")
     add("--barriers", action="store_true", help="mount GFS2 with barriers, also where the setup turns them off")
     add("--allow-gfs2-leak", action="store_true", help="record GFS2's known leak of blocks, but exit with 0")
-    add("--unsafe-images", action="store_true", help="use append-dio and cache=none, which must fail; not recorded")
+    add(
+        "--unsafe-images", action="store_true", help="use append-dio, cache=none and no module: must fail; not recorded"
+    )
     add("--rounds", type=int, default=ROUNDS, help=f"of each series ({ROUNDS})")
     add("--ledger", type=Path, default=ledger.LEDGER)
     add("--publish", action="store_true", help="run nothing, but put the results into the manual and the README")
@@ -101,8 +103,9 @@ def _next_series(seed: int, options: argparse.Namespace, begun: list[str]) -> tu
     suite = uml.STABLE if options.quotas and not quotas[coverage.STABLE_KERNEL].met else options.suite
     methods = [coverage.least_played_method(records, options.methods)] if options.quotas else options.methods
     plan = draw(seed, suite, options.nodes, methods)
-    plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=options.barriers or None)
-    plan = replace(plan, unsafe_images=options.unsafe_images)
+    plan = replace(plan, panics=plan.panics and not options.no_panic, barriers=options.barriers)
+    if options.unsafe_images:
+        plan = replace(plan, unsafe_images=True, waives_modules=True)
     if options.play:
         return plan, [name for name in options.play if rounds.ROUNDS[name].fits(plan)]
     before, lacking = coverage.played(records) + Counter(begun), not quotas[coverage.RUNNING].met

@@ -8,14 +8,12 @@ from tests.failures.workload import Job, Workload
 from tests.real.vm.images import database_client
 from tests.real.vm.images.database_client import POSTGRES
 from tests.real.vm.images.failover import entries, mariadb_server
-from tests.real.vm.images.image import Qemu, whole_lines
+from tests.real.vm.images.image import AS_GUESTS_DO, whole_lines
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.guest import Guest
 from tests.support.waiting import until
 
 LOAD: Final = "load"
-QEMUS: Final = tuple(Qemu(cache=mode, suite="trixie", forces=True) for mode in ("writeback", "none"))
-"""QEMU 10, the first to pass a guest's forced writes on."""
 _DD: Final = "dd if=/dev/zero of=$file bs=1M status=none conv=notrunc"
 _LOADS: Final = {
     "direct1": f"{_DD} count=8 oflag=direct",
@@ -23,6 +21,7 @@ _LOADS: Final = {
     # The file is twice the dirty limit. A flush can follow its writer to its end, so a larger one would seem to hang.
     "buffered": f"{_DD} count=16 seek=$((step % 4 * 16))",
 }
+_REST: Final = "while [ -e /run/rest ]; do sleep 1; done"
 _DATABASES: Final = ("postgres", "mariadb")
 
 
@@ -34,8 +33,7 @@ def packages() -> tuple[str, ...]:
 def _serve(database: str, folder: str) -> str:
     """The script that runs a server, and its client until that is killed."""
     if database == "postgres":
-        # After a crash it would fsync a thousand files, and under this load each takes seconds.
-        server = f"{POSTGRES}/postgres -D {folder} -k /run/db -h '' -c recovery_init_sync_method=syncfs"
+        server = f"{POSTGRES}/postgres -D {folder} -k /run/db -h ''"
         server, stop = f"rm -f {folder}/postmaster.pid; {server}", "INT"
     else:
         server, stop = f"{mariadb_server(folder)} --socket=/run/db/socket --skip-grant-tables", "TERM"
@@ -66,7 +64,7 @@ class BusyWorkload(Workload):
     """
 
     def __init__(self, point: str, rest: int) -> None:
-        super().__init__([point], rest, *QEMUS)
+        super().__init__([point], rest, *AS_GUESTS_DO)
         self._point = point
         self._ledgers: dict[str, list[Path]] = {database: [] for database in _DATABASES}
         self._lost: set[str] = set()
@@ -94,7 +92,7 @@ class BusyWorkload(Workload):
         script = "touch /run/load\n"
         for name, write in _LOADS.items():
             job = Job(guest, self._point, LOAD, guest.out / f"job{next(self._tags)}")
-            loop = f"while [ -e /run/load ] && {write}; do echo C $((++step)); done"
+            loop = f"while [ -e /run/load ] && {write}; do echo C $((++step)); {_REST}; done"
             file = f"{self._point}/{guest.name}.{name}"
             script += f"file={file} bash -c {shlex.quote(loop)} load >/out/{job.log.name} 2>&1 </dev/null &\n"
             self.jobs.append(job)
@@ -111,7 +109,7 @@ class BusyWorkload(Workload):
             guest.run(f"{command} >/out/{ledger.name} 2>/out/{ledger.name}.errors </dev/null &").check()
 
     def end(self, guest: Guest, seconds: float) -> None:
-        guest.run("rm -f /run/load").check()
+        guest.run("rm -f /run/load /run/rest").check()
         super().end(guest, seconds)
         # The brackets keep each pattern from matching this script.
         script = """
@@ -122,11 +120,19 @@ class BusyWorkload(Workload):
         guest.run(script, seconds=seconds).check()
 
     def lost_commits(self, reader: Guest, seconds: float, *, again: bool = False) -> int:
-        """Wait until each database commits again, wherever it runs. With `again`, first start them on the reader."""
+        """Wait until each database commits again, wherever it runs. With `again`, first start them on the reader.
+
+        The large writers rest meanwhile. After a crash PostgreSQL fsyncs a thousand files, each behind their writes.
+        """
         if again:
             self._stand_by(reader)
+        writers = {job.guest for job in self.jobs if job.kind == LOAD and job.guest.machine.lives()}
+        for guest in writers:
+            guest.run("touch /run/rest").check()
         for database, before in [(it, self._commits(it)) for it in _DATABASES]:
             until(f"{database} commits", lambda it=database, had=before: self._commits(it) > had + 1, seconds, step=1)
+        for guest in writers:
+            guest.run("rm /run/rest").check()
         new = set().union(*map(lost_commits, self._ledgers.values())) - self._lost
         self._lost |= new
         return len(new)

@@ -38,9 +38,13 @@ class Finding:
 
 
 def known_causes(findings: Iterable[Finding], kernel_log: Iterable[str]) -> list[str]:
-    """Hints for whoever reads the record of a round that has damaged data. They excuse nothing."""
-    damaged = any(finding.kind in _DAMAGE for finding in findings)
-    log, hints = "\n".join(kernel_log) if damaged else "", []
+    """Hints for whoever reads the record of a round that has failed. They excuse nothing."""
+    kinds = {finding.kind for finding in findings}
+    log, hints = "\n".join(kernel_log) if kinds else "", []
+    if "function = gfs2_make_fs_rw" in log:
+        hints.append("GFS2's first mount has withdrawn in this series, as it can on Linux 6.12 if the array is slow")
+    if not kinds & _DAMAGE:
+        return hints
     if "recover_slot jid -2" in log:
         hints.append("GFS2 logged 'recover_slot jid -2' in this series, and may have skipped a journal")
     if len(replays := _GFS2_REPLAY.findall(log)) > len(set(replays)):

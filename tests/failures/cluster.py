@@ -18,9 +18,9 @@ from tests.failures import fencing, volumes
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
 from tests.real.corosync.cluster import Settings
-from tests.real.vm.images.image import Qemu
-from tests.real.vm.images.setup import set_up_volume
-from tests.real.vm.lab import cache
+from tests.real.vm.images.image import AS_GUESTS_DO, Qemu
+from tests.real.vm.images.setup import run_setup
+from tests.real.vm.lab import cache, safe_writes
 from tests.real.vm.lab.corosync import O2CB, OCFS2
 from tests.real.vm.lab.guest import Done, Guest, GuestDied
 from tests.real.vm.lab.machine import Hardware
@@ -98,6 +98,8 @@ class Cluster(StockCluster):
         self._kept.mkdir()
         self.strip = fencing.PowerStrip(self._kept, (lambda _: None) if plan.method == LIAR else self.power_off)
         super().__init__(lab, self._make_rig())
+        if not plan.waives_modules:
+            safe_writes.module(self.rig.kind, self.rig.suite)  # the first build takes longer than a boot may
         data = len(self.disks) - plan.sbd_disks
         self.sbd_disks = [disk.device for disk in self.disks[data:]]
         self.volumes = self._choose_volumes([disk.device for disk in self.disks[:data]])
@@ -108,8 +110,10 @@ class Cluster(StockCluster):
         return volumes.Volumes(self.plan, disks)
 
     def _choose_workload(self, rest: int) -> Workload:
-        qemu = Qemu(cache="none") if self.plan.unsafe_images else Qemu()
-        return Workload([volume.point for volume in self.volumes.all], rest, qemu)
+        qemus = AS_GUESTS_DO
+        if self.plan.waives_modules:
+            qemus = (Qemu(cache="none") if self.plan.unsafe_images else Qemu(),)
+        return Workload([volume.point for volume in self.volumes.all], rest, *qemus)
 
     def _make_rig(self) -> Rig:
         plan = self.plan
@@ -125,6 +129,7 @@ class Cluster(StockCluster):
             timeouts=plan.timeouts,
             storage=Storage(plan.agents, plan.paths, tgt=plan.tgt) if plan.paths else Disks(),
             why_patient=plan.why_patient,
+            waives_modules=plan.waives_modules,
         )
         return with_two_switches(rig) if plan.two_links else rig
 
@@ -150,7 +155,7 @@ class Cluster(StockCluster):
         node, seconds = self.running[0].number, 0.0
         if self.sbd_disks:
             seconds += int(self.run(node, f"sbd -d {self.sbd_disks[0]} dump | grep msgwait").check().split()[-1])
-        if self.plan.reservations:  # neither of the lab's targets gets an abort
+        if self.plan.tgt:  # on LIO a login takes the place of this wait
             seconds += UNSEEN_ABORT_SECONDS
         if self.plan.nodes == 2:
             saved = self._kept / "controld.toml"
@@ -180,11 +185,10 @@ class Cluster(StockCluster):
         boots = self.boot_up(self.members)
         self.each(self._corosync, self.members)
         self.formed()
-        saved = {number: f"/kept/n{number}.tar" for number in self.members}
 
         def set_up(number: int) -> None:
             self.configure(number)
-            self.run(number, fencing.set_up(self.plan, self.volumes.disks, self.sbd_disks, saved[number])).check()
+            self.run(number, fencing.set_up(self.plan, self.volumes.disks, self.sbd_disks)).check()
 
         if self.plan.sbd_disks:  # one after the other, because the first formats the disks and each takes a slot
             for number in self.members:
@@ -193,20 +197,30 @@ class Cluster(StockCluster):
             self.each(set_up, self.members)
         first = min(self.members)
         self.each(lambda number: self._start_daemons(self.node(number)), self.members)
-        self._be_admitted(first)
+        self.each(self._be_admitted, self.members)
         self._make_volumes(first)
+        self.each(lambda number: self.run(number, fencing.save_files(f"/kept/n{number}.tar")).check(), self.members)
         self.mount_volumes(first)
         self.workload.prepare(self.guests[first])
         for boot in boots:
             self.in_background(boot, self.begin_work)
 
-    def _make_volumes(self, number: int) -> None:
-        """`setup volume` formats them. The lab mounts them itself, with the options that its plan names."""
-        self.run(number, self.volumes.make_devices()).check()
-        for volume in self.volumes.all:
-            set_up_volume(self, number, volume.device, volume.point, "--format", "--type", volume.filesystem)
-        self.volumes.follow_the_setup(self.run(number, "cat /etc/fstab").check())
-        self.run(number, f"set -e; {self.volumes.unmount()}; : >/etc/fstab\n{self.volumes.adjust()}").check()
+    def _make_volumes(self, first: int) -> None:
+        """Run `setup volume` on each node. The lab then mounts by itself, with the options that it has written."""
+        waiver = ["--without-safe-writes"] if self.plan.waives_modules else []
+
+        def set_up(number: int) -> None:
+            self.run(number, self.volumes.activate()).check()
+            for volume in self.volumes.all:
+                how = ["--format", "--type", volume.filesystem] if number == first else []
+                run_setup(self, number, volume.device, volume.point, *how, *waiver)
+
+        self.run(first, self.volumes.make_devices()).check()
+        set_up(first)
+        self.each(set_up, self.members.keys() - {first})
+        self.volumes.follow_the_setup(self.run(first, "cat /etc/fstab").check())
+        self.each(lambda number: self.run(number, f"{self.volumes.unmount()} && : >/etc/fstab").check(), self.members)
+        self.run(first, f"set -e\n{self.volumes.adjust()}").check()
 
     def boot_up(self, numbers: Iterable[int], *, harmed: bool = False) -> list[Boot]:
         """Boot nodes as far as they get without the cluster. A fence of their last boot may end them meanwhile."""
@@ -324,6 +338,9 @@ class Cluster(StockCluster):
             [ ! -e /kept/n{number}.tar ] || tar -C / -xmf /kept/n{number}.tar
         """
         self.run(number, script).check()
+        if not self.plan.waives_modules:
+            for filesystem in set(self.plan.filesystems):
+                self.run(number, safe_writes.load_command(self.rig.kind, self.rig.suite, filesystem)).check()
 
     def _settings(self) -> Settings:
         """By the size of the plan, whichever nodes are members at present."""

@@ -27,21 +27,29 @@ def packages(plan: Plan) -> tuple[str, ...]:
 
 def table(plan: Plan) -> str:
     """The table [fencing] before the setup."""
-    cache = "cache_survives = true\n"  # the lab's array reports a write cache, but loses nothing
     if plan.sbd_disks or plan.reservations:
-        return f'{cache}kind = "manual"'
-    return f'{cache}kind = "agents"' + "".join(f'\n[[fencing.device]]\nagent = "{AGENT}"\nlevel = {n}' for n in (1, 2))
+        return 'kind = "manual"'
+    return 'kind = "agents"' + "".join(f'\n[[fencing.device]]\nagent = "{AGENT}"\nlevel = {n}' for n in (1, 2))
 
 
-def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> str:
-    """The script for a node's first boot. Guests keep no files, so it saves what it has written."""
-    script = "set -e\n"
+def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str]) -> str:
+    """The script for a node's first boot."""
     if plan.sbd_disks:
-        script += f"{SYSTEMCTL}\nours ocfs2_ctl fence setup sbd --yes --never-paused {' '.join(sbd)}\n"
+        return f"set -e\n{SYSTEMCTL}\nours ocfs2_ctl fence setup sbd --yes --never-paused {' '.join(sbd)}"
     if plan.reservations:
-        command = f"ours ocfs2_ctl fence setup scsi --yes --wait-for-array {' '.join(data)}"
-        script += f"{tgt.accepted(command) if plan.tgt else command}\n"
-    return script + f"tar --ignore-failed-read -cf {saved}.part {_FILES}; mv {saved}.part {saved}"
+        command = f"ours ocfs2_ctl fence setup scsi --yes {' '.join(data)}"
+        return tgt.accepted(command) if plan.tgt else command
+    # Agents have no setup, so the operator writes the value that `check` advises.
+    advice = f"from libo2cb.fence.stuck import advised_seconds; print(advised_seconds({list(data)}))"
+    return f"""
+        set -e; seconds=$({shlex.join((sys.executable, "-Ic", advice))})
+        sed -i "/^.timeouts.$/a stuck = $seconds" /etc/ocfs2/controld.toml
+    """
+
+
+def save_files(archive: str) -> str:
+    """The script that saves what the setups have written, because guests keep no files."""
+    return f"set -e; tar --ignore-failed-read -cf {archive}.part {_FILES}; mv {archive}.part {archive}"
 
 
 def before_corosync(plan: Plan) -> str:

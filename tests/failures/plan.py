@@ -7,6 +7,8 @@ from typing import Final
 
 NODES: Final = (2, 3, 5, 8)
 SITE: Final = "site"
+WAIVED: Final = "waived"
+"""The only kind of cluster without the kernel modules. Its programs have the manual's safe settings."""
 METHODS: Final = {
     "power": "Power agent",
     "sbd": "sbd, one disk",
@@ -14,6 +16,7 @@ METHODS: Final = {
     "scsi": "fence_scsi",
     "mpath": "fence_mpath, two paths",
     SITE: "Busy site, two paths",
+    WAIVED: "Power agent, without the modules",
 }
 LIAR: Final = "liar"
 """A power agent that reports success and does nothing. It tests the checks, and is never chosen at random."""
@@ -40,14 +43,16 @@ class Plan:
         tgt: that target is tgt, and not LIO.
         label: the cluster stack of the OCFS2 volumes.
         agents: the release of Debian whose fence_scsi and fence_mpath run.
-        panics: GFS2 is mounted with errors=panic, as `setup volume` offers with reservations.
-        barriers: whether GFS2 uses them; None for what `setup volume` chooses.
-        write_through: the disks report no volatile cache, like most arrays, so the setup turns GFS2's barriers off.
-        unsafe_images: OCFS2 has the layout and options of release 0.3.0, and images have cache=none.
+        panics: GFS2 keeps errors=panic, which `setup volume` writes with reservations.
+        barriers: GFS2 uses them, although `setup volume` has turned them off.
+        no_cache: the disks report no volatile cache, like most arrays.
+        waives_modules: kernel.safe_writes is false, and no module is loaded.
+        unsafe_images: OCFS2 has the layout and options of release 0.3.0, and images have cache=none. It
+            shows a loss only if the modules are waived.
         without_hold: the daemons let a node mount GFS2 right after a replay. That tests the checks.
         token: of corosync, in milliseconds.
         fencing: further lines for that table of controld.toml.
-        timeouts: the same. A plan that is drawn raises none, because a longer time-out can hide a fault.
+        timeouts: the same. A plan that is drawn sets none, and so has what the setups write.
         why_patient: the reason of a test that does.
     """
 
@@ -62,8 +67,9 @@ class Plan:
     agents: int = 13
     tgt: bool = False
     panics: bool = False
-    barriers: bool | None = None
-    write_through: bool = False
+    barriers: bool = False
+    no_cache: bool = False
+    waives_modules: bool = False
     unsafe_images: bool = False
     without_hold: bool = False
     token: int = TOKEN
@@ -80,6 +86,16 @@ class Plan:
     def is_site(self) -> bool:
         """Whether it is the busy site (site.py), where systemd runs the daemons."""
         return self.method == SITE
+
+    @property
+    def write_through(self) -> bool:
+        """Whether the disks report no cache. With its own answers, the setup creates GFS2 only on such a disk."""
+        return self.no_cache or "gfs2" in self.filesystems
+
+    @property
+    def resets_in_an_outage(self) -> bool:
+        """Whether the array reports a volatile cache. The setups' own answer is that it does not survive a crash."""
+        return bool(self.paths) and not self.write_through
 
     @property
     def two_links(self) -> bool:
@@ -107,7 +123,7 @@ class Plan:
 
 
 def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[str] = tuple(METHODS)) -> Plan:
-    """Consecutive seeds take the sizes and the methods in turn, so any 24 cover all pairs of them."""
+    """Consecutive seeds take the sizes and the methods in turn, so any 28 cover all pairs of them."""
     chance = random.Random(seed)  # noqa: S311 (no secret)
     method = methods[seed % len(methods)]
     size = nodes[seed // len(methods) % len(nodes)]
@@ -125,7 +141,7 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         paths={"scsi": 1, "mpath": 2}.get(method, paths),
         label=chance.choice(("pcmk", "cman")),
         agents=chance.choice((12, 13)),
-        timeouts="stuck = 30",  # the shortest, which is the most likely to cost a healthy node
         panics=method in ("scsi", "mpath"),
-        write_through="gfs2" in filesystems,
+        no_cache=chance.random() < 0.5,
+        waives_modules=method == WAIVED,
     )

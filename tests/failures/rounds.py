@@ -353,10 +353,15 @@ def loss_of_an_sbd_disk(context: RoundContext) -> None:
 
 @_round(lambda plan: plan.method == "scsi", weight=2, family=Family.STORAGE, prolonged=_STORAGE_AWAY)
 def restart_of_the_target(context: RoundContext) -> None:
-    """The keys persist, so a node can be fenced afterwards."""
+    """The keys persist, so a node can be fenced afterwards. With a cache, a slow restart rightly resets the nodes."""
+    if context.plan.resets_in_an_outage:
+        context.harm(context.nodes)
     context.cluster.target.restart()
-    context.checker.await_writes(context.nodes)
-    partition(context)
+    context.checker.await_writes(context.nodes, needs_quorum=True)
+    if all(boot.lives for boot in context.nodes):
+        for boot in context.nodes:
+            boot.harmed = False
+        partition(context)
 
 
 def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], release: Callable[[], None]) -> None:
@@ -378,7 +383,7 @@ def _write_during_the_fence(context: RoundContext, hold: Callable[[], None], rel
     hold()
     context.isolate([last])
     context.until_logged("fence_begun")
-    with suppress(AssertionError):  # the hold ends well within the fence's wait of 30 s
+    with suppress(AssertionError):  # the fence has to outlast the hold
         cluster.until("the fence", lambda: context.has_logged("life_fenced"), deadline=8)
     fenced = sectors() if context.has_logged("life_fenced") else None
     release()

@@ -235,7 +235,7 @@ def run(
             detection=round(plan.detection, 1),
             fence=series.fence_seconds,
             panics=plan.panics,
-            barriers=all(it.barriers for it in cluster.volumes.all if it.filesystem == "gfs2"),
+            barriers=cluster.volumes.gfs2_has_barriers,
             image_writes=cluster.workload.images.flushed,
             lost_image_writes=cluster.workload.images.lost,
             commits=cluster.workload.commits,

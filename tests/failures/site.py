@@ -123,7 +123,7 @@ class BusySite(Cluster):
         boots, (first, *others) = self.boot_up(self.members), self.members
         self.each(self._set_up_storage, self.members)
         install_as_in_the_manual(self)
-        self.each(lambda number: self._type(number, "fencing", "--yes --wait-for-array"), self.members)
+        self.each(lambda number: self._type(number, "fencing", "--yes"), self.members)
         self.each(lambda number: self.wait(number, "ocfs2_ctl status --strict"), self.members)
         verdict = self._type(first, "validate")
         assert "PASSED" in verdict.splitlines()[-1], verdict

@@ -6,27 +6,20 @@ The usual jobs rest meanwhile. They change too few inodes to show a journal that
 from collections.abc import Sequence
 
 from tests.failures.cluster import Boot
-from tests.failures.plan import Plan
 from tests.failures.rounds import Family, RoundContext, _round
-from tests.real.vm.lab.uml import FASTEST
 from tests.support import replayed_files
 
 _SLOW = "The array takes seconds for each write."
 
 
-def _can_start_slowly(plan: Plan) -> bool:
-    """Older kernels fail GFS2's first mount on such an array (real/vm/kernel_faults/test_gfs2_replay.py)."""
-    return bool(plan.paths) and not plan.is_site and (plan.suite == FASTEST or "gfs2" not in plan.filesystems)
-
-
-@_round(_can_start_slowly, family=Family.SEVERAL, prolonged=_SLOW)
+@_round(lambda plan: plan.paths and not plan.is_site, family=Family.SEVERAL, prolonged=_SLOW)
 def power_cut_with_a_slow_array(context: RoundContext) -> None:
     _fail_and_return(context, context.nodes)
 
 
 @_round(lambda plan: plan.reservations and not plan.is_site, family=Family.POWER, prolonged=_SLOW)
 def return_before_the_fence_with_a_slow_array(context: RoundContext) -> None:
-    """A fence on LIO takes longer than a boot, so the node mounts just when its journal is being replayed."""
+    """The node boots while it is being fenced, and so mounts just when its journal is being replayed."""
     _fail_and_return(context, context.nodes[:1])
 
 

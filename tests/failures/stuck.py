@@ -5,6 +5,7 @@ import tomllib
 from typing import Final
 
 from tests.failures.cluster import Boot
+from tests.failures.plan import Plan
 from tests.failures.rounds import Family, RoundContext, _round
 from tests.real.vm.lab.corosync import OCFS2
 
@@ -15,6 +16,7 @@ set -e; modprobe dummy; ip link add void up type dummy; ip route add default dev
 ip rule add ipproto 6 dport 7777 table 9; ip rule add ipproto 6 sport 7777 table 9; ip route flush cache
 """
 _STUCK: Final = "The node stays in corosync, and is fenced only after `timeouts.stuck`."
+_ARRAY_AWAY: Final = "The array is away."
 
 
 def _limit(context: RoundContext) -> float:
@@ -54,15 +56,28 @@ def loss_of_the_dlm_network(context: RoundContext) -> None:
     _await_the_fence(context, others)
 
 
-@_round(lambda plan: plan.paths and not plan.sbd_disks, family=Family.STORAGE, prolonged="The array is away.")
+def _outlasts_sbd(plan: Plan) -> bool:
+    """Whether the nodes decide on an outage of the array. sbd would reset them first."""
+    return bool(plan.paths) and not plan.sbd_disks
+
+
+@_round(lambda plan: _outlasts_sbd(plan) and plan.resets_in_an_outage, family=Family.STORAGE, prolonged=_ARRAY_AWAY)
+def outage_of_an_array_with_a_cache(context: RoundContext) -> None:
+    """The array may have lost its cache, so no node may go on writing."""
+    context.harm(context.nodes)
+    context.cluster.target.cut(context.cluster.members)
+    context.until_down(len(context.nodes))
+
+
+@_round(lambda plan: _outlasts_sbd(plan) and not plan.resets_in_an_outage, family=Family.STORAGE, prolonged=_ARRAY_AWAY)
 def array_returns_node_by_node(context: RoundContext) -> None:
-    """The last node has then stalled for twice timeouts.stuck, but only briefly while the others could work.
+    """The last node has then stalled for longer than timeouts.stuck, but only briefly while the others could work.
 
     Only the setup of reservations makes I/O wait for longer than open-iscsi's 120 s.
     """
     target, (last, *others) = context.cluster.target, [boot.number for boot in context.nodes]
     target.cut([last, *others])
-    time.sleep(150 if context.plan.reservations else 60)
+    time.sleep(_limit(context) + 10 if context.plan.reservations else 60)
     target.repair(others)
     time.sleep(12)
     target.repair([last])

@@ -12,7 +12,7 @@ from libo2cb.daemon.cli import VERSION
 from libo2cb.human import counted, listed
 from tests.failures import coverage
 from tests.failures.ledger import RoundRecord, SeriesRecord
-from tests.failures.plan import METHODS, SITE
+from tests.failures.plan import METHODS
 from tests.failures.rounds import ROUNDS, Family
 from tests.real.vm.lab.machine import SOURCE
 
@@ -64,10 +64,10 @@ def _span(values: Iterable[float]) -> str:
 
 
 def _pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
-    """Only of rounds in which a node died: the others would make the median say nothing of the fence."""
+    """Only of rounds in which a writer waited for a dead node: the others say nothing of the fence."""
     for method, title in METHODS.items():
         some = [record for record in records if record.method == method]
-        if pauses := [it.pause for record in some for it in record.played if it.pause is not None and it.deaths]:
+        if pauses := [it.pause for record in some for it in record.played if it.pause and it.deaths]:
             configured = _span(it.detection for it in some), _span(it.fence for it in some)
             yield title, len(pauses), *configured, f"{median(pauses):.0f} s", f"{max(pauses):.0f} s"
 
@@ -77,8 +77,8 @@ def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
         return FAILED
     if played.name in ROUNDS and ROUNDS[played.name].prolonged:
         return ROUNDS[played.name].prolonged
-    # sbd's msgwait, and the wait after a plain PREEMPT, pass within the call.
-    configured = 0 if record.method.startswith(("sbd", "scsi", "mpath", SITE)) else record.fence
+    # sbd's msgwait passes within the call.
+    configured = 0 if record.method.startswith("sbd") else record.fence
     if played.pause - record.detection - configured - played.agent <= MARGIN:
         return SLOW_AGENT
     return FROM_THE_LOGS.get((record.seed, played.name), UNEXPLAINED)
@@ -147,7 +147,9 @@ def _published(records: Sequence[SeriesRecord]) -> str:
         _paragraph(records),
         _markdown(outcomes, _families(records) if records else ()),
         _markdown(("Rounds", "Played"), quotas),
-        _markdown(("Method", "Rounds", "Detection", "Fence", "Median pause", "Longest pause"), _pauses(records)),
+        _markdown(
+            ("Method", "Rounds", "Detection, as set", "Wait, as set", "Median pause", "Longest pause"), _pauses(records)
+        ),
     )
     return "\n".join(filter(None, parts))
 

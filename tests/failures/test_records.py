@@ -11,7 +11,7 @@ from tests.failures.busy_workload import lost_commits
 from tests.failures.checker import Finding, known_causes
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.pauses import Pauses
-from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, Plan, draw
+from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, WAIVED, Plan, draw
 from tests.failures.volumes import Volume, Volumes
 from tests.failures.workload import lost_increments
 
@@ -27,9 +27,9 @@ SERIES = SeriesRecord(
 )
 
 
-def test_any_24_seeds_cover_each_size_with_each_method():
+def test_any_28_seeds_cover_each_size_with_each_method():
     pairs = {(nodes, method) for nodes in NODES for method in METHODS if method != SITE or nodes <= SITE_NODES}
-    assert {(plan.nodes, plan.method) for plan in (draw(seed, "") for seed in range(13, 37))} == pairs
+    assert {(plan.nodes, plan.method) for plan in (draw(seed, "") for seed in range(13, 41))} == pairs
 
 
 def test_the_printed_command_repeats_a_series():
@@ -133,17 +133,23 @@ def test_the_gate_forgives_that_leak_and_nothing_beside_it():
     assert forgiven == [True, False, False]
 
 
-@pytest.mark.parametrize(
-    ("chosen", "written", "barriers"), [(None, "", True), (None, TURN_OFF, False), (True, TURN_OFF, True)]
-)
-def test_gfs2_is_mounted_with_the_barriers_that_the_setup_has_written(chosen, written, barriers):
-    volumes = Volumes(Plan(0, "", 2, "scsi", ("gfs2",), barriers=chosen), ["/dev/sda"])
-    volumes.follow_the_setup(f"/dev/sda /mnt/0 gfs2 _netdev,{written} 0 0\n")
-    assert (TURN_OFF not in volumes.mount()) == barriers
+@pytest.mark.parametrize("barriers", [False, True])
+def test_gfs2_is_mounted_with_what_the_setup_has_written(barriers):
+    volumes = Volumes(Plan(0, "", 2, "scsi", ("gfs2",), panics=True, barriers=barriers), ["/dev/sda"])
+    volumes.follow_the_setup(f"/dev/sda /mnt/0 gfs2 _netdev,nofail,errors=panic,{TURN_OFF} 0 0\n")
+    assert (TURN_OFF not in volumes.mount()) == volumes.gfs2_has_barriers == barriers
+    assert "errors=panic" in volumes.mount()
+
+
+def test_only_one_kind_of_cluster_waives_the_modules_and_none_sets_a_time_out():
+    plans = [draw(seed, "") for seed in range(100)]
+    assert {plan.method for plan in plans if plan.waives_modules} == {WAIVED}
+    assert not any(plan.timeouts or plan.fencing for plan in plans)
+    assert {plan.resets_in_an_outage for plan in plans if plan.reservations} == {False, True}
 
 
 def test_a_setup_that_keeps_the_barriers_of_a_disk_without_a_cache_is_noticed():
-    volumes = Volumes(Plan(0, "", 2, "scsi", ("gfs2",), write_through=True), ["/dev/sda"])
+    volumes = Volumes(Plan(0, "", 2, "scsi", ("gfs2",)), ["/dev/sda"])
     with pytest.raises(AssertionError, match="/mnt/0 has barriers"):
         volumes.follow_the_setup("/dev/sda /mnt/0 gfs2 _netdev 0 0\n")
 

@@ -2,6 +2,7 @@
 
 import re
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
@@ -9,7 +10,7 @@ from tests.failures import series
 from tests.failures.checker import Checker
 from tests.failures.cluster import Cluster
 from tests.failures.fencing import before_corosync
-from tests.failures.plan import LIAR, Plan
+from tests.failures.plan import LIAR, WAIVED, Plan
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.uml import FASTEST, STABLE
@@ -36,6 +37,7 @@ def test_one_of_two_nodes_that_fence_each_other_at_once_keeps_writing(tmp_path):
     """With the fence_scsi of Debian 13 the loser took the disk back, and fsynced files were lost."""
     fencing = "delay = 0\ntimeout = 300\nretry = 1"
     plan = Plan(0, STABLE, 2, "scsi", ("ocfs2",), paths=1, agents=13, fencing=fencing, **PATIENT)
+    plan = replace(plan, waives_modules=True)  # their first build would take CI two minutes
     record = play(plan, ["partition"], tmp_path)
     outcomes = [each[:4] for each in record.rounds]
     assert outcomes == [("start", 0, "passed", []), ("partition", 1, "passed", []), ("fsck", 0, "passed", [])]
@@ -76,7 +78,8 @@ def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
 @pytest.mark.apart
 def test_checks_report_both_faults_of_direct_writes_with_the_old_settings(tmp_path):
     """A growing qcow2 image loses writes only in a race, which not every round meets."""
-    plan, lines = Plan(0, FASTEST, 2, "power", ("ocfs2",), unsafe_images=True, fencing="delay = 0", **PATIENT), []
+    plan = Plan(0, FASTEST, 2, WAIVED, ("ocfs2",), fencing="delay = 0", **PATIENT)
+    plan, lines = replace(plan, waives_modules=True, unsafe_images=True), []
 
     def unreported():
         return {"qcow2", "raw"} - set(re.findall(r"images damaged: \S*busy\d+\.(\w+)", "\n".join(lines)))

@@ -13,8 +13,8 @@ from libo2cb.volumes.fstab import parse
 from tests.failures.plan import Plan
 from tests.real.vm.lab.corosync import NAME
 
-MEGABYTES: Final = 1000
-"""Of a volume."""
+MEGABYTES: Final = 4000
+"""Of a volume. Each node that mounts OCFS2 takes a window of up to 256 MiB."""
 GROUP: Final = "shared"
 DAMAGED: Final = "is damaged"
 """What fsck has found, if it is none of the known leaks."""
@@ -55,26 +55,18 @@ until lvmlockctl --info; do sleep 0.5; done
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A filesystem, its device and its mount point, whether GFS2 has errors=panic, and whether it has barriers."""
+    """A filesystem, its device, its mount point and its options for mount."""
 
     filesystem: str
     device: str
     point: str
-    panics: bool = False
-    barriers: bool = True
-
-    @property
-    def options(self) -> str:
-        """For mount. OCFS2's default window is a fifth of so small a volume, and a few leaked ones would fill it."""
-        of_gfs2 = (",errors=panic" if self.panics else "") + ("" if self.barriers else f",{barriers.TURN_OFF}")
-        of_ocfs2 = ",localalloc=4" + (f",{profile.BARRIER}" if self.barriers else "")
-        own = of_ocfs2 if self.filesystem == "ocfs2" else of_gfs2
-        return f"noatime,X-mount.mkdir{own}"
+    options: tuple[str, ...] = ("noatime",)
 
     @property
     def mount(self) -> str:
         """The command that mounts it, unless it is mounted."""
-        return f"mountpoint -q {self.point} || mount -t {self.filesystem} -o {self.options} {self.device} {self.point}"
+        options = ",".join(("X-mount.mkdir", *self.options))
+        return f"mountpoint -q {self.point} || mount -t {self.filesystem} -o {options} {self.device} {self.point}"
 
     @property
     def fsck(self) -> str:
@@ -112,25 +104,34 @@ class Volumes:
         self._plan = plan
         self._lvmlockd = _LVMLOCKD.format(disk=disks[0]) if plan.lvm else ""
         self.disks = disks
-        self.all = [
-            Volume(
-                filesystem,
-                f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index],
-                f"/mnt/{index}",
-                plan.panics,
-                plan.barriers is not False if filesystem == "gfs2" else not plan.unsafe_images,
-            )
-            for index, filesystem in enumerate(plan.filesystems)
-        ]
+        self.all = []
+        for index, filesystem in enumerate(plan.filesystems):
+            device = f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index]
+            self.all.append(Volume(filesystem, device, f"/mnt/{index}"))
+
+    @property
+    def gfs2_has_barriers(self) -> bool:
+        """Whether no GFS2 volume is mounted without them."""
+        return not any(barriers.TURN_OFF in volume.options for volume in self.all)
 
     def follow_the_setup(self, fstab: str) -> None:
-        """Give GFS2 the barriers that `setup volume` has chosen for its disk, unless the plan has made a choice."""
-        options = {line.mount_point: line.options for line in parse(fstab)}
+        """Take the options that `setup volume` has written, except where the plan has made a choice."""
+        written = {line.mount_point: line.options for line in parse(fstab)}
         for index, volume in enumerate(self.all):
-            if volume.filesystem == "gfs2" and self._plan.barriers is None:
-                kept = barriers.TURN_OFF not in options[volume.point]
-                assert not (kept and self._plan.write_through), f"{volume.point} has barriers, but no cache to flush"
-                self.all[index] = replace(volume, barriers=kept)
+            options = set(written[volume.point]) - {"nofail"}  # the package's helper takes that out
+            if volume.filesystem == "gfs2":
+                self._choose_for_gfs2(volume, options)
+            elif self._plan.unsafe_images:
+                options.discard(profile.BARRIER)
+            self.all[index] = replace(volume, options=tuple(sorted(options)))
+
+    def _choose_for_gfs2(self, volume: Volume, options: set[str]) -> None:
+        plan = self._plan
+        assert barriers.TURN_OFF in options, f"{volume.point} has barriers, but no cache to flush"
+        if plan.barriers:
+            options.discard(barriers.TURN_OFF)
+        if not plan.panics:
+            options.discard("errors=panic")
 
     def make_devices(self) -> str:
         """Create the logical volumes, if the plan has any."""

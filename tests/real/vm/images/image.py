@@ -29,7 +29,7 @@ _SESSIONS: Final = itertools.count(1)
 
 @dataclass(frozen=True, slots=True)
 class Qemu:
-    """Which QEMU runs, and how it opens an image. The defaults are those of docs/images.md.
+    """Which QEMU runs, and how it opens an image. The defaults are the safe settings of docs/images.md.
 
     Attributes:
         suite: the release of Debian that it is from; "" for this machine's.
@@ -47,6 +47,8 @@ class Qemu:
 
 
 RECOMMENDED: Final = Qemu()
+AS_GUESTS_DO: Final = tuple(Qemu(cache=mode, suite="trixie", forces=True) for mode in ("writeback", "none"))
+"""The defaults of libvirt and of Proxmox VE, with QEMU 10, the first to pass a guest's forced writes on."""
 
 
 def whole_lines(ledger: Path) -> list[str]:

@@ -18,10 +18,8 @@ _CHECK_HAS_FAILED: Final = 2
 """The volume is mounted then. A lab's node does not have all that `check` wants."""
 
 
-def set_up_volume(cluster: StockCluster, node: int, device: str, point: str, *flags: str) -> str:
+def run_setup(cluster: StockCluster, node: int, device: str, point: str, *flags: str) -> str:
     """Return what the command has said. The volume is mounted with the options of its new line in fstab."""
-    flags = (*flags, "--wait-for-array")  # the lab's disks report a write cache, but lose nothing
-    flags += ("--without-safe-writes",)  # a test that wants the module loads it afterwards
     script = f"set -e; modprobe gfs2; [ -d {_FOLDER} ] || : >/etc/fstab; mkdir -p {_FOLDER}\n"
     for name, body in _STAND_INS.items():
         text = shlex.quote(f"#!/bin/sh\n{body}")
@@ -35,3 +33,10 @@ def set_up_volume(cluster: StockCluster, node: int, device: str, point: str, *fl
         mountpoint {point}
     """
     return cluster.run(node, script, 600).check()
+
+
+def set_up_volume(cluster: StockCluster, node: int, device: str, point: str, *flags: str) -> str:
+    """The same, for a test that is neither about the array's cache nor about the decision on the modules."""
+    flags = (*flags, "--wait-for-array")  # the lab's disks report a write cache, but lose nothing
+    flags += ("--without-safe-writes",)  # a test that wants the module loads it afterwards
+    return run_setup(cluster, node, device, point, *flags)

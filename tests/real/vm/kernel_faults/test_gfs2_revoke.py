@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.ctl.check.barriers import TURN_OFF
 from tests.failures.volumes import Volume
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.gfs2_journal import BLOCK, DESCRIPTOR, log_headers
@@ -24,7 +25,7 @@ pytestmark = pytest.mark.apart
 
 METADATA, REVOKES = 300, 301
 TRIALS = 20_000
-ORIGINAL = Volume("gfs2", "/dev/vda", "/mnt/0", barriers=False)
+ORIGINAL = Volume("gfs2", "/dev/vda", "/mnt/0", ("noatime", TURN_OFF))
 """With barriers a copy can have a gap in its journal. That is another fault, which test_gfs2_fsync.py shows."""
 COPY = Volume("gfs2", "/dev/vdb", "/mnt/1")
 MOUNT_COPY = f"set -e; blockdev --flushbufs {COPY.device}; {COPY.mount}"

@@ -13,7 +13,8 @@ from tests.real.vm.lab.uml import FASTEST
 
 pytestmark = pytest.mark.apart
 
-VOLUME = Volume("ocfs2", "/dev/vda", "/mnt/0")
+VOLUME = Volume("ocfs2", "/dev/vda", "/mnt/0", ("noatime", "barrier=1", "localalloc=4"))
+"""The default window would be a fifth of so small a volume."""
 MOUNT_WITH_SEPARATE_JOURNAL = """
 set -e; modprobe dm_mod
 block=$((1 << $(debugfs.ocfs2 -R stats /dev/vda | awk '/Block Size Bits/ { print $4 }')))

@@ -35,6 +35,7 @@ class Rig:
         suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
         kernel_options: further arguments for that kernel's command line.
         control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
+        waives_modules: kernel.safe_writes is false. A guest has the modules only if its test loads them.
         parks: whether the service manager keeps descriptors.
         traced: whether our daemons run under strace, which slows them.
         packages: of Debian, whose files the guests have beside this machine's.
@@ -83,6 +84,7 @@ class Rig:
     why_qemu: str = ""
     why_patient: str = ""
     why_no_wait: str = ""
+    waives_modules: bool = True
 
     def __post_init__(self) -> None:
         usual, given = Timeouts().model_dump(exclude_none=True), tomllib.loads(self.timeouts)

@@ -242,10 +242,10 @@ class StockCluster(Cluster):
 
     def configure(self, number: int) -> None:
         """Write a node's controld.toml as the rig has it now."""
+        waiver = "safe_writes = false\n" if self.rig.waives_modules else ""
         text = (
             f'[cluster]\nname = "{NAME}"\n[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n'
-            "safe_writes = false\n"  # a guest has the module only if its test loads it
-            '[log]\nformat = "json"\n'
+            f'{waiver}[log]\nformat = "json"\n'
             f"[fencing]\n{self.rig.fencing}\n"
             f"[timeouts]\n{self.rig.timeouts}\n{self.rig.more}\n"
         )

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.ctl.check.barriers import TURN_OFF
 from tests.failures.volumes import DAMAGED, Volume
 from tests.real.vm.images.failover import Failover, entries
 from tests.real.vm.images.image import SECONDS
@@ -22,7 +23,7 @@ pytestmark = pytest.mark.apart
 KERNELS = {"uml": uml.FASTEST, "6.1-qemu": "", "6.12-qemu": "trixie", "newest-qemu": NEWEST}
 MEGABYTES = 400
 DELETED = "the text of a deleted file"
-VOLUME = Volume("gfs2", "/dev/vda", "/srv/web", barriers=False)
+VOLUME = Volume("gfs2", "/dev/vda", "/srv/web", ("noatime", TURN_OFF))
 PROMISING = ("appended", "direct", "punched", "mapped", "replace")
 """The kinds of gfs2_load.c whose records have to last."""
 MARK = "gfs2_safe_writes:\t1"

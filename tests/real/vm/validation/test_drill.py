@@ -7,7 +7,6 @@ import sys
 import pytest
 
 from tests.failures.plan import LIAR, Plan
-from tests.real.vm.lab import safe_writes
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.uml import FASTEST, STABLE
 from tests.real.vm.scsi.lab import Storage, cluster_on
@@ -74,6 +73,7 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
             token=6000,
             timeouts=patient,
             why_patient=why,
+            waives_modules=True,  # their first build would take CI two minutes
         )
     ) as cluster:
         assert "has not been shown to refuse this node" in refusal(cluster, 1)
@@ -88,7 +88,6 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
 @pytest.mark.parametrize(("fstype", "one", "other"), [("ocfs2", "direct", "forced"), ("gfs2", "forced", "mapped")])
 def test_with_the_module_the_drill_also_keeps_further_records(fstype, one, other):
     with empty_cluster(Plan(0, FASTEST, 2, "power", (fstype,))) as cluster:
-        safe_writes.load(cluster, 1)
         assert re.search(rf"among them [1-9]\d+ {one} and [1-9]\d+ {other}", passes(cluster, 1, "off by"))
 
 
@@ -138,7 +137,7 @@ def test_sbd_passes():
 
 @pytest.mark.apart
 def test_gfs2_on_multipath_passes_with_errors_panic():
-    with empty_cluster(Plan(0, FASTEST, 2, "mpath", ("gfs2",), paths=2, panics=True, barriers=False)) as cluster:
+    with empty_cluster(Plan(0, FASTEST, 2, "mpath", ("gfs2",), paths=2, panics=True)) as cluster:
         unmount(cluster)
         assert validate(cluster, 1).passed
         cluster.run(2, cluster.volumes.mount()).check()
