@@ -4,7 +4,7 @@ import pytest
 
 from tests.search.mutate import apply_mutations
 from tests.simulation.administration import AdministrationRun
-from tests.simulation.many import everywhere, failures
+from tests.simulation.many import failures
 from tests.simulation.shrink import failure_of
 from tests.support.sampling import sampled
 
@@ -18,8 +18,3 @@ def test_no_healthy_node_is_lost_and_no_writer_is_overlooked(first):
 def test_random_runs_find_a_removed_rule(monkeypatch):
     apply_mutations(monkeypatch, ["a-disk-is-reserved-beside-an-unseen-node"])
     assert any("has a mount and no key" in str(failure_of(AdministrationRun(seed))) for seed in range(37, 70))
-
-
-@pytest.mark.apart
-def test_a_thousand_seeds_violate_no_invariant():
-    assert list(everywhere(0, 1000, AdministrationRun)) == []

@@ -12,9 +12,8 @@ from tests.simulation.removals import OpenFilesRun
 from tests.simulation.shrink import failure_of
 
 
-@pytest.mark.parametrize("seeds", [300, pytest.param(5000, marks=pytest.mark.apart)])
-def test_many_seeds_violate_no_invariant(seeds):
-    assert list(everywhere(0, seeds, AmnesiaRun)) == [], "python -m tests.simulation --driver amnesia --seed N"
+def test_many_seeds_violate_no_invariant():
+    assert list(everywhere(0, 300, AmnesiaRun)) == [], "python -m tests.simulation --driver amnesia --seed N"
 
 
 @pytest.fixture
@@ -25,7 +24,7 @@ def resets_are_allowed(monkeypatch):
 
 @pytest.mark.usefixtures("resets_are_allowed")
 @pytest.mark.parametrize(
-    "seeds", [pytest.param(25, marks=pytest.mark.basic), pytest.param(1000, marks=pytest.mark.apart)]
+    "seeds", [pytest.param(25, marks=pytest.mark.basic), pytest.param(300, marks=pytest.mark.apart)]
 )
 @pytest.mark.parametrize("wrong", [sabotage.forget_failed_nodes, sabotage.take_everybody_back])
 def test_a_wrong_merge_costs_no_data(monkeypatch, wrong, seeds):

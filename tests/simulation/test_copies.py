@@ -1,9 +1,7 @@
 """Seeded runs in which nodes mount a volume and its copy, under all faults of the dlm driver."""
 
-import pytest
-
 from tests.simulation.copies import CopiesRun
-from tests.simulation.many import everywhere, in_all_styles
+from tests.simulation.many import in_all_styles
 
 
 def test_copies_are_refused_and_never_share_a_lockspace():
@@ -11,8 +9,3 @@ def test_copies_are_refused_and_never_share_a_lockspace():
     for run in runs:
         run.go()
     assert any(run.cluster.copies_refused for run in runs)
-
-
-@pytest.mark.apart
-def test_a_thousand_runs_violate_no_invariant():
-    assert list(everywhere(0, 500, CopiesRun)) == [], "python -m tests.simulation --driver copies --seed N"

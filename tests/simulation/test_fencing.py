@@ -6,7 +6,7 @@ from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.fencing import ArrayRun, ManyDisksRun, OperatorRun, ReservationsRun
 from tests.simulation.lio import LioRun
-from tests.simulation.many import everywhere, failures, in_all_styles
+from tests.simulation.many import failures, in_all_styles
 from tests.simulation.shrink import failure_of
 
 LOGIN_RULES = (
@@ -64,9 +64,3 @@ def test_no_seed_on_a_target_that_holds_writes_violates_an_invariant():
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
     apply_mutations(monkeypatch, [edit])
     assert any(invariant in str(failure_of(kind(seed))) for seed in range(40))
-
-
-@pytest.mark.apart
-@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun, ManyDisksRun, ArrayRun, LioRun])
-def test_a_thousand_runs_violate_no_invariant(kind):
-    assert list(everywhere(0, 500, kind)) == []

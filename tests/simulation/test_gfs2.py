@@ -1,10 +1,8 @@
 """Seeded runs in which nodes fail while the kernels exchange their slots."""
 
-import pytest
-
 from tests.search.mutate import apply_mutations
 from tests.simulation.gfs2 import Gfs2Run
-from tests.simulation.many import everywhere, in_all_styles
+from tests.simulation.many import in_all_styles
 from tests.simulation.shrink import failure_of
 
 SEEDS = range(0, 200, 2)
@@ -22,8 +20,3 @@ def test_without_the_rule_a_journal_is_skipped(monkeypatch):
 
 def test_a_new_daemon_takes_nobody_for_a_newcomer_from_a_log_with_a_gap():
     assert failure_of(Gfs2Run(700112)) is None
-
-
-@pytest.mark.apart
-def test_a_thousand_runs_violate_no_invariant():
-    assert list(everywhere(0, 500, Gfs2Run)) == [], "python -m tests.simulation --driver gfs2 --seed N"

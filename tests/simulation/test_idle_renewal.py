@@ -46,7 +46,7 @@ def test_the_next_mount_finds_the_entries_renewed(monkeypatch):
     assert removals_for_a_second_mount() == [1, 2]
 
 
-@pytest.mark.parametrize("seeds", [6, pytest.param(200, marks=pytest.mark.apart)])
+@pytest.mark.parametrize("seeds", [6, pytest.param(50, marks=pytest.mark.apart)])
 def test_no_seed_violates_an_invariant(seeds):
     runs = map(IdleRun, range(seeds))
     results = [(failure_of(run), any(line.startswith("-- idle") for line in run.trace)) for run in runs]

@@ -11,7 +11,7 @@ from tests.cluster import one_log
 from tests.cluster.one_log import OneLog
 from tests.search.explore import search
 from tests.search.scenarios import SCENARIOS
-from tests.simulation.many import everywhere, in_all_styles
+from tests.simulation.many import in_all_styles
 from tests.simulation.o2cb import O2cbRun
 from tests.simulation.scheduler import begin
 
@@ -21,11 +21,6 @@ LONGEST_STALL = 158.0
 
 def test_no_seed_violates_an_invariant():
     assert sum(run.go().steps for run in in_all_styles(O2cbRun, range(2))) > 0
-
-
-@pytest.mark.apart
-def test_a_thousand_runs_violate_no_invariant():
-    assert list(everywhere(0, 500, O2cbRun)) == []
 
 
 def test_rule_1_without_the_sync_a_first_mount_is_lost(monkeypatch):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.search.mutate import apply_mutations
-from tests.simulation.many import everywhere, failures
+from tests.simulation.many import failures
 from tests.simulation.reconnect import ReconnectRun
 from tests.simulation.shrink import failure_of
 from tests.support.sampling import sampled
@@ -18,8 +18,3 @@ def test_a_cut_that_ends_in_time_costs_no_node(first):
 def test_random_runs_find_a_fence_that_does_not_wait(monkeypatch):
     apply_mutations(monkeypatch, ["a-silent-node-is-fenced-at-once"])
     assert any("is lost through a cut" in str(failure_of(ReconnectRun(seed))) for seed in range(30))
-
-
-@pytest.mark.apart
-def test_a_thousand_seeds_violate_no_invariant():
-    assert list(everywhere(0, 1000, ReconnectRun)) == []

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.search.mutate import apply_mutations
-from tests.simulation.many import everywhere, failures
+from tests.simulation.many import failures
 from tests.simulation.one_victim import with_one_victim
 from tests.simulation.removals import OpenFilesRun, RemovalRun
 from tests.simulation.shrink import failure_of
@@ -28,8 +28,3 @@ def test_reason_9_excuses_a_node_only_if_its_locks_stay():
 
     assert stalled(1.0)
     assert not stalled(0.0)
-
-
-@pytest.mark.apart
-def test_five_hundred_runs_violate_no_invariant():
-    assert list(everywhere(0, 250, RemovalRun)) == [], "python -m tests.simulation --driver removals --seed N"

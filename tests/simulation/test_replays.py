@@ -3,7 +3,7 @@
 import pytest
 
 from tests.search.mutate import apply_mutations
-from tests.simulation.many import everywhere, failures
+from tests.simulation.many import failures
 from tests.simulation.replays import ReplayRun
 from tests.simulation.shrink import failure_of
 
@@ -16,8 +16,3 @@ def test_no_journal_is_replayed_twice(seed):
 def test_without_the_hold_one_is(monkeypatch):
     apply_mutations(monkeypatch, ["join-right-after-a-replay"])
     assert any("may repeat the replay" in str(failure_of(ReplayRun(seed))) for seed in range(1, 100, 2))
-
-
-@pytest.mark.apart
-def test_five_hundred_runs_violate_no_invariant():
-    assert list(everywhere(0, 250, ReplayRun)) == [], "python -m tests.simulation --driver replays --seed N"

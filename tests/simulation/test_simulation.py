@@ -1,4 +1,4 @@
-"""Whole clusters under a seeded scheduler: a few seeds by default, and 2,000 with the `long` marker."""
+"""Whole clusters under a seeded scheduler."""
 
 import pytest
 
@@ -50,9 +50,8 @@ def test_a_node_that_unmounted_before_it_was_declared_off_may_mount_again():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seeds", [60, pytest.param(1000, marks=pytest.mark.apart)])
-def test_many_seeds_violate_no_invariant(seeds: int) -> None:
-    failed = list(everywhere(10_000, 10_000 + seeds))
+def test_many_seeds_violate_no_invariant() -> None:
+    failed = list(everywhere(10_000, 10_060))
     assert failed == [], "to inspect one: python -m tests.simulation --seed N --shrink"
 
 

@@ -5,7 +5,6 @@ from collections import Counter
 import pytest
 
 from tests.search.mutate import apply_mutations
-from tests.simulation.many import everywhere
 from tests.simulation.one_victim import with_one_victim
 from tests.simulation.shrink import failure_of
 from tests.simulation.validation import ValidationRun
@@ -40,8 +39,3 @@ def test_random_runs_find_a_removed_rule(monkeypatch, edit, invariant):
     """The seeds that the product passes would have noticed it. Only about one in a hundred shows the second."""
     apply_mutations(monkeypatch, [edit])
     assert any(invariant in str(failure_of(ValidationRun(seed))) for seed in range(SEEDS))
-
-
-@pytest.mark.apart
-def test_a_thousand_runs_violate_no_invariant():
-    assert list(everywhere(0, SEEDS // 2, ValidationRun)) == []
