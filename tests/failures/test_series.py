@@ -101,18 +101,10 @@ def test_a_node_that_boots_during_its_fence_by_sbd_is_not_switched_off_again(tmp
     assert play(plan, ["quick-reboot"], tmp_path).rounds[1][:3] == ("quick-reboot", 1, "passed")
 
 
-SLOW_ROUNDS = ("power-cut-with-a-slow-array", "return-before-the-fence-with-a-slow-array")
-
-
 @pytest.mark.apart
-@pytest.mark.parametrize("filesystem", ["ocfs2", "gfs2"])
-def test_nothing_is_lost_when_nodes_return_to_a_slow_array(tmp_path, filesystem):
-    record = play(Plan(0, FASTEST, 2, "scsi", (filesystem,), paths=1), SLOW_ROUNDS, tmp_path)
-    assert [each.outcome for each in record.rounds] == ["passed"] * 4
-
-
-@pytest.mark.apart
-@pytest.mark.parametrize("name", SLOW_ROUNDS)
-def test_checks_report_the_loss_without_the_hold_after_a_replay(tmp_path, name):
-    record = play(Plan(0, FASTEST, 2, "scsi", ("gfs2",), paths=1, without_hold=True), [name], tmp_path)
-    assert any("fsynced appends" in finding for finding in record.rounds[1].findings)
+@pytest.mark.parametrize("without_hold", [False, True])
+def test_checks_report_a_second_replay_exactly_if_the_daemons_lack_the_hold(tmp_path, without_hold):
+    plan = Plan(0, FASTEST, 2, "scsi", ("gfs2",), paths=1, without_hold=without_hold)
+    played = play(plan, ["power-cut-with-a-slow-array"], tmp_path).rounds[1]
+    assert any("fsynced appends" in finding for finding in played.findings) is without_hold
+    assert played.outcome == ("failed" if without_hold else "passed")

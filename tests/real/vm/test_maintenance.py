@@ -107,16 +107,13 @@ def a_node_is_shut_down_while_the_array_is_away(cluster):
     cluster.switch_on(node)
 
 
-TABLE = {  # by the numbers of nodes and of paths
+TABLE = {  # by the numbers of nodes and of paths; scsi/test_array_wait.py has the wait itself on both kinds of storage
     (2, 1): (
         the_array_is_away_for_five_minutes_and_boots,
-        one_node_alone_loses_the_array,
         a_node_dies_while_the_array_is_away,
         the_only_switch_of_two_nodes_restarts_and_costs_one,
     ),
-    (3, 1): (the_only_switch_restarts, a_node_is_shut_down_while_the_array_is_away),
-    (2, 2): (the_array_is_away_for_five_minutes_and_boots, a_node_is_shut_down_while_the_array_is_away),
-    (3, 2): (the_only_switch_restarts, one_node_alone_loses_the_array, a_node_dies_while_the_array_is_away),
+    (3, 2): (the_only_switch_restarts, one_node_alone_loses_the_array, a_node_is_shut_down_while_the_array_is_away),
 }
 
 

@@ -1,19 +1,60 @@
 """The recommended settings on several kernels, with the QEMU and the fio of Debian 13. `-k 6.17-` chooses a kernel."""
 
 import json
+from contextlib import ExitStack
 
 import pytest
 
-from tests.real.vm.images import kernels
-from tests.real.vm.images.image import SECONDS, Image, whole_lines
-from tests.real.vm.images.kernels import QEMU
+from tests.real.vm.images.image import SECONDS, Image, Qemu, one_of_each, whole_lines
+from tests.real.vm.images.setup import set_up_volume
 from tests.real.vm.images.vm import Vm
 from tests.real.vm.lab import cache
+from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.rig import emulated
+from tests.real.vm.lab.stock import NEWEST, stock
 
 pytestmark = pytest.mark.apart
-cluster, point = kernels.cluster, kernels.point
 
 FIO = "--rw=randwrite --bsrange=4k-128k --size=24M --fallocate=none --ioengine=io_uring --iodepth=8 --fdatasync=16"
+KERNELS = {"6.1": "bookworm", "6.12": "trixie", "6.17": f"{NEWEST}/6.17.13", "newest": NEWEST}
+QEMU = Qemu(suite="trixie")
+DISKS = {"ocfs2": "/dev/vda", "gfs2": "/dev/vdb"}
+
+
+@pytest.fixture(scope="module", params=KERNELS)
+def cluster(request):
+    rig = emulated(
+        "scenes on each supported kernel",
+        volumes=0,
+        blank=2,
+        megabytes=600,
+        suite=KERNELS[request.param],
+        packages=("gfs2-utils",),
+        token=30_000,
+    )
+    with ExitStack() as stack:
+        try:
+            made = stack.enter_context(stock(rig))
+        except Unavailable as why:
+            pytest.skip(str(why))
+        print(made.run(1, f"uname -r; {QEMU.program('qemu-img')} --version | head -n 1").check())
+        yield made
+
+
+@pytest.fixture(scope="module", params=DISKS)
+def point(request, cluster):
+    fstype = request.param
+    set_up_volume(cluster, 1, DISKS[fstype], f"/srv/{fstype}", "--format", "--type", fstype)
+    set_up_volume(cluster, 2, DISKS[fstype], f"/srv/{fstype}")
+    return f"/srv/{fstype}"
+
+
+def test_images_of_all_kinds_hold_every_write(cluster, point):
+    images = one_of_each(cluster.guests[1], point, 16, QEMU)
+    for image in images:
+        image.write(cluster.guests[1], 300)
+    assert [text for image in images for text in image.damage(cluster.guests[2])] == []
+    print(f"{point}: {sum(image.flushed for image in images)} writes")
 
 
 @pytest.mark.parametrize("form", ["raw", "qcow2"])
