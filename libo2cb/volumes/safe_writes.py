@@ -59,8 +59,11 @@ def exposed(config: Config, volumes: Iterable[FstabLine]) -> list[str]:
 
 def served(config: Config, volumes: Sequence[FstabLine]) -> list[FstabLine]:
     """Return those of these volumes that are shared and writable, and that no other cluster stack serves."""
-    types = [fstype for fstype in exposed(config, volumes) if not _has_other_stack(config, fstype)]
-    return [volume for volume in volumes if volume.meant_type in types and _is_exposed(config, volume)]
+    ours = set()
+    for fstype in exposed(config, volumes):
+        if not _has_other_stack(config, fstype):
+            ours.add(fstype)
+    return [volume for volume in volumes if volume.meant_type in ours and _is_exposed(config, volume)]
 
 
 def _is_exposed(config: Config, volume: FstabLine) -> bool:

@@ -107,10 +107,15 @@ def check_array_wait(
     unmounted = (entry for entry in entries if entry.is_cluster_volume and entry.mount_point not in points)
     expected = list(filter(None, (look(device_path(entry.source), entry) for entry in unmounted)))
     disks = list(filter(None, (look(name, None) for name in _whole_disks(config))))
-    used = {disk for volume in (*volumes, *expected) for disk in volume.cached}
+    used: set[Path] = set()
+    for volume in (*volumes, *expected):
+        used.update(volume.cached)
     # A disk without a mount can hold the logical volumes of guests.
     raw = [disk for disk in disks if not used.issuperset(disk.cached)]
-    protected = {disk for volume in (*volumes, *expected, *raw) if volume.resets for disk in volume.cached}
+    protected: set[Path] = set()
+    for volume in (*volumes, *expected, *raw):
+        if volume.resets:
+            protected.update(volume.cached)
 
     for volume in (*volumes, *raw):
         if (volume.resets or not volume.cached) and (failure := _early_failure(config, volume)):
@@ -144,7 +149,10 @@ def _whole_disks(config: Config) -> list[str]:
 def _exposed_neighbours(config: Config, volume: _Volume, protected: set[Path]) -> list[Path]:
     if config.fencing.cache_survives:
         return []
-    return [other for disk in volume.disks for other in cached_disks.unprotected_neighbours(disk, protected)]
+    neighbours = []
+    for disk in volume.disks:
+        neighbours += cached_disks.unprotected_neighbours(disk, protected)
+    return neighbours
 
 
 def _check_neighbours(config: Config, volumes: list[_Volume], protected: set[Path]) -> Iterator[CheckLine]:
@@ -195,10 +203,18 @@ def _check_caches(config: Config, volumes: list[_Volume], disks: list[_Volume]) 
         yield note("volumes", what, f"unless that cache survives a crash, {_SAFE_ARRAY}")
 
 
+def _fence_disk_of(config: Config, volume: _Volume, disks: list[_Volume]) -> _Volume | None:
+    """Return the first of these disks that is a fence disk, and holds a cached part of the volume."""
+    fence_disks = set(cached_disks.fence_disks(config.fencing))
+    for disk in disks:
+        if disk.source in fence_disks and not set(disk.cached).isdisjoint(volume.cached):
+            return disk
+    return None
+
+
 def _how_to_say_yes(config: Config, volume: _Volume, disks: list[_Volume]) -> str:
     """A fence setup is preferred, because it also turns the wait on."""
-    fence_disks = set(cached_disks.fence_disks(config.fencing))
-    disk = next((it for it in disks if it.source in fence_disks and not set(it.cached).isdisjoint(volume.cached)), None)
+    disk = _fence_disk_of(config, volume, disks)
     has_given_keys = any(map(sets_keys, filter(names_reservations, config.fencing.device)))
     if disk and not has_given_keys and not tgt.serves(disk.source):
         words = ["fence", "setup", "nvme" if nvme.is_namespace(disk.source) else "scsi", YES_FLAG, disk.source]
@@ -288,7 +304,9 @@ def _of_iscsi(disk: Path, session: Path) -> _Limit:
 
 def _of_iscsi_paths(unit: Path) -> _Limit | None:
     """Return after how long a stall the kernel drops the paths of a multipath device; None if that is late enough."""
-    seconds = min((_seconds(file.parent, file.name) for file in iscsi_wait.path_timeouts(unit)), default=math.inf)
+    seconds = math.inf
+    for file in iscsi_wait.path_timeouts(unit):
+        seconds = min(seconds, _seconds(file.parent, file.name))
     if seconds >= iscsi_wait.PATH_COMMAND_SECONDS:
         return None
     return _Limit(2 * seconds, 2 * seconds, "the time-out of its paths' commands", _add_to_the_list(unit), "scsi")

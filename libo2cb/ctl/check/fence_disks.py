@@ -57,8 +57,11 @@ def _note_plain_preempt(disks: Sequence[Disk], run_dir: Path | None) -> Iterator
     if not reasons:
         return
     why_wait, do = _why_wait([disk for disk in disks if disk.path in reasons], run_dir)
-    for why in dict.fromkeys(reasons.values()):
-        sends = f"a fence sends a plain PREEMPT to {some([path for path in reasons if reasons[path] == why])}"
+    by_reason: dict[str, list[str]] = {}
+    for path, why in reasons.items():
+        by_reason.setdefault(why, []).append(path)
+    for why, paths in by_reason.items():
+        sends = f"a fence sends a plain PREEMPT to {some(paths)}"
         if why_wait:
             causes = "; ".join(dict.fromkeys((why, why_wait)))
             yield note("fencing", f"{sends}, and waits {UNSEEN_ABORT_SECONDS:g} s: {causes}", do)

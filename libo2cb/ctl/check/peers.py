@@ -160,7 +160,10 @@ def _views(
 
 def _other_cache_answer(peer: str, ours: Mapping[str, bool], theirs: Mapping[str, bool]) -> Iterator[CheckLine]:
     """One of two opposite answers is wrong: a node either resets in a harmless failover, or writes on after a crash."""
-    disks = [disk for disk, survives in ours.items() if theirs.get(disk, survives) != survives]
+    disks = []
+    for disk, survives in ours.items():
+        if disk in theirs and theirs[disk] != survives:
+            disks.append(disk)
     if disks:
         trusting, wary = ("this node", peer) if ours[disks[0]] else (peer, "this node")
         what = f"{trusting} takes the write cache of {some(disks)} to survive a crash of the array, but {wary} does not"

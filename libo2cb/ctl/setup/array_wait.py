@@ -75,9 +75,12 @@ def on_multipath(
 
 def outlasting_stalls(waiting: Waiting, units: Mapping[str, Path]) -> Waiting:
     """Also give the commands on the iSCSI paths of these multipath devices more time. Their loss resets the node."""
-    names = sorted(name for name, unit in units.items() if iscsi_wait.path_timeouts(unit))
     seconds = iscsi_wait.PATH_COMMAND_SECONDS
-    notes = [f"Commands to {name} get {seconds} s, so that a slow array does not seem gone" for name in names]
+    names, notes = [], []
+    for name in sorted(units):
+        if iscsi_wait.path_timeouts(units[name]):
+            names.append(name)
+            notes.append(f"Commands to {name} get {seconds} s, so that a slow array does not seem gone")
     return Waiting(waiting.retries, tuple(names), (*waiting.notes, *notes))
 
 

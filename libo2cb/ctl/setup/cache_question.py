@@ -75,7 +75,9 @@ def _ask(what: str, cost: str) -> bool:
 def _on_other_arrays(fencing: Fencing, devices: Mapping[str, Path]) -> list[str]:
     """Return the names of the devices with a cache on an array that this node is not known to use already."""
     known_disks = cached_disks.already_set_up(fencing)
-    known_arrays = {name for disk in known_disks for name in array.array_names(disk)}
+    known_arrays: set[str] = set()
+    for disk in known_disks:
+        known_arrays.update(array.array_names(disk))
 
     def is_new(disk: Path) -> bool:
         is_known = disk in known_disks or not known_arrays.isdisjoint(array.array_names(disk))

@@ -67,7 +67,10 @@ def plan(
     obstacles = reservations.must_not_wait(config, found, engine, survives=survives)
     waiting = choose(obstacles)
     if multipath and not survives:
-        resetting = {disk: unit for disk, unit in found.units.items() if volatile_cache(unit) and disk not in obstacles}
+        resetting = {}
+        for disk, unit in found.units.items():
+            if volatile_cache(unit) and disk not in obstacles:
+                resetting[disk] = unit
         waiting = array_wait.outlasting_stalls(waiting, resetting)
     changes = (
         *_multipath_changes(waiting.retries, for_keys=multipath),

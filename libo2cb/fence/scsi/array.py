@@ -76,8 +76,13 @@ def _has_nvme_path(namespace: Path) -> bool:
     """With native multipath, nvme0n1 has a hidden disk nvme0cXn1 in each controller that leads to it."""
     controllers = _controllers(namespace)
     pattern = re.sub(r"n(\d+)$", r"c*n\1", namespace.name)
-    routes = [(controller, disk) for controller in controllers for disk in controller.glob(pattern)]
-    for controller, disk in routes or [(controller, namespace) for controller in controllers]:
+    routes = []
+    for controller in controllers:
+        for disk in controller.glob(pattern):
+            routes.append((controller, disk))
+    if not routes:  # without native multipath the namespace is the only disk
+        routes = [(controller, namespace) for controller in controllers]
+    for controller, disk in routes:
         if block.attribute(controller, "state") == "live" and block.attribute(disk, "ana_state") not in _NO_ACCESS:
             return True
     return False
@@ -121,8 +126,10 @@ def _by_keep_alive(controller: Path) -> Detection:
 
 def identity(disk: Path) -> str:
     """The identifier of a whole disk, which is the same on every node; empty if it has none."""
-    names = (block.attribute(path, name) for path in paths(disk) for name in ("wwid", "device/wwid"))
-    return next(filter(None, names), "")
+    for path in paths(disk):
+        if name := block.attribute(path, "wwid") or block.attribute(path, "device/wwid"):
+            return name
+    return ""
 
 
 def array_names(disk: Path) -> set[str]:
@@ -132,7 +139,8 @@ def array_names(disk: Path) -> set[str]:
     """
     found = iscsi_wait.targets_of(paths(disk))
     for path in paths(disk):
-        found.update(block.attribute(controller, "subsysnqn") for controller in _controllers(path))
+        for controller in _controllers(path):
+            found.add(block.attribute(controller, "subsysnqn"))
         if port := fibre_channel_port(path):
             found.add(block.attribute(port, "node_name"))
     return found - {"", "0x0", "0xffffffffffffffff"}  # Fibre Channel shows those two for an unknown name

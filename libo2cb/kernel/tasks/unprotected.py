@@ -55,7 +55,9 @@ def _loop_devices(mount_points: Collection[str], module: os.stat_result) -> Iter
 
 def _has_older_volume(fstype: str, module: os.stat_result) -> bool:
     with suppress(OSError):
-        return any(it.parent.stat().st_ino < module.st_ino for it in safe_writes.ROOT.glob(_OF_A_VOLUME[fstype]))
+        for file in safe_writes.ROOT.glob(_OF_A_VOLUME[fstype]):
+            if file.parent.stat().st_ino < module.st_ino:
+                return True
     return False
 
 

@@ -242,7 +242,7 @@ class KernelHealth(Plugin):
         self._log_replays(replayed)
 
     def _follow_disks(self, node: int, before: tuple[Problem, ...], after: tuple[Problem, ...]) -> None:
-        if any(has_trait(x.kind, Trait.DISK) for x in before) and not any(has_trait(x.kind, Trait.DISK) for x in after):
+        if _has_disk_fault(before) and not _has_disk_fault(after):
             self._disks_back[node] = time.monotonic()
 
     def _held(self, own: tuple[Problem, ...]) -> set[str]:
@@ -327,3 +327,7 @@ def _freezes(problem: Problem) -> bool | None:
     if problem.kind is Kind.PORT_BLOCKED:
         return not problem.idle
     return None
+
+
+def _has_disk_fault(problems: tuple[Problem, ...]) -> bool:
+    return any(has_trait(problem.kind, Trait.DISK) for problem in problems)
