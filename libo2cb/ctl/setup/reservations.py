@@ -118,6 +118,10 @@ class Found:
     reasons: dict[Path, str]
     others: tuple[str, ...]
 
+    def with_cache(self) -> dict[str, Path]:
+        """Those of `units` that lie on an array and report a write cache."""
+        return {name: unit for name, unit in self.units.items() if cached_array_disks(unit)}
+
 
 @frozen
 class Examined:
@@ -209,7 +213,7 @@ def examine(fencing: Fencing, found: Found, agent: FenceAgent, engine: EngineUp 
 
 def ask_about_cache(fencing: Fencing, found: Found, ask: CacheQuestion | None) -> bool | None:
     """Whether the write cache of these disks survives a crash; None if there is no answer, or they report none."""
-    cached = {name: unit for name, unit in found.units.items() if cached_array_disks(unit)}
+    cached = found.with_cache()
     if not cached:
         return None
     return ask(fencing, cached) if ask else fencing.cache_survives
@@ -237,7 +241,7 @@ def must_not_wait(config: Config, found: Found, engine: EngineUp | None, *, surv
 
 def _protected_by_reset(config: Config, found: Found, engine: EngineUp | None) -> set[Path]:
     """The disks with a cache that hold a shared volume, or are blank and so about to get one."""
-    cached = {name: unit for name, unit in found.units.items() if cached_array_disks(unit)}
+    cached = found.with_cache()
     if not cached or not traits(config.kernel.driver).lockspaces:
         return set()
     ours = _layers_of_shared_volumes(config.fencing, engine)
