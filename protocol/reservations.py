@@ -5,11 +5,13 @@ The key of a node that has announced none is derived from the configuration.
 """
 
 import json
+from contextlib import suppress
 from dataclasses import asdict
-from typing import Final
+from typing import Annotated, Final
 
 from protocol.framing import BadMessage
 from protocol.frozen import frozen
+from protocol.json_messages import MALFORMED, Json, Reader, typed
 
 CHANNEL: Final = "ocfs2_controld.keys"
 VERSION: Final = 1
@@ -17,6 +19,14 @@ VERSION: Final = 1
 MAX_KEY: Final = 2**64 - 1
 _MAX_SESSION: Final = 2**24 - 1
 _FIRST: Final = ("key", "registering", "disks", "uncovered")
+_reader: Final = Reader()
+
+
+def _session_number(value: Json) -> int:
+    number = typed(value, int)
+    if not 0 <= number <= _MAX_SESSION:
+        raise ValueError(f"{number} does not fit into an ISID")
+    return number
 
 
 @frozen
@@ -34,7 +44,7 @@ class Session:
     initiator: str
     target: str
     group: int
-    number: int
+    number: Annotated[int, _session_number]
     user: str = ""
 
 
@@ -63,6 +73,8 @@ class Announcement:
         sessions: all its iSCSI sessions; None if not said.
         boots_from_iscsi: it logs in before its iscsid runs.
         unanswered: the logins of which it knows, whichever member has sent them.
+        logging_in: its own that are under way. They count as unanswered if it leaves the group meanwhile.
+        logged_in: those of `sessions` whose login has been answered.
     """
 
     key: int
@@ -77,6 +89,8 @@ class Announcement:
     sessions: tuple[Session, ...] | None = None
     boots_from_iscsi: bool = False
     unanswered: tuple[Unanswered, ...] = ()
+    logging_in: tuple[Unanswered, ...] = ()
+    logged_in: tuple[Session, ...] = ()
 
 
 def encode(announcement: Announcement) -> bytes:
@@ -97,26 +111,19 @@ def valid_keys(value: object) -> tuple[int, ...]:
 
 def valid_sessions(value: object) -> tuple[Session, ...] | None:
     """The sessions in a list from JSON; None if there is anything else in it, because a part of them proves nothing."""
-    if not isinstance(value, list):
+    try:
+        sessions: tuple[Session, ...] = _reader(tuple[Session, ...])(value)
+    except MALFORMED:
         return None
-    sessions = []
-    for each in value:
-        match each:
-            case {"initiator": str(name), "target": str(target), "group": int(group), "number": int(number)} if (
-                0 <= number <= _MAX_SESSION and isinstance(user := each.get("user"), str)
-            ):
-                sessions.append(Session(name, target, group, number, user))
-            case _:
-                return None
-    return tuple(sessions)
+    return sessions
 
 
 def _unanswered(value: object) -> tuple[Unanswered, ...]:
+    """A damaged entry does not hide the others."""
     found = []
     for each in value if isinstance(value, list) else ():
-        match each:
-            case {"node": int(node), "sessions": listed} if sessions := valid_sessions(listed):
-                found.append(Unanswered(node, sessions))
+        with suppress(*MALFORMED):
+            found.append(_reader(Unanswered)(each))
     return tuple(found)
 
 
@@ -137,6 +144,8 @@ def decode(payload: bytes) -> Announcement:
                 sessions=valid_sessions(data.get("sessions")),
                 boots_from_iscsi=data.get("boots_from_iscsi", False) is not False,
                 unanswered=_unanswered(data.get("unanswered")),
+                logging_in=_unanswered(data.get("logging_in")),
+                logged_in=valid_sessions(data.get("logged_in")) or (),
             )
         case _:
             raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type")

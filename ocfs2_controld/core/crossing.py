@@ -44,6 +44,7 @@ def statement_due(state: State) -> float | None:
     if channel.statement_sent or not state.fences:
         return None
     targets = {life.node for life, fence in state.fences.items() if fence.phase is FencePhase.RUNNING}
+    targets -= state.fencing.held  # their key is gone, so the disks have decided; such a call can last for hours
     undecided = [member for member in channel.members if member.node in targets]
     # A peer expels nobody before it has sent its own Statement.
     waiting = (m for m in undecided if m not in channel.statements or channel.statements[m].patient)

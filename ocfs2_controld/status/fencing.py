@@ -5,7 +5,7 @@ import shlex
 from libo2cb.status.reason import FENCE_HELD, JOINS_BLOCKED, Reason, action, waiting
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.fence_conditions import FenceObstacle, fence_obstacles
-from ocfs2_controld.core.fencing import CALL, Hold, HoldCause
+from ocfs2_controld.core.fencing import CALL, HELD_WRITE, Hold, HoldCause
 from ocfs2_controld.core.machines import is_displaced, name_of
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
@@ -29,6 +29,8 @@ def _unready(state: State, obstacle: FencingReadiness, why: str) -> Reason:
         return action("self_fenced", why, obstacle.do)
     if obstacle.method == CALL:
         return waiting("fence_call_pending", why)
+    if obstacle.method == HELD_WRITE:
+        return waiting("write_held", why)
     return action("fencing_not_ready", why, obstacle.do) if obstacle.do else waiting("fencing_starting", why)
 
 

@@ -22,7 +22,7 @@ MAX_LIVES = 1024
 """Maximum number of boots in one list of a table, nodes in a configuration, or members in a view."""
 OPTIONAL: Final = {
     *("keyless", "machines", "silent", "holds", "inheritance", "patient", "calls", "orphans", "unsure", "unfenced"),
-    *("opaque", "reconnecting", "witnessed", "linked", "unstopped", "clean", "backings", "replaced"),
+    *("opaque", "reconnecting", "witnessed", "linked", "unstopped", "clean", "backings", "replaced", "held"),
 }
 """The fields that a peer may leave out."""
 _ROWS: Final = {

@@ -3,17 +3,22 @@
 A preemption aborts nothing. The victim's writes stay in the target for a time, each in one session, and a login is
 answered when the write of the session that it names has landed: at once, if there is no such session.
 
-No fence may count before a write that the wait would have covered, nor before any write if it has not waited, or if its
-node has heard of an unanswered login. No login may reach an old target, a member, or a node that boots from iSCSI.
+No fence may count before a write that the wait would have covered, nor before any write if it has not waited. A node
+that has sent a login behind a write, or has heard of an unanswered one, must wait for that fence until the write has
+landed, whatever else happens. No login may reach an old target, a member's session, or a node that boots from iSCSI.
 """
 
 from dataclasses import dataclass, replace
 
+from libo2cb.events import Event
 from libo2cb.fence.scsi import abort, rules, sessions
+from ocfs2_controld.core import events as ev
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.fence.calls import is_wanted
 from ocfs2_controld.plugins.reservations import held_writes
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.reservations import Session
-from tests.cluster.invariants import InvariantViolation
+from tests.cluster.invariants import InvariantViolation, lives
 from tests.cluster.unreliable_array import UnreliableArray
 
 TARGET = "iqn.disks"
@@ -21,7 +26,7 @@ TARGET = "iqn.disks"
 
 @dataclass(frozen=True)
 class Write:
-    """A write of a preempted node. `told` are the boots that have heard of an unanswered login for it."""
+    """A write of a preempted node. `told` are the boots that know that a login has had to wait for it."""
 
     node: int
     port: str
@@ -54,7 +59,7 @@ class LioTarget(UnreliableArray):
     hold_seconds = 0.0
     is_old = refuses = False
     writes = ()
-    known = _initiators = _sent_at = EMPTY
+    known = _initiators = _next_boot = _sent_at = EMPTY
     logins = 0
 
     # The faults.
@@ -76,6 +81,11 @@ class LioTarget(UnreliableArray):
         if announced and old.announced is not None:
             self._change_initiator(number, announced=(*old.announced, new))
 
+    def renumber_sessions(self, number):
+        """A node that is off gets other ISIDs at its next boot."""
+        new = tuple(replace(session, number=session.number + 10) for session in self.initiator(number).real)
+        self._next_boot = self._next_boot.put(number, Initiator(new, new, new))
+
     def announce_nothing(self, number):
         self._change_initiator(number, announced=None)
 
@@ -92,7 +102,7 @@ class LioTarget(UnreliableArray):
     def repair_array(self):
         super().repair_array()
         self.hold_seconds, self.is_old, self.refuses, self._initiators = 0.0, False, False, EMPTY
-        self.writes = ()
+        self.writes, self._next_boot = (), EMPTY
 
     # What the daemons know.
 
@@ -103,38 +113,102 @@ class LioTarget(UnreliableArray):
             initiator = self.initiator(node.number)
             unanswered = held[node.number].sessions if node.number in held else frozenset()
             said = {"sessions": initiator.announced, "boots_from_iscsi": initiator.boots_from_iscsi}
-            nodes.append(replace(node, unanswered=unanswered, **said))
+            logged_in = frozenset(x for x in initiator.real if not (node.rebooted and self._lands(x) > self.now))
+            nodes.append(replace(node, unanswered=unanswered, logged_in=logged_in, **said))
         return replace(cluster, nodes=tuple(nodes))
 
-    def _announce_unanswered(self, caller, victim, due):
-        for number in {caller, *self.nodes[caller].ocfs2.present}:
-            if self.nodes[number].ocfs2 is not None and (number == caller or self._waits_for(number, victim)):
-                held = held_writes.add(self.known.get(number, EMPTY), victim, due, self.now)
-                self.known = self.known.put(number, held)
-                told = {self.life(number)}
-                self.writes = tuple(replace(x, told=x.told | told) if x.node == victim else x for x in self.writes)
+    def _lands(self, session):
+        return max((x.until for x in self.writes if x.port == sessions.port_of(session)), default=0.0)
 
-    def _waits_for(self, number, victim):
-        table = self.nodes[number].ocfs2.table
-        return table is not None and any(life.node == victim for life in table.begun)
+    def _remember(self, number, victim, due):
+        self.known = self.known.put(number, held_writes.add(self.known.get(number, EMPTY), victim, due, self.now))
+        self._note_as_told(number, victim)
 
-    def check_invariants(self):
-        for number, held in self.known.items():
-            if held and (state := self.nodes[number].ocfs2) is not None:
-                self.known = self.known.put(number, held_writes.still_needed(held, state))
-        super().check_invariants()
+    def _note_as_told(self, number, victim):
+        state = self.nodes[number].ocfs2
+        if state is not None and state.complete and any(life.node == victim for life in needs_fence(state.table)):
+            told = {self.life(number)}
+            self.writes = tuple(replace(x, told=x.told | told) if x.node == victim else x for x in self.writes)
 
-    def _forget_writes_of(self, number):
-        self.writes = tuple(write for write in self.writes if write.node != number)
+    def _under_way(self, number):
+        """The victims and the steps of this node's logins."""
+        calls = (call for call in self.san.calls if call.caller == number and isinstance(call.step, sessions.LogIn))
+        return [(call.target, call.step) for call in calls]
+
+    def _held_by(self, number):
+        return frozenset({*self.known.get(number, EMPTY), *(victim for victim, _ in self._under_way(number))})
+
+    def _exchange_news(self):
+        """Each daemon hears the others in its ring, forgets what it needs no more, and tells its controller."""
+        running = {number: node.ocfs2 for number, node in self.nodes.items() if node.ocfs2 is not None}
+        for number, state in running.items():
+            for peer in running.keys() & self.engine.engines[number].members & state.engine.members - {number}:
+                for victim, write in self.known.get(peer, EMPTY).items():
+                    self._remember(number, victim, write.sessions)
+            held = held_writes.still_needed(self.known.get(number, EMPTY), state)
+            self.known = self.known.put(number, held) if held else self.known.without(number)
+        for number in running:
+            node = self.nodes[number]
+            if node.ocfs2 is not None:
+                unread = [event.nodes for event in node.ocfs2_inbox if isinstance(event, ev.WritesHeld)]
+                if self._held_by(number) != (unread[-1] if unread else node.ocfs2.fencing.held):
+                    self.ocfs2(number, ev.WritesHeld(self._held_by(number)))
+
+    def do(self, choice):
+        super().do(choice)
+        self._exchange_news()
+
+    def _found(self, node):
+        return [ev.WritesHeld(self._held_by(node.number)), *super()._found(node)]
+
+    def _give_up_logins(self, number, heirs):
+        """Whoever knows of a login whose answer nobody will get takes it for unanswered."""
+        for victim, step in self._under_way(number):
+            for heir in heirs:
+                self._remember(heir, victim, step.due)
+
+    def kill_ocfs2(self, number):
+        self._give_up_logins(number, [number])
+        super().kill_ocfs2(number)
+
+    def end_call(self, index, *result, **text):
+        call = self.san.calls[index]
+        if isinstance(call.step, sessions.LogIn):  # a real call waits until that is so
+            self._remember(call.caller, call.target, call.step.due)
+        self._sent_at = self._sent_at.without((call.caller, call.target))
+        super().end_call(index, *result, **text)
 
     def power_off(self, number, **options):
+        self._give_up_logins(number, self.engine.engines[number].members)
         self.known = self.known.without(number)
         super().power_off(number, **options)
 
     def power_on(self, number, *args, **options):
-        """A new boot ends the fence of the old one, whatever the target holds. That is a known limit."""
-        self._forget_writes_of(number)
+        """A new boot ends the fence of a write that no login has met. That is a known limit."""
+        self.writes = tuple(write for write in self.writes if write.node != number or write.told)
+        if number in self._next_boot:
+            self._initiators = self._initiators.put(number, self._next_boot[number])
+            self._next_boot = self._next_boot.without(number)
         super().power_on(number, *args, **options)
+
+    def _note(self, node, daemon, entry):
+        if entry.event is Event.ACKNOWLEDGED:
+            (life,) = lives([dict(entry.fields)["life"]])
+            self.writes = tuple(write for write in self.writes if write.node != life.node)
+        super()._note(node, daemon, entry)
+
+    def check_invariants(self):
+        super().check_invariants()
+        for write in self.writes:
+            for life in write.told if write.until > self.now else ():
+                self._check_patience(life, write.node)
+
+    def _check_patience(self, life, victim):
+        state = self.nodes[life.node].ocfs2
+        if life != self.life(life.node) or state is None or not state.complete:
+            return
+        if all(lost.node != victim for lost in (*needs_fence(state.table), *state.table.unseen)):
+            raise InvariantViolation(f"invariant 23: n{life.node} gives up waiting for the write of n{victim}")
 
     # Fence calls.
 
@@ -149,8 +223,7 @@ class LioTarget(UnreliableArray):
         match call.step:
             case rules.Preempt(name, key):
                 self._arrive(index, replace(call, progress=self._plain_preempt(call, progress, name, key)))
-            case sessions.LogIn() | sessions.Hold() if not self._is_still_wanted(call):
-                self._sent_at = self._sent_at.without((call.caller, call.target))
+            case sessions.Hold() if not self._are_logins_wanted(call):
                 self.end_call(index, text="it is not wanted any more")
             case sessions.Hold():
                 self._put_call(index, replace(call, step=None, due=self.now + sessions.UNANSWERED_SECONDS))
@@ -167,33 +240,58 @@ class LioTarget(UnreliableArray):
         self.writes = (*self.writes, Write(key, port, self.now, self.now + self.hold_seconds))
         return abort.after_plain_preempt(progress, call.step, self._listing(name))
 
+    def _are_logins_wanted(self, call):
+        return self._is_still_wanted(call) or sessions.goes_on_unwanted(call.target, self._view(call.caller))
+
     def _log_in(self, index, call, progress):
-        step, victim = call.step, call.target if call.victim is None else call.victim
-        which = call.caller, call.target
-        sent_at = self._sent_at.get(which, self.now)
-        self._sent_at = self._sent_at.put(which, sent_at)
-        lands = max((x.until for x in self.writes if x.port == sessions.port_of(step.session)), default=0.0)
-        is_unanswered = self.now - sent_at >= sessions.UNANSWERED_SECONDS
+        which, lands = (call.caller, call.target), self._lands(call.step.session)
+        is_unanswered = self.now - self._sent_at[which] >= sessions.UNANSWERED_SECONDS
         if is_unanswered:
-            self._announce_unanswered(call.caller, victim, step.due)
-        if self.now < lands and not self.refuses:
+            self._remember(call.caller, call.target, call.step.due)
+        if self.now >= lands or self.refuses:
+            self._answer(index, progress, unanswered=is_unanswered)
+        elif is_unanswered and not self._are_logins_wanted(call):
+            self.end_call(index, text="it is not wanted any more")
+        else:
             self._put_call(index, replace(call, due=min(lands, self.now + sessions.UNANSWERED_SECONDS + 0.5)))
-            return
-        self.narrate(f"n{call.caller}: the login as n{victim} {'fails' if self.refuses else 'succeeds'}")
-        self._sent_at = self._sent_at.without(which)
-        progress = abort.after_login(progress, step, "refused" if self.refuses else "", unanswered=is_unanswered)
+
+    def _answer(self, index, progress, *, unanswered):
+        call = self.san.calls[index]
+        self.narrate(f"n{call.caller}: the login as n{call.target} {'fails' if self.refuses else 'succeeds'}")
+        self._sent_at = self._sent_at.without((call.caller, call.target))
+        progress = abort.after_login(progress, call.step, "refused" if self.refuses else "", unanswered=unanswered)
         pause = sessions.UNANSWERED_SECONDS if self.refuses else 0.0
         self._put_call(index, replace(call, step=None, progress=progress, due=self.now + pause))
 
     def _decide(self, index, call, progress):
-        super()._decide(index, call, progress)
-        step, victim = self.san.calls[index].step, call.target if call.victim is None else call.victim
-        if isinstance(step, sessions.LogIn):
-            self._sent_at = self._sent_at.without((call.caller, call.target))
-            self._check_login(call.caller, victim, step.session, is_first=not progress.logins.unanswered)
-            self.logins += 1
-        if isinstance(step, rules.Done):
-            self._check_writes(call.caller, victim, waited=progress.waited)
+        """As in libo2cb/fence/levels.py, no device acts once the victim has rebooted."""
+        cluster = self._view(call.caller)
+        has_rebooted = any(node.rebooted for node in cluster.nodes if node.number == call.target)
+        if not has_rebooted or self._is_still_wanted(call):
+            super()._decide(index, call, progress)
+        elif step := sessions.owed_step(call.target, cluster, progress.logins):
+            self._put_call(index, replace(call, step=step))
+        else:
+            self.end_call(index, ev.Proof.OFF, "it has rebooted, and its old sessions have ended")
+            return
+        step = self.san.calls[index].step
+        if isinstance(step, sessions.LogIn) and not self._are_logins_wanted(call):
+            self._put_call(index, call)
+            self.end_call(index, text="it is not wanted any more")
+        elif isinstance(step, sessions.LogIn):
+            self._send_login(call, step, is_first=not progress.logins.unanswered)
+        elif isinstance(step, rules.Done):
+            self._check_writes(call.caller, call.target, waited=progress.waited)
+
+    def _send_login(self, call, step, *, is_first):
+        self._check_login(call.caller, call.target, step.session, is_first=is_first)
+        self._sent_at = self._sent_at.put((call.caller, call.target), self.now)
+        self.logins += 1
+        if self._lands(step.session) > self.now and not self.refuses:
+            self._note_as_told(call.caller, call.target)
+
+    def _only_logs_in(self, node, life):
+        return not is_wanted(node.ocfs2, life, self.now)
 
     def _check_login(self, caller, victim, session, *, is_first):
         """The target and the way of a boot do not change during a fence."""

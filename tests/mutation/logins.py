@@ -4,6 +4,9 @@ from tests.mutation.edit import Mutation
 
 SESSIONS = "libo2cb/fence/scsi/sessions.py"
 LISTING = "libo2cb/fence/scsi/listing.py"
+CROSSING = "ocfs2_controld/core/crossing.py"
+FENCE = "ocfs2_controld/fence"
+GROUP = "ocfs2_controld/group"
 PLUGIN = "ocfs2_controld/plugins/reservations"
 
 OF_LOGINS = tuple(
@@ -39,5 +42,26 @@ OF_LOGINS = tuple(
         ("5-a-later-call-only-waits", SESSIONS, "attempt.unanswered.union(node.unanswered)", "attempt.unanswered"),
         ("5-members-are-not-told", f"{PLUGIN}/exchange.py", "            self._received(announcement)\n", ""),
         ("5-it-is-forgotten-early", f"{PLUGIN}/held_writes.py", " if node in unfenced})", " if False})"),
+        ("5-a-new-boot-is-a-fence", f"{GROUP}/reconcile_group.py", " or life.node in self.held:", ":"),
+        ("5-an-unseen-node-is-back", f"{GROUP}/reconcile_group.py", "(has_no_mount and x.node in known.held)", "False"),
+        ("5-the-failed-boot-may-return", f"{GROUP}/reconcile.py", ", *keyless}", "}"),
+        ("5-an-older-merge-is-ignored", f"{GROUP}/reconcile.py", " if is_understood else frozenset()", ""),
+        (
+            "5-a-device-hits-the-new-boot",
+            f"{FENCE}/calls.py",
+            "if held_writes.only_writes_remain(state, life):",
+            "if False:",
+        ),
+        ("5-the-new-boot-is-another-machine", f"{FENCE}/machines.py", " and not awaits_its_writes:", ":"),
+        ("5-any-method-may-fence", f"{FENCE}/held_writes.py", "may_fence=uses_reservations", "may_fence=True"),
+        ("5-the-exchange-waits-for-the-login", CROSSING, "targets -= state.fencing.held", "targets -= set()"),
+        ("5-an-old-session-is-a-new-login", SESSIONS, "    if node.rebooted:\n", "    if True:\n"),
+        ("5-a-new-boot-need-not-log-in", SESSIONS, "_is_among(session, node.logged_in)", "node.sessions"),
+        ("5-a-new-boot-loses-its-session", SESSIONS, "if _is_among(session, victim.sessions):", "if False:"),
+        ("5-members-are-not-awaited", SESSIONS, "if node.rebooted and not cluster.quorate:", "if False:"),
+        ("5-a-login-dies-with-its-node", f"{PLUGIN}/exchange.py", "not in members and last.logging_in:", "is None:"),
+        ("5-a-login-dies-with-its-daemon", f"{PLUGIN}/logins.py", "in self._under_way.items():", "in ():"),
+        ("a-new-daemon-leaves-the-queue", f"{PLUGIN}/login_queue.py", "group in joined or ", ""),
+        ("a-late-failure-ends-the-queue", f"{PLUGIN}/login_queue.py", "if not is_still_blocked and ", "if "),
     )
 )

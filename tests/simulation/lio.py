@@ -24,6 +24,10 @@ class LioFaults(ArrayFaults):
         self.cluster.refuses = True
         return True
 
+    def on_next_boot_has_other_sessions(self, n):
+        self.cluster.renumber_sessions(n)
+        return True
+
     def on_setup_changes(self, what, n, other):
         w = self.cluster
         if w.san.calls or any(w.known.values()) or (what == "clone" and n == other):
@@ -61,12 +65,12 @@ class LioRun(ArrayRun):
     def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
         super().__init__(seed, size=size, steps=steps, recorded=recorded)
         self.episodes = [each for each in self.episodes if each not in vars(ArrayRun).values()]
-        self.episodes += [LioRun.unusual_setup, LioRun.long_hold] * len(self.episodes)
+        self.episodes += [LioRun.unusual_setup, LioRun.long_hold, LioRun.reboot_behind_a_write] * len(self.episodes)
 
     def play(self):
         """Few episodes fit into a run, so each begins with one of its own."""
         self.recover(PATIENCE)
-        (self.unusual_setup, self.unusual_setup, self.long_hold)[self.seed % 3]()
+        (self.unusual_setup, self.unusual_setup, self.long_hold, self.reboot_behind_a_write)[self.seed % 4]()
         super().play()
 
     def unusual_setup(self):
@@ -107,5 +111,38 @@ class LioRun(ArrayRun):
             ):
                 self.fault(*fault)
         self.walk(r.choice(WALKS))
+        self._rest(r.choice((60.0, 200.0)))
+        self.fault("array repaired")
+
+    def reboot_behind_a_write(self):
+        """The victim boots as the login begins, or later. Meanwhile the call, its daemon or its node may end."""
+        r, w = self.random, self.cluster
+        self._mount_everywhere()
+        self.fault("writes are held", 150.0)
+        victim, before = self.somebody(), w.logins
+        self.fault("power off", victim, ())
+        for _ in range(400):
+            if w.logins > before:
+                break
+            if choices := w.choices():
+                self.do(r.choice(choices))
+            else:
+                self.pass_time()
+        if self.chance(0.7):
+            self._rest(r.choice((0.0, 7.0)))
+        if self.chance(0.5):
+            self.fault("next boot has other sessions", victim)
+        caller = w.san.calls[0].caller if w.san.calls else self.somebody()
+        mishaps = (
+            [],
+            [("agent times out", 0)],
+            [("kill", caller, OCFS2), ("start", caller, OCFS2)],
+            [("power off", caller, ())],
+            [("power off", victim, ()), ("power on", victim, "", False)],
+            [("mount", victim, "F", False)],
+        )
+        for fault in (*r.choice(mishaps), ("power on", victim, "", False), *r.choice(mishaps)):
+            self.fault(*fault)
+            self.walk(r.choice(WALKS))
         self._rest(r.choice((60.0, 200.0)))
         self.fault("array repaired")

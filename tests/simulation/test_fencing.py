@@ -11,7 +11,7 @@ from tests.simulation.shrink import failure_of
 
 LOGIN_RULES = (
     *("1-any-target", "2-the-list-is-ignored", "3-a-boot-from-iscsi", "3-a-clone", "5-a-refusal-is-a-success"),
-    *("5-one-session-is-enough", "5-a-later-call-only-waits"),
+    *("5-one-session-is-enough", "5-a-later-call-only-waits", "5-a-new-boot-is-a-fence"),
 )
 
 

@@ -56,6 +56,9 @@ class _Sent(NamedTuple):
 class ReservationDevice(Device):
     """Removes a node's key from all of this node's shared disks, whichever of its tables is asked."""
 
+    _logins = sessions.Attempt()
+    """What this object's fence has achieved by logins, even if it has failed."""
+
     @classmethod
     def handles(cls, agent: FenceAgent) -> bool:
         """Whether a device fences by reservations, by its agent's name or by the metadata of a wrapper script."""
@@ -77,7 +80,7 @@ class ReservationDevice(Device):
         return {disk.path: disk for disk in further_paths.known(disks, self.context.run_dir)}
 
     def _target(self, cluster: rules.Cluster) -> rules.Node | None:
-        return next((node for node in cluster.nodes if node.name.casefold() == self.agent.node.casefold()), None)
+        return cluster.named(self.agent.node)
 
     def _known(self) -> record.Record | None:
         ask_daemon = self.context.reservations
@@ -215,20 +218,30 @@ class ReservationDevice(Device):
             return sessions.Listing("only ocfs2_controld logs in for a failed node")
         return listing.read(disk, [each.disk for each in reading.paths])
 
-    def _end_sessions(self, decide: Callable[[abort.Progress], abort.Step], progress: abort.Progress) -> abort.Progress:
+    def end_held_writes(self) -> None:
+        """Make up for an unanswered login, if there has been one. That needs no disk. Raises DeviceError."""
+        self._end_sessions(self._owed_step, abort.Progress(logins=self._logins))
+
+    def _owed_step(self, progress: abort.Progress) -> abort.Step | None:
+        return sessions.owed_step(self._victim(), self._record().cluster, progress.logins)
+
+    def _end_sessions(
+        self, decide: Callable[[abort.Progress], abort.Step | None], progress: abort.Progress
+    ) -> abort.Progress:
         """Log in for as long as that is the next step, and return the progress.
 
         The disks are not read meanwhile: a waiting login can keep this node's own connection to them from coming back.
         """
         noted = ""
         while isinstance(step := decide(progress), sessions.LogIn | sessions.Hold):
-            self._require_wanted()
+            self._require_logins_wanted()
             if isinstance(step, sessions.Hold):
                 line, succeeded = f"no login is sent, because {step.why}", False
             else:
                 error, unanswered = self._log_in(step)
                 progress, succeeded = abort.after_login(progress, step, error, unanswered=unanswered), not error
                 line = f"login as {sessions.port_of(step.session)}: {error or 'its session has ended'}"
+                self._logins = progress.logins
                 if step.due <= progress.logins.ended:
                     self._watcher().answered(self._victim())
             if line != noted:
@@ -239,15 +252,26 @@ class ReservationDevice(Device):
 
     def _log_in(self, step: sessions.LogIn) -> tuple[str, bool]:
         """Send one login, and wait for its end. Returns its error, and whether it has been unanswered."""
-        watcher = self._watcher()
-        if (sent := login.begin(step.session, self._disks.values(), watcher)) is None:
-            return "this node has no session to that portal group", False
-        while True:
-            has_ended = sent.wait(_RETRY_SECONDS)
-            if sent.is_unanswered and sent.connected_at:
-                watcher.unanswered(self._victim(), step.due, sent.connected_at)
-            if has_ended:
-                return sent.error, sent.is_unanswered
+        watcher, victim = self._watcher(), self._victim()
+        watcher.begins(victim, step.due)
+        try:
+            if (sent := login.begin(step.session, self._disks.values(), watcher)) is None:
+                return "this node has no session to that portal group", False
+            while True:
+                has_ended = sent.wait(_RETRY_SECONDS)
+                is_unanswered = sent.is_unanswered
+                if is_unanswered and sent.connected_at:
+                    watcher.unanswered(victim, step.due, sent.connected_at)
+                if has_ended:
+                    return sent.error, is_unanswered
+                # Not sooner: the victim may have come back just now, and nobody would know of its write.
+                if is_unanswered:
+                    self._require_logins_wanted()
+        finally:
+            watcher.ends(victim)
+
+    def _require_logins_wanted(self) -> None:
+        if not sessions.goes_on_unwanted(self._victim(), self._record().cluster):
             self._require_wanted()
 
     def _watcher(self) -> login.Watcher:

@@ -39,6 +39,11 @@ def find(root: Path = Path("/")) -> dict[Session, Path]:
     return found
 
 
+def is_logged_in(directory: Path) -> bool:
+    """Whether the target has answered the last login of this session, and its connection has not failed since."""
+    return text(directory, "state") == "LOGGED_IN"
+
+
 def portal(directory: Path) -> str:
     """The address and port of a session's target; empty if the session has gone."""
     for connection in directory.glob("device/connection*/iscsi_connection/*"):

@@ -103,6 +103,15 @@ class Login:
 class Watcher(Protocol):
     """Hears of a fence's logins. Any thread may call it, and the times are monotonic."""
 
+    def begins(self, node: int, sessions: frozenset[Session]) -> None:
+        """A login for one of these sessions follows. If this daemon ends before `ends`, it counts as unanswered."""
+
+    def ends(self, node: int) -> None:
+        """That login has ended, or has been reported as unanswered."""
+
+    def sent(self, session: Session, login: Login) -> None:
+        """This login is under way, and may outlast its fence."""
+
     def unanswered(self, node: int, sessions: frozenset[Session], since: float) -> None:
         """The target holds a write of this node, so each of these sessions needs a login that succeeds."""
 
@@ -126,7 +135,7 @@ def begin(theirs: Session, disks: Iterable[Disk], watcher: Watcher) -> Login | N
     wanted = (theirs.target, theirs.group, theirs.user)
     beside = [path for own, path in iscsi_sessions.find().items() if (own.target, own.group, own.user) == wanted]
     # A waiting login keeps our own sessions from coming back, so one that is down may still name a good portal.
-    working = [path for path in beside if iscsi_sessions.text(path, "state") == "LOGGED_IN"]
+    working = [path for path in beside if iscsi_sessions.is_logged_in(path)]
     if not beside:
         return None
     ours = random.choice(working or beside)  # noqa: S311 (so that no dead portal gets every attempt)
@@ -142,7 +151,9 @@ def begin(theirs: Session, disks: Iterable[Disk], watcher: Watcher) -> Login | N
         "user": iscsi_sessions.text(ours, "username"),
         "secret": iscsi_sessions.text(ours, "password"),
     }
-    return Login(request, lambda at: watcher.heard(behind, at))
+    login = Login(request, lambda at: watcher.heard(behind, at))
+    watcher.sent(theirs, login)
+    return login
 
 
 def _portals(disk: Disk) -> set[str]:

@@ -124,6 +124,9 @@ class Node:
         sessions: its iSCSI sessions; None if it has not said.
         boots_from_iscsi: it has announced that it logs in before its iscsid runs.
         unanswered: if some member's login for it has been unanswered, the sessions that its fence has to end.
+        logged_in: those of `sessions` whose login has been answered.
+        awaited: a volume waits for its fence.
+        rebooted: it is a member with a new boot, and that fence only waits for the writes of the previous one.
     """
 
     number: int
@@ -143,6 +146,9 @@ class Node:
     sessions: tuple[Session, ...] | None = None
     boots_from_iscsi: bool = False
     unanswered: frozenset[Session] = frozenset()
+    logged_in: frozenset[Session] = frozenset()
+    awaited: bool = False
+    rebooted: bool = False
 
 
 @frozen
@@ -176,6 +182,10 @@ class Cluster:
     def mounted(self) -> bool:
         """Whether this node has a lockspace."""
         return any(node.mounted for node in self.nodes if node.number == self.local)
+
+    def named(self, name: str) -> Node | None:
+        """Return the node of this name, whatever its capitals."""
+        return next((node for node in self.nodes if node.name.casefold() == name.casefold()), None)
 
     def owners(self, keys: Iterable[int]) -> str:
         """Name the owners of these keys, for a message."""

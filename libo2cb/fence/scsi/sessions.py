@@ -11,6 +11,8 @@ versions can crash. So a fence relies on logins only under these conditions, and
 4. This call has removed the victim's key, and no other, from every disk.
 5. Every login succeeds. After a quick refusal the fence waits. An unanswered login shows that the target still holds a
    write, so from then on no wait is long enough, for any member: each session needs a login that succeeds.
+   Nor is another device enough, or a new boot of the victim. But that boot's own logins count like ours, and we may
+   send those that it has no session for.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -120,10 +122,8 @@ def decide(
     node = next((node for node in cluster.nodes if node.number == victim), None)
     if node is None:
         return Unproven("the node's sessions are not known")
-    owed = attempt.unanswered.union(node.unanswered)
-    if pending := owed - attempt.ended:
-        why = _in_use(node, owed, cluster)
-        return Hold(why) if why else LogIn(min(pending, key=port_of), owed)
+    if step := owed_step(victim, cluster, attempt):
+        return step
 
     expected = [Preempt(disk, node.key) for disk in disks]
     needed = [each for each in expected if each.disk not in aborted]
@@ -137,6 +137,28 @@ def decide(
     if not (pending := due - attempt.ended):
         return Ended()
     return Unproven(attempt.refusal) if attempt.refusal else LogIn(min(pending, key=port_of), due)
+
+
+def owed_step(victim: int, cluster: Cluster, attempt: Attempt) -> LogIn | Hold | None:
+    """What any fence still has to do because a login has been unanswered; None if nothing."""
+    node = next((node for node in cluster.nodes if node.number == victim), None)
+    if node is None:
+        return None
+    if node.rebooted and not cluster.quorate:
+        return Hold("the members have not all said which logins are unanswered")
+    owed = attempt.unanswered.union(node.unanswered)
+    pending = sorted(owed - attempt.ended, key=port_of)
+    if node.rebooted:
+        pending = [session for session in pending if not _is_among(session, node.logged_in)]
+    if not pending:
+        return None
+    why = _in_use_after_reboot(node, pending[0], cluster) if node.rebooted else _in_use(node, owed, cluster)
+    return Hold(why) if why else LogIn(pending[0], owed)
+
+
+def goes_on_unwanted(victim: int, cluster: Cluster) -> bool:
+    """Whether logins go on although no device may act: the victim is back in the cluster, but a volume still waits."""
+    return cluster.has_quorum and any(node.awaited for node in cluster.nodes if node.number == victim)
 
 
 def after(attempt: Attempt, step: LogIn, error: str, *, unanswered: bool) -> Attempt:
@@ -181,6 +203,24 @@ def _in_use(victim: Node, theirs: Iterable[Session], cluster: Cluster) -> str:
     """Why a login could end the session of a node that is running: the victim has rebooted, or has a clone."""
     if victim.member:
         return f"{victim.name} is a member of the cluster"
+    return _has_clone(victim, theirs, cluster)
+
+
+def _in_use_after_reboot(victim: Node, session: Session, cluster: Cluster) -> str:
+    """The same for a member with a new boot, whose sessions may have the ISIDs of the old ones."""
+    if victim.sessions is None:
+        return f"{victim.name} has rebooted, and has not announced its iSCSI sessions yet"
+    if _is_among(session, victim.sessions):
+        return f"{victim.name} has rebooted, and is logging in itself"
+    return _has_clone(victim, [session], cluster)
+
+
+def _is_among(session: Session, others: Iterable[Session]) -> bool:
+    """Whether the target takes one of these for the same session. The CHAP user plays no part in that."""
+    return any(replace(other, user=session.user) == session for other in others)
+
+
+def _has_clone(victim: Node, theirs: Iterable[Session], cluster: Cluster) -> str:
     names = {session.initiator.lower() for session in theirs}
     for node in cluster.nodes:
         if node.number != victim.number and any(each.initiator.lower() in names for each in node.sessions or ()):

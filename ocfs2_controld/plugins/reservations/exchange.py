@@ -78,6 +78,7 @@ class KeyExchange:
             case ChannelDown():
                 self._awaited, self.present = None, set()
             case ChannelMembers() if self._ours is not None:
+                self._note_departures({member.node for member in event.members})
                 self._awaited, self.present = set(event.members), set()
                 self._channel.send(encode(self._ours))
             case Delivered(sender, payload) if self._awaited is not None:
@@ -86,6 +87,13 @@ class KeyExchange:
             case _:
                 return
         self._changed()
+
+    def _note_departures(self, members: set[int]) -> None:
+        """Nobody will report the answer to a login whose daemon has gone, so it counts as unanswered."""
+        for node, last in self.announced.copy().items():
+            if node not in members and last.logging_in:
+                self.announced[node] = replace(last, logging_in=())
+                self._received(replace(last, unanswered=last.logging_in))
 
     def _take(self, node: int, payload: bytes) -> None:
         try:

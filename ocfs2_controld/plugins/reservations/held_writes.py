@@ -8,13 +8,13 @@ import shlex
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from libo2cb.fence.scsi.sessions import HeldWrite
+from libo2cb.fence.scsi.sessions import HeldWrite, port_of
 from libo2cb.status.reason import Reason, action, waiting
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from protocol.frozen import FrozenMap
-from protocol.reservations import Session
+from protocol.reservations import Session, Unanswered
 
 PATIENCE_SECONDS: Final = 60.0
 """After this time status asks for an operator."""
@@ -29,8 +29,16 @@ def add(held: HeldWrites, node: int, sessions: Iterable[Session], began: float) 
     return held.put(node, HeldWrite(known.sessions.union(sessions), known.since))
 
 
+def announced(held: HeldWrites) -> tuple[Unanswered, ...]:
+    """The form in which the other members hear of them."""
+    found = []
+    for node, write in sorted(held.items()):
+        found.append(Unanswered(node, tuple(sorted(write.sessions, key=port_of))))
+    return tuple(found)
+
+
 def still_needed(held: HeldWrites, state: State) -> HeldWrites:
-    """Leave out the nodes that are fenced, acknowledged or back. Only a complete table tells that."""
+    """Leave out the nodes that are fenced or acknowledged. Only a complete table tells that."""
     if state.table is None or not state.complete:
         return held
     unfenced = set(_unfenced(state))
@@ -53,6 +61,7 @@ def reason(name: str, seconds: float) -> Reason:
         return waiting("write_held", why)
     do = (
         "repair the target's own disks, or restart the target; the fence then ends by itself."
-        f" If {name} is off, and the target has no write of it left: ocfs2_ctl fence ack {shlex.quote(name)}"
+        f" If {name} is off or has rebooted, and the target has no write of it left:"
+        f" ocfs2_ctl fence ack {shlex.quote(name)}"
     )
     return action("write_held", why, do)

@@ -10,18 +10,21 @@ from typing import Final
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi import iscsi_sessions, listing, login, sessions
 from libo2cb.fence.scsi.disk import Disk
+from libo2cb.fence.scsi.record import Record
 from libo2cb.fence.scsi.rules import Cluster
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.process import reported_wait
 from libo2cb.status.reason import Reason
 from libo2cb.status.schema import Lost, Ocfs2Report
 from libo2cb.threads import in_thread
+from ocfs2_controld.core.events import WritesHeld
 from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.reservations import held_writes
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
-from protocol.frozen import EMPTY
-from protocol.reservations import Announcement, Session, Unanswered
+from ocfs2_controld.plugins.reservations.login_queue import LoginQueue
+from protocol.frozen import EMPTY, replace
+from protocol.reservations import Announcement, Session
 
 LOOK_SECONDS: Final = 1.0
 """Between two looks at this node's sessions."""
@@ -37,7 +40,7 @@ class Logins:
     """Implements `login.Watcher` for the threads of fences. All else belongs to the event loop.
 
     Args:
-        changed: is called when `held` or `why_wait` has changed.
+        changed: is called when `why_wait` or the result of `for_record` has changed.
 
     Attributes:
         held: the writes that the array is known to hold.
@@ -54,8 +57,25 @@ class Logins:
         self._state: State | None = None
         self._answered: set[int] = set()
         self._heard: dict[str, float] = {}
+        self._under_way: held_writes.HeldWrites = EMPTY
+        self._posted: frozenset[int] = frozenset()
+        self._queue = LoginQueue()
+        self._logged_in: frozenset[Session] = frozenset()
+        self._own: dict[Session, bool] = {}  # whether each is logged in now
 
     # What a fence reports.
+
+    def begins(self, node: int, sessions: frozenset[Session]) -> None:
+        """See login.Watcher."""
+        self._on_loop(partial(self._set_under_way, node, sessions))
+
+    def ends(self, node: int) -> None:
+        """See login.Watcher."""
+        self._on_loop(partial(self._set_under_way, node, frozenset()))
+
+    def sent(self, session: Session, login: login.Login) -> None:
+        """See login.Watcher."""
+        self._on_loop(partial(self._note_login, session, login))
 
     def unanswered(self, node: int, sessions: frozenset[Session], since: float) -> None:
         """See login.Watcher."""
@@ -81,10 +101,19 @@ class Logins:
 
     # Held writes.
 
-    def start(self, inherited: held_writes.HeldWrites) -> None:
+    def start(self, inherited: Record | None) -> None:
         """Take over what the previous daemon of this boot knew."""
         self._loop = asyncio.get_running_loop()
-        self._keep(inherited)
+        if inherited is not None:
+            self._queue.waiting = inherited.waiting
+            self._keep(inherited.held)
+
+    def for_record(self, record: Record) -> Record:
+        """Add what the next daemon needs. It would get no answer to a login that is under way."""
+        held = self.held
+        for node, write in self._under_way.items():
+            held = held_writes.add(held, node, write.sessions, write.since)
+        return replace(record, held=held, waiting=self._queue.waiting, why_wait=self.why_wait or "")
 
     def update(self, state: State) -> None:
         """Forget the writes of the nodes whose fence is over."""
@@ -112,10 +141,21 @@ class Logins:
             return
         self.held = held
         self._answered &= held.keys()
-        announced = []
-        for node, write in sorted(held.items()):
-            announced.append(Unanswered(node, tuple(sorted(write.sessions, key=sessions.port_of))))
-        self._exchange.amend(unanswered=tuple(announced))
+        self._publish()
+
+    def _set_under_way(self, node: int, theirs: frozenset[Session]) -> None:
+        others = self._under_way.without(node)
+        self._under_way = held_writes.add(others, node, theirs, time.monotonic()) if theirs else others
+        self._publish()
+
+    def _publish(self) -> None:
+        """Tell the controller, the other members and the next daemon."""
+        nodes = frozenset({*self.held, *self._under_way})
+        if nodes != self._posted:
+            self._posted = nodes
+            self._context.post(WritesHeld(nodes))
+        unanswered, logging_in = held_writes.announced(self.held), held_writes.announced(self._under_way)
+        self._exchange.amend(unanswered=unanswered, logging_in=logging_in)
         self._changed()
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
@@ -138,14 +178,36 @@ class Logins:
     async def announce_sessions(self) -> None:
         """Follow this node's sessions, in a task that no disk can hold up."""
         announced: tuple[Session, ...] | None = None
+        boots = False
         while True:
             with suppress(OSError):  # no thread or descriptor to spare: try again
-                found = tuple(await in_thread(iscsi_sessions.find, "sessions"))
+                self._own = await in_thread(_own_sessions, "sessions")
+                found = tuple(self._own)
                 if found != announced:
                     boots = bool(found) and await in_thread(iscsi_sessions.boots_from_iscsi, "sessions")
-                    self._exchange.amend(sessions=found, boots_from_iscsi=boots)
                     announced = found
+                # A connection that fails later takes nothing back: the target has answered that login.
+                logged_in = tuple(each for each in found if self._own[each] or each in self._logged_in)
+                self._logged_in = frozenset(logged_in)
+                self._exchange.amend(sessions=found, boots_from_iscsi=boots, logged_in=logged_in)
             await asyncio.sleep(LOOK_SECONDS)
+
+    async def watch_queue(self, disks: Callable[[], Sequence[Disk]]) -> None:
+        """Keep a login of this node in each portal group's queue, for as long as login_queue.py asks for that."""
+        while True:
+            before = self._queue.waiting
+            self._queue.collect()
+            if self._queue.waiting != before:
+                self._changed()
+            held = [session for write in self.held.values() for session in write.sessions]
+            for session in self._queue.due(self._own, held):
+                with suppress(OSError):
+                    await in_thread(partial(login.begin, session, disks(), self), "sessions")
+            await asyncio.sleep(LOOK_SECONDS)
+
+    def _note_login(self, session: Session, sent: login.Login) -> None:
+        self._queue.add(session, sent)
+        self._changed()
 
     async def inspect(self, subject: Callable[[], tuple[Sequence[Disk], Cluster, object] | None]) -> None:
         """Keep `why_wait` up to date. A fence asks the disks for itself.
@@ -168,6 +230,10 @@ class Logins:
                     pause = RETRY_SECONDS if inputs != inspected else min(2 * pause, INSPECT_SECONDS)
                     inspected, due = inputs, time.monotonic() + (pause if self.why_wait else INSPECT_SECONDS)
                     self._changed()
+
+
+def _own_sessions() -> dict[Session, bool]:
+    return {session: iscsi_sessions.is_logged_in(path) for session, path in iscsi_sessions.find().items()}
 
 
 def _explained(nodes: Sequence[Lost], reasons: Mapping[int, Reason]) -> tuple[Lost, ...]:

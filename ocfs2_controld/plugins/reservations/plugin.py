@@ -36,7 +36,7 @@ from ocfs2_controld.plugins.reservations.logins import Logins
 from ocfs2_controld.plugins.reservations.missing_keys import MissingKeys
 from ocfs2_controld.plugins.reservations.returned import ReturnedKeys
 from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey, targets
-from protocol.frozen import EMPTY, replace
+from protocol.frozen import replace
 from protocol.reservations import Announcement
 
 METHOD: Final = "scsi"
@@ -230,8 +230,7 @@ class Reservations(Plugin):
 
     def _save(self) -> asyncio.Future[None]:
         new = record.Record(self._boot, self._own, self.cluster(), self._watched(), self._returned.names)
-        new = replace(new, held=self._logins.held, why_wait=self._logins.why_wait or "")
-        return self._writer.do(partial(self._write, new))
+        return self._writer.do(partial(self._write, self._logins.for_record(new)))
 
     def _watched(self) -> frozenset[int]:
         return self._returned.watched(self._state) if self._state else frozenset()
@@ -254,7 +253,7 @@ class Reservations(Plugin):
     async def _restore(self) -> None:
         """Take over from the previous daemon of this boot."""
         known = await self._writer.do(partial(record.load, self._run))
-        self._logins.start(known.held if known is not None and known.boot == self._boot else EMPTY)
+        self._logins.start(known if known is not None and known.boot == self._boot else None)
         if known is not None and known.boot == self._boot:
             self._own, self._is_recorded = known.own, bool(known.own.disks)
             self._returned.inherited, self._returned.names = known.locked_out, known.returned
@@ -344,6 +343,7 @@ class Reservations(Plugin):
         if self._survey is not None and not self._follows_sessions:
             self._follows_sessions = True
             self.context.spawn(self._logins.announce_sessions())
+            self.context.spawn(self._logins.watch_queue(lambda: self.disks))
             self.context.spawn(self._logins.inspect(self._to_inspect))
         if self._survey is not None and self._server is None:
             with suppress(OSError):  # the key must be watched all the same; status names the directory

@@ -11,7 +11,7 @@ from protocol.array_outage import RESET_SECONDS
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.corosync import OCFS2
 from tests.real.vm.lab.stock import stock
-from tests.real.vm.scsi.held_write import SECRET, HeldWrite, WithChap, close_session
+from tests.real.vm.scsi.held_write import SECRET, HeldWrite, WithChap, WithoutWaiting, close_session
 from tests.real.vm.scsi.lab import Storage
 from tests.real.vm.scsi.lio_setup import IQN
 from tests.releases import PREVIOUS
@@ -128,25 +128,62 @@ def test_neither_a_new_daemon_nor_another_node_counts_the_fence_before_the_write
         assert write.has_landed
 
 
+@pytest.mark.parametrize("logs_in", [True, False], ids=["it logs in", "it has no session"])
+def test_a_new_boot_of_the_victim_does_not_end_the_fence_before_the_write(logs_in):
+    """The write is on the first of two paths, so the second session has to end while its node is a member."""
+    with stock(rig(Storage(paths=2))) as cluster:
+        write = HeldWrite(cluster, 3600)
+        mount_and_expect_logins(cluster)
+        configuration = cluster.run(2, "cat /etc/ocfs2/controld.toml").check()
+        cluster.run(2, "echo kept >/mnt/0/file; sync /mnt/0/file /mnt/0").check()
+        write.send(2)
+        cluster.power_off(2)
+        cluster.until("the login waits", lambda: held_write_in_status(cluster, 1))
+        late = WithoutWaiting(paths=2, covered=1, configuration=configuration, logs_in=logs_in)
+        cluster.rig = replace(cluster.rig, storage=late)
+        cluster.power_on(2)
+        shows(cluster, 2, "the array still holds a write of n2")
+        print(*(cluster.run(number, "ours ocfs2_ctl status").out for number in cluster.on))
+        assert not cluster.lines(1, OCFS2, "life_fenced")
+        if not logs_in:  # the new daemon has to send both logins itself
+            restart_daemon(cluster, 1)
+            shows(cluster, 1, "the array may still hold a write of n2")
+            assert not cluster.lines(1, OCFS2, "life_fenced")
+        write.release()
+        assert "n2 has rebooted, and its old iSCSI sessions have ended" in fence_of(cluster, 1)["output"]
+        assert cluster.run(1, "echo on >>/mnt/0/file; cat /mnt/0/file").check() == "kept\non\n"
+        if not logs_in:
+            late.log_in(cluster, 2)
+        cluster.wait(2, f"test -b {cluster.disks[0].device}")
+        cluster.mount(2).check()
+        assert has_kept_its_connection(cluster, 2)
+
+
+@pytest.mark.parametrize("replaced", [False, True], ids=["one daemon", "a new daemon"])
 @pytest.mark.parametrize("crashes", [False, True], ids=["the array runs", "the array crashes"])
-def test_a_survivor_whose_reconnect_waits_behind_the_login_resets_only_if_the_array_is_gone(crashes):
+def test_a_survivor_whose_reconnect_waits_behind_the_login_resets_only_if_the_array_is_gone(crashes, replaced):
     setup = rig()
     with stock(replace(setup, fencing=f"{setup.fencing}\ncache_survives = false")) as cluster:
-        write = HeldWrite(cluster, 3 * RESET_SECONDS)
+        write = HeldWrite(cluster, 3600)
         mount_and_expect_logins(cluster)
         write.send(2)
         cluster.power_off(2)
         cluster.until("the login waits", lambda: held_write_in_status(cluster, 1))
         close_session(cluster, 1)
         cluster.wait(1, IS_RECONNECTING)
+        if replaced:
+            restart_daemon(cluster, 1)
         lost_at = time.monotonic()
+        cluster.until("the survivor outlasts its reset", lambda: time.monotonic() - lost_at > 1.5 * RESET_SECONDS)
+        cluster.run(1, IS_RECONNECTING).check()
         if crashes:
+            crashed_at = time.monotonic()
             cluster.target.guest.power_off()
             cluster.until("the survivor resets", lambda: not cluster.on)
-            assert time.monotonic() - lost_at < 1.5 * RESET_SECONDS
+            assert time.monotonic() - crashed_at < 1.5 * RESET_SECONDS
             return
+        write.release()
         fence_of(cluster, 1)
-        assert write.landed_at - lost_at > RESET_SECONDS
         cluster.run(1, "echo on >/mnt/0/file; sync /mnt/0/file").check()
 
 

@@ -10,6 +10,7 @@ from libo2cb.fence.scsi import iscsi_sessions, record
 from libo2cb.fence.scsi.rules import Registration
 from libo2cb.fence.scsi.sessions import HeldWrite
 from libo2cb.status.schema import Lost, Ocfs2Report
+from ocfs2_controld.core.events import WritesHeld
 from ocfs2_controld.plugins.reservations import held_writes, logins, view
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
 from protocol.frozen import EMPTY, FrozenMap, replace
@@ -37,7 +38,8 @@ class Daemon:
 
     def __init__(self):
         self.channel = Mock(start=self._start)
-        context = Mock(guard=lambda callback: callback, channel=lambda _: self.channel)
+        self.posted = []
+        context = Mock(guard=lambda callback: callback, channel=lambda _: self.channel, post=self.posted.append)
         self.exchange = KeyExchange(context, lambda: None, lambda it: self.logins.adopt(it))  # noqa: PLW0108 (not made yet)
         self.logins = logins.Logins(context, self.exchange, lambda: None)
 
@@ -45,8 +47,8 @@ class Daemon:
         self.receive = receive
         receive(Mock(ChannelMembers, members=(A, B)))
 
-    async def join(self):
-        self.logins.start(EMPTY)
+    async def join(self, inherited=None):
+        self.logins.start(inherited)
         self.logins.update(after_the_failure())
         await self.exchange.announce(1, Announcement(1))
         return self
@@ -97,13 +99,47 @@ def test_a_member_keeps_and_passes_on_what_another_has_announced():
     asyncio.run(scenario())
 
 
+def test_a_login_under_way_counts_as_unanswered_for_the_controller_and_the_next_daemon(tmp_path):
+    async def scenario():
+        daemon = await Daemon().join()
+        daemon.logins.begins(3, frozenset({SESSION}))
+        daemon.logins.sent(SESSION, Mock())
+        await eventually(lambda: daemon.announced.logging_in == (Unanswered(3, (SESSION,)),))
+        assert not daemon.announced.unanswered
+        record.save(
+            tmp_path, daemon.logins.for_record(record.Record("boot", Registration(1), record.unknown_cluster(1)))
+        )
+        daemon.logins.ends(3)
+        await eventually(lambda: daemon.posted == [WritesHeld(frozenset({3})), WritesHeld(frozenset())])
+
+        successor = await Daemon().join(inherited := record.load(tmp_path))
+        assert successor.posted == [WritesHeld(frozenset({3}))]
+        assert successor.announced.unanswered == (Unanswered(3, (SESSION,)),)
+        assert successor.logins.for_record(replace(inherited, waiting=frozenset())).waiting == {SESSION}
+
+    asyncio.run(scenario())
+
+
+def test_so_it_does_for_a_member_that_sees_its_daemon_leave():
+    async def scenario():
+        daemon = await Daemon().join()
+        daemon.receive(Delivered(B, encode(Announcement(2, logging_in=(Unanswered(3, (SESSION,)),)))))
+        daemon.receive(Mock(ChannelMembers, members=(A, B)))
+        assert not daemon.logins.held
+        daemon.receive(Mock(ChannelMembers, members=(A,)))
+        assert daemon.logins.held[3].sessions == {SESSION}
+
+    asyncio.run(scenario())
+
+
 def test_the_next_daemon_inherits_held_writes_but_no_sessions(tmp_path):
     cluster = view.cluster(after_the_failure(), {}, {3: Announcement(3, sessions=(SESSION,))}, held=HELD, now=0.0)
     record.save(tmp_path, record.Record("boot", Registration(1), cluster, held=HELD, why_wait="why"))
     loaded = record.load(tmp_path)
     assert (loaded.held, loaded.why_wait, loaded.cluster.nodes[2].sessions) == (HELD, "why", None)
     stored = json.loads((tmp_path / record.FILE).read_text())["cluster"]["nodes"][2]
-    assert not {"sessions", "boots_from_iscsi", "unanswered"} & stored.keys(), "release 0.10.0 would reject the record"
+    new = {"sessions", "boots_from_iscsi", "unanswered", "logged_in", "awaited", "rebooted"}
+    assert not new & stored.keys(), "release 0.10.0 would reject the record"
 
 
 def test_the_sessions_of_a_member_count_only_from_the_daemon_that_runs_there():
@@ -117,14 +153,18 @@ def test_the_sessions_of_a_member_count_only_from_the_daemon_that_runs_there():
 def test_the_announcement_follows_each_change_of_the_sessions(monkeypatch):
     present = {}
     monkeypatch.setattr(iscsi_sessions, "find", present.copy)
+    monkeypatch.setattr(iscsi_sessions, "is_logged_in", lambda state: state == "LOGGED_IN")
     monkeypatch.setattr(logins, "LOOK_SECONDS", 0.001)
 
     async def scenario():
         daemon = await Daemon().join()
         task = asyncio.create_task(daemon.logins.announce_sessions())
         await eventually(lambda: daemon.announced.sessions == ())
-        present[SESSION] = None
+        present[SESSION] = "FREE"
         await eventually(lambda: daemon.announced.sessions == (SESSION,))
+        assert not daemon.announced.logged_in
+        present[SESSION] = "LOGGED_IN"
+        await eventually(lambda: daemon.announced.logged_in == (SESSION,))
         present.clear()
         await eventually(lambda: daemon.announced.sessions == ())
         task.cancel()

@@ -168,6 +168,46 @@ def test_5_they_are_put_off_while_the_victim_is_a_member():
     assert play(abort.Progress(), cluster(n2=HELD | {"member": True})) == [Hold("n2 is a member of the cluster")]
 
 
+def after_a_reboot(announced, logged_in=(), **changes):
+    victim = {"member": True, "rebooted": True, "sessions": announced, "logged_in": frozenset(logged_in)}
+    return cluster(n2=HELD | victim, **changes)
+
+
+def owed(view):
+    step = sessions.owed_step(2, view, sessions.Attempt())
+    return step.session if isinstance(step, LogIn) else step and step.why
+
+
+def test_5_the_logins_of_a_new_boot_count_once_they_are_answered():
+    assert owed(after_a_reboot(THEIRS, THEIRS)) is None
+    assert owed(after_a_reboot(two_paths("N2", user="new"), two_paths("N2", user="new"))) is None
+    assert owed(after_a_reboot(THEIRS, [FIRST])) == "n2 has rebooted, and is logging in itself"
+
+
+def test_5_those_of_the_failed_boot_do_not():
+    assert owed(cluster(n2=HELD | {"logged_in": frozenset(THEIRS)})) == FIRST
+
+
+def test_5_a_session_that_the_new_boot_does_not_have_gets_our_login():
+    assert owed(after_a_reboot((FIRST,), [FIRST])) == SECOND
+    assert owed(after_a_reboot(two_paths("n2"), two_paths("n2"))) == FIRST, "LIO heeds the capitals"
+    assert "has not announced" in owed(after_a_reboot(None))
+    assert "same iSCSI initiator name" in owed(after_a_reboot((), n3={"sessions": THEIRS}))
+
+
+def test_5_a_new_boot_counts_only_when_all_members_have_said_what_they_know():
+    view = cluster(n2={"member": True, "rebooted": True})
+    assert owed(view) is None
+    assert "have not all said" in owed(replace(view, quorate=False))
+
+
+def test_5_logins_outlast_the_return_of_the_victim_but_not_the_need_for_its_fence_or_quorum():
+    view = cluster(n2={"member": True, "awaited": True})
+    assert sessions.goes_on_unwanted(2, view)
+    assert not sessions.goes_on_unwanted(2, cluster())
+    assert not sessions.goes_on_unwanted(2, replace(view, has_quorum=False))
+
+
 def test_no_first_login_follows_the_wait():
     assert play(replace(removed(), waited=True), cluster()) == []
 
