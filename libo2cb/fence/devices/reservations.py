@@ -232,11 +232,15 @@ class ReservationDevice(Device):
 
         The disks are not read meanwhile: a waiting login can keep this node's own connection to them from coming back.
         """
-        noted = ""
+        noted, previous, since = "", None, 0.0
         while isinstance(step := decide(progress), sessions.LogIn | sessions.Hold):
             self._require_logins_wanted()
+            if step != previous:
+                previous, since = step, time.monotonic()
             if isinstance(step, sessions.Hold):
                 line, succeeded = f"no login is sent, because {step.why}", False
+            elif time.monotonic() < since + step.delay:
+                line, succeeded = f"{self.agent.node} has rebooted, and gets {step.delay:g} s to log in itself", False
             else:
                 error, unanswered = self._log_in(step)
                 progress, succeeded = abort.after_login(progress, step, error, unanswered=unanswered), not error

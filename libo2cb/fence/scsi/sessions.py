@@ -26,6 +26,8 @@ OPEN_ISCSI: Final = 0x00023D
 """The first half of the ISIDs of open-iscsi. The second is the number of the session."""
 UNANSWERED_SECONDS: Final = 5.0
 """After this time a login counts as unanswered, even if it fails later. LIO refuses a wrong name or secret at once."""
+NEW_BOOT_SECONDS: Final = 10.0
+"""For a new boot to set a session up and announce it. Its logins have waited for the same write as ours."""
 
 
 @frozen
@@ -70,10 +72,16 @@ class HeldWrite:
 
 @frozen
 class LogIn:
-    """The step that replaces one session. `due` are all that have to be replaced."""
+    """The step that replaces one session.
+
+    Attributes:
+        due: all that have to be replaced.
+        delay: it is taken only if it is still the next step after so many seconds.
+    """
 
     session: Session
     due: frozenset[Session]
+    delay: float = 0.0
 
 
 @frozen
@@ -153,7 +161,7 @@ def owed_step(victim: int, cluster: Cluster, attempt: Attempt) -> LogIn | Hold |
     if not pending:
         return None
     why = _in_use_after_reboot(node, pending[0], cluster) if node.rebooted else _in_use(node, owed, cluster)
-    return Hold(why) if why else LogIn(pending[0], owed)
+    return Hold(why) if why else LogIn(pending[0], owed, NEW_BOOT_SECONDS if node.rebooted else 0.0)
 
 
 def goes_on_unwanted(victim: int, cluster: Cluster) -> bool:

@@ -100,8 +100,10 @@ def test_another_device_is_not_enough_after_an_unanswered_login(fence, switch, t
     assert (result.proved, (tmp_path / "off").exists()) == (Proof.OFF, True)
 
 
-def test_no_device_acts_on_a_new_boot(fence, switch, tmp_path):
+def test_no_device_acts_on_a_new_boot(fence, switch, tmp_path, monkeypatch):
+    monkeypatch.setattr(sessions, "NEW_BOOT_SECONDS", 0.2)
     victim = {"member": True, "awaited": True, "rebooted": True, "sessions": (), "unanswered": frozenset({THEIRS})}
     result, _ = fence(answered("refused"), answered(), first_level=switch, **victim)
     assert (result.proved, (tmp_path / "off").exists()) == (Proof.OFF, False)
     assert "preempted" not in result.output
+    assert "n2 has rebooted, and gets 0.2 s to log in itself" in result.output

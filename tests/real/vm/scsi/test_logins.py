@@ -150,7 +150,8 @@ def test_a_new_boot_of_the_victim_does_not_end_the_fence_before_the_write(logs_i
             shows(cluster, 1, "the array may still hold a write of n2")
             assert not cluster.lines(1, OCFS2, "life_fenced")
         write.release()
-        assert "n2 has rebooted, and its old iSCSI sessions have ended" in fence_of(cluster, 1)["output"]
+        fence = fence_of(cluster, 1)
+        assert fence["output"].count("its session has ended") == (1 if logs_in else 2), fence
         assert cluster.run(1, "echo on >>/mnt/0/file; cat /mnt/0/file").check() == "kept\non\n"
         if not logs_in:
             late.log_in(cluster, 2)
