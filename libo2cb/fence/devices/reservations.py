@@ -259,7 +259,7 @@ class ReservationDevice(Device):
         watcher, victim = self._watcher(), self._victim()
         watcher.begins(victim, step.due)
         try:
-            if (sent := login.begin(step.session, self._disks.values(), watcher)) is None:
+            if (sent := login.begin(step.session, watcher)) is None:
                 return "this node has no session to that portal group", False
             while True:
                 has_ended = sent.wait(_RETRY_SECONDS)

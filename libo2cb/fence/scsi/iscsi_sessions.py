@@ -54,6 +54,11 @@ def portal(directory: Path) -> str:
     return ""
 
 
+def identities(directory: Path) -> set[str]:
+    """The world-wide identifiers of a session's disks. The kernel keeps them while the connection is down."""
+    return {block.attribute(unit, "wwid") for unit in directory.glob("device/target*/*:*")} - {""}
+
+
 def of_paths(paths: Iterable[str]) -> list[Path | None]:
     """The directory of the session of each of these paths to a disk; None for one that is not iSCSI."""
     devices = map(block.in_sysfs, paths)

@@ -14,7 +14,6 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from libo2cb.fence.scsi import iscsi_sessions, login_helper
-from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.sessions import OPEN_ISCSI, UNANSWERED_SECONDS
 from protocol.reservations import Session
 
@@ -130,10 +129,11 @@ def why_unavailable() -> str:
     return login.error
 
 
-def begin(theirs: Session, disks: Iterable[Disk], watcher: Watcher) -> Login | None:
+def begin(theirs: Session, watcher: Watcher) -> Login | None:
     """Log in beside one of this node's own sessions, at its portal and with its secret; None if there is none."""
     wanted = (theirs.target, theirs.group, theirs.user)
-    beside = [path for own, path in iscsi_sessions.find().items() if (own.target, own.group, own.user) == wanted]
+    found = iscsi_sessions.find()
+    beside = [path for own, path in found.items() if (own.target, own.group, own.user) == wanted]
     # A waiting login keeps our own sessions from coming back, so one that is down may still name a good portal.
     working = [path for path in beside if iscsi_sessions.is_logged_in(path)]
     if not beside:
@@ -141,7 +141,8 @@ def begin(theirs: Session, disks: Iterable[Disk], watcher: Watcher) -> Login | N
     ours = random.choice(working or beside)  # noqa: S311 (so that no dead portal gets every attempt)
     if not (portal := iscsi_sessions.portal(ours)):
         return None
-    behind = frozenset(disk.identity for disk in disks if portal in _portals(disk))
+    at_that_portal = (path for path in found.values() if iscsi_sessions.portal(path) == portal)
+    behind = frozenset[str]().union(*map(iscsi_sessions.identities, at_that_portal))
     request = {
         "portal": portal,
         "target": theirs.target,
@@ -154,7 +155,3 @@ def begin(theirs: Session, disks: Iterable[Disk], watcher: Watcher) -> Login | N
     login = Login(request, lambda at: watcher.heard(behind, at))
     watcher.sent(theirs, login)
     return login
-
-
-def _portals(disk: Disk) -> set[str]:
-    return {iscsi_sessions.portal(session) for session in iscsi_sessions.of_paths(disk.all_paths) if session}

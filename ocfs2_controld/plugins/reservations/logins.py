@@ -60,6 +60,7 @@ class Logins:
         self._under_way: held_writes.HeldWrites = EMPTY
         self._posted: frozenset[int] = frozenset()
         self._queue = LoginQueue()
+        self._follows_sessions = False
         self._logged_in: frozenset[Session] = frozenset()
         self._own: dict[Session, bool] = {}  # whether each is logged in now
 
@@ -87,7 +88,7 @@ class Logins:
 
     def heard(self, disks: frozenset[str], at: float) -> None:
         """See login.Watcher."""
-        self._on_loop(partial(self._heard.update, dict.fromkeys(disks - {""}, at)))
+        self._on_loop(partial(self._heard.update, dict.fromkeys(disks, at)))
 
     def _on_loop(self, call: Callable[[], None]) -> None:
         if self._loop is not None:
@@ -107,6 +108,8 @@ class Logins:
         if inherited is not None:
             self._queue.waiting = inherited.waiting
             self._keep(inherited.held)
+            if inherited.held or inherited.waiting:  # at once: to find the disks can hang while they have no path
+                self.follow_sessions()
 
     def for_record(self, record: Record) -> Record:
         """Add what the next daemon needs. It would get no answer to a login that is under way."""
@@ -175,6 +178,13 @@ class Logins:
 
     # This node's sessions, and the way of its fences.
 
+    def follow_sessions(self) -> None:
+        """Start the two tasks below, unless they run already."""
+        if not self._follows_sessions:
+            self._follows_sessions = True
+            self._context.spawn(self.announce_sessions())
+            self._context.spawn(self._watch_queue())
+
     async def announce_sessions(self) -> None:
         """Follow this node's sessions, in a task that no disk can hold up."""
         announced: tuple[Session, ...] | None = None
@@ -192,7 +202,7 @@ class Logins:
                 self._exchange.amend(sessions=found, boots_from_iscsi=boots, logged_in=logged_in)
             await asyncio.sleep(LOOK_SECONDS)
 
-    async def watch_queue(self, disks: Callable[[], Sequence[Disk]]) -> None:
+    async def _watch_queue(self) -> None:
         """Keep a login of this node in each portal group's queue, for as long as login_queue.py asks for that."""
         while True:
             before = self._queue.waiting
@@ -202,7 +212,7 @@ class Logins:
             held = [session for write in self.held.values() for session in write.sessions]
             for session in self._queue.due(self._own, held):
                 with suppress(OSError):
-                    await in_thread(partial(login.begin, session, disks(), self), "sessions")
+                    await in_thread(partial(login.begin, session, self), "sessions")
             await asyncio.sleep(LOOK_SECONDS)
 
     def _note_login(self, session: Session, sent: login.Login) -> None:

@@ -342,8 +342,7 @@ class Reservations(Plugin):
             self._surveyed = inputs(state)
         if self._survey is not None and not self._follows_sessions:
             self._follows_sessions = True
-            self.context.spawn(self._logins.announce_sessions())
-            self.context.spawn(self._logins.watch_queue(lambda: self.disks))
+            self._logins.follow_sessions()
             self.context.spawn(self._logins.inspect(self._to_inspect))
         if self._survey is not None and self._server is None:
             with suppress(OSError):  # the key must be watched all the same; status names the directory

@@ -38,8 +38,9 @@ class Daemon:
 
     def __init__(self):
         self.channel = Mock(start=self._start)
-        self.posted = []
+        self.posted, self.tasks = [], []
         context = Mock(guard=lambda callback: callback, channel=lambda _: self.channel, post=self.posted.append)
+        context.spawn = lambda work: self.tasks.append(work.close())
         self.exchange = KeyExchange(context, lambda: None, lambda it: self.logins.adopt(it))  # noqa: PLW0108 (not made yet)
         self.logins = logins.Logins(context, self.exchange, lambda: None)
 
@@ -113,6 +114,7 @@ def test_a_login_under_way_counts_as_unanswered_for_the_controller_and_the_next_
         await eventually(lambda: daemon.posted == [WritesHeld(frozenset({3})), WritesHeld(frozenset())])
 
         successor = await Daemon().join(inherited := record.load(tmp_path))
+        assert successor.tasks, "it joins the queue before it has found its disks"
         assert successor.posted == [WritesHeld(frozenset({3}))]
         assert successor.announced.unanswered == (Unanswered(3, (SESSION,)),)
         assert successor.logins.for_record(replace(inherited, waiting=frozenset())).waiting == {SESSION}
@@ -176,7 +178,7 @@ def test_only_a_recent_acknowledgement_shows_that_the_array_is_running():
     async def scenario():
         daemon = await Daemon().join()
         daemon.logins.heard(frozenset({"naa.1"}), time.monotonic() - logins.HEARD_SECONDS)
-        daemon.logins.heard(frozenset({"naa.2", ""}), time.monotonic() + 3600)
+        daemon.logins.heard(frozenset({"naa.2"}), time.monotonic() + 3600)
         await eventually(lambda: daemon.logins.running_arrays() == {"naa.2"})
 
     asyncio.run(scenario())
