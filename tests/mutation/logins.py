@@ -42,6 +42,7 @@ OF_LOGINS = tuple(
         ("5-a-later-call-only-waits", SESSIONS, "attempt.unanswered.union(node.unanswered)", "attempt.unanswered"),
         ("5-members-are-not-told", f"{PLUGIN}/exchange.py", "            self._received(announcement)\n", ""),
         ("5-it-is-forgotten-early", f"{PLUGIN}/held_writes.py", " if node in unfenced})", " if False})"),
+        ("5-a-login-before-the-preempt", "libo2cb/fence/scsi/abort.py", "logins, ended=frozenset())", "logins)"),
         ("5-a-new-boot-is-a-fence", f"{GROUP}/reconcile_group.py", " or life.node in self.held:", ":"),
         ("5-an-unseen-node-is-back", f"{GROUP}/reconcile_group.py", "(has_no_mount and x.node in known.held)", "False"),
         ("5-the-failed-boot-may-return", f"{GROUP}/reconcile.py", ", *keyless}", "}"),

@@ -105,15 +105,17 @@ def after(progress: Progress, step: Preempt | Drain | Wait, *, ok: bool = True) 
         return replace(progress, drained=True)
     if isinstance(step, Wait):
         return replace(progress, waited=True)
+    logins = replace(progress.logins, ended=frozenset())  # with that key, a new session may have written since
     if ok:
-        return Progress(progress.succeeded | {step}, progress.failed, logins=progress.logins)
-    return Progress(progress.succeeded, progress.failed | {step}, logins=progress.logins)
+        return Progress(progress.succeeded | {step}, progress.failed, logins=logins)
+    return Progress(progress.succeeded, progress.failed | {step}, logins=logins)
 
 
 def after_plain_preempt(progress: Progress, step: Preempt, listing: sessions.Listing) -> Progress:
     """Return the progress after a plain PREEMPT that the disk has confirmed. The listing is from before it."""
+    progress = after(progress, step, ok=False)
     logins = replace(progress.logins, removed=progress.logins.removed.put(step, listing))
-    return replace(after(progress, step, ok=False), logins=logins)
+    return replace(progress, logins=logins)
 
 
 def after_login(progress: Progress, step: sessions.LogIn, error: str, *, unanswered: bool) -> Progress:

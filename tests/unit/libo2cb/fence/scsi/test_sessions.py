@@ -164,6 +164,13 @@ def test_5_so_does_a_call_that_hears_of_them_during_its_wait():
     assert play(progress, cluster(n2=HELD)) == [FIRST, SECOND]
 
 
+def test_5_a_login_proves_nothing_of_a_key_that_is_removed_after_it():
+    progress = abort.Progress(logins=sessions.Attempt(ended=frozenset(THEIRS)))
+    for disk in DISKS:
+        progress = abort.after_plain_preempt(progress, Preempt(disk, 2), listing())
+    assert play(progress, cluster()) == [FIRST, SECOND]
+
+
 def test_5_they_are_put_off_while_the_victim_is_a_member():
     assert play(abort.Progress(), cluster(n2=HELD | {"member": True})) == [Hold("n2 is a member of the cluster")]
 
