@@ -147,7 +147,8 @@ def test_a_new_boot_of_the_victim_does_not_end_the_fence_before_the_write(logs_i
         assert not cluster.lines(1, OCFS2, "life_fenced")
         if not logs_in:  # the new daemon has to send both logins itself
             restart_daemon(cluster, 1)
-            shows(cluster, 1, "the array may still hold a write of n2")
+            cluster.until("its fence begins", lambda: len(cluster.lines(1, OCFS2, "fence_begun")) > 1)
+            assert held_write_in_status(cluster, 1)
             assert not cluster.lines(1, OCFS2, "life_fenced")
         write.release()
         fence = fence_of(cluster, 1)
