@@ -179,11 +179,10 @@ class Logins:
     # This node's sessions, and the way of its fences.
 
     def follow_sessions(self) -> None:
-        """Start the two tasks below, unless they run already."""
+        """Start the task below, unless it runs already."""
         if not self._follows_sessions:
             self._follows_sessions = True
             self._context.spawn(self.announce_sessions())
-            self._context.spawn(self._watch_queue())
 
     async def announce_sessions(self) -> None:
         """Follow this node's sessions, in a task that no disk can hold up."""
@@ -200,20 +199,18 @@ class Logins:
                 logged_in = tuple(each for each in found if self._own[each] or each in self._logged_in)
                 self._logged_in = frozenset(logged_in)
                 self._exchange.amend(sessions=found, boots_from_iscsi=boots, logged_in=logged_in)
+                await self._keep_place_in_queue()
             await asyncio.sleep(LOOK_SECONDS)
 
-    async def _watch_queue(self) -> None:
-        """Keep a login of this node in each portal group's queue, for as long as login_queue.py asks for that."""
-        while True:
-            before = self._queue.waiting
-            self._queue.collect()
-            if self._queue.waiting != before:
-                self._changed()
-            held = [session for write in self.held.values() for session in write.sessions]
-            for session in self._queue.due(self._own, held):
-                with suppress(OSError):
-                    await in_thread(partial(login.begin, session, self), "sessions")
-            await asyncio.sleep(LOOK_SECONDS)
+    async def _keep_place_in_queue(self) -> None:
+        """Send the logins that login_queue.py asks for."""
+        before = self._queue.waiting
+        self._queue.collect()
+        if self._queue.waiting != before:
+            self._changed()
+        held = [session for write in self.held.values() for session in write.sessions]
+        for session in self._queue.due(self._own, held):
+            await in_thread(partial(login.begin, session, self), "sessions")
 
     def _note_login(self, session: Session, sent: login.Login) -> None:
         self._queue.add(session, sent)
