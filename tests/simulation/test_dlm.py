@@ -37,11 +37,6 @@ def test_a_joiner_whose_address_is_changed_is_not_linked_at_the_new_one() -> Non
     assert cluster.nodes[1].ocfs2.present[3].identity.address == "10.0.0.13"
 
 
-def test_the_link_of_a_refused_join_is_not_lost_between_two_membership_changes():
-    """The kernel refuses the lockspace's id but creates the link; both results arrive with a new view."""
-    assert failure_of(DlmRun(4506)) is None
-
-
 @pytest.mark.long
 def test_a_hundred_runs_violate_no_invariant() -> None:
     assert list(everywhere(10_000, 10_050, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"

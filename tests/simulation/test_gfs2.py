@@ -16,7 +16,3 @@ def test_no_journal_is_skipped_and_a_reset_ends_each_hold():
 def test_without_the_rule_a_journal_is_skipped(monkeypatch):
     apply_mutations(monkeypatch, ["start-without-a-slot"])
     assert any("GFS2 skips the journal" in str(failure_of(Gfs2Run(seed))) for seed in SEEDS)
-
-
-def test_a_new_daemon_takes_nobody_for_a_newcomer_from_a_log_with_a_gap():
-    assert failure_of(Gfs2Run(700112)) is None

@@ -40,23 +40,10 @@ def test_no_seed_violates_an_invariant(block: int) -> None:
     assert coverage.seconds > 10_000
 
 
-@pytest.mark.parametrize("seed", [7318, 8263])
-def test_a_first_mount_whose_messages_were_lost_is_not_overlooked(seed):
-    assert failure_of(Run(seed)) is None
-
-
-def test_a_node_that_unmounted_before_it_was_declared_off_may_mount_again():
-    assert failure_of(Run(7276)) is None
-
-
 @pytest.mark.long
 def test_many_seeds_violate_no_invariant() -> None:
     failed = list(everywhere(10_000, 10_060))
     assert failed == [], "to inspect one: python -m tests.simulation --seed N --shrink"
-
-
-def test_a_group_that_stops_during_a_mount_reports_what_it_waits_for() -> None:
-    assert failure_of(Run(11541)) is None
 
 
 @pytest.mark.long

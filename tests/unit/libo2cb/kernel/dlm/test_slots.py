@@ -38,5 +38,11 @@ def test_a_recovery_that_leaves_the_slots_alone_settles_no_earlier_doubt():
     assert slots.logged(twice, EARLY).doubtful
 
 
+def test_a_member_is_no_newcomer_after_a_gap_in_the_log():
+    """The log was off when the first recovery ended, so the member that it added may have got a slot."""
+    known = slots.stopped(reduce(slots.logged, [BEGUN, ADDED, BEGUN, ERASED], slots.started(Slots())))
+    assert slots.failed(known, 2, lists_journals=True).held
+
+
 def test_no_old_line_ends_a_hold():
     assert reduce(slots.logged, ["dlm: web: joining the lockspace group...", ASSIGNED], Slots(held=True)).held
