@@ -271,13 +271,14 @@ def _meets_no_fellow_member(own, statements):
         others = [it for it in statements if it is not own]
         tables = [it.table for it in others if it.table is not None]
         is_listed = any(fs in table.groups and own.life in table.groups[fs].members for table in tables)
-        if reports_links(own, fs) and tables and not is_listed and not any(fs in it.claims for it in others):
+        looks_outdated = any(table.newest >= own.claims[fs].started for table in tables)
+        if reports_links(own, fs) and looks_outdated and not is_listed and not any(fs in it.claims for it in others):
             return True
     return False
 
 
 @pinned(AmnesiaRun, 124003565, before="cluster._note")
-def a_restarted_sole_member_meets_only_bystanders_whose_tables_lack_it(_run, node, _daemon, entry):
+def a_restarted_sole_member_meets_only_a_bystanders_table_that_looks_newer(_run, node, _daemon, entry):
     statements = _completed_exchange(node, entry)
     own = next((it for it in statements if it.life == node.life), None)
     return own is not None and _meets_no_fellow_member(own, statements)
