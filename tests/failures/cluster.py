@@ -121,7 +121,7 @@ class Cluster(StockCluster):
             plan.nodes,
             volumes=0,
             blank=(1 if plan.lvm else len(plan.filesystems)) + plan.sbd_disks,
-            megabytes=volumes.MEGABYTES * (len(plan.filesystems) if plan.lvm else 1),
+            megabytes=plan.megabytes * (len(plan.filesystems) if plan.lvm else 1),
             suite=plan.suite,
             packages=(*volumes.PACKAGES, *fencing.packages(plan)),
             token=plan.token,

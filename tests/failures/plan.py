@@ -24,6 +24,8 @@ FILESYSTEMS: Final = ("ocfs2", "gfs2")
 SITE_NODES: Final = 3
 """At most: each keeps a processor half busy."""
 ROUNDS: Final = 8
+MEGABYTES: Final = 4000
+"""Of a volume in a series. Each node that mounts OCFS2 takes a window of up to 256 MiB, and a failure can leak it."""
 TOKEN: Final = 3000
 """Milliseconds; corosync's default."""
 
@@ -38,6 +40,7 @@ class Plan:
         nodes: how many. Two have `two_node`.
         method: of fencing.
         filesystems: one for each volume.
+        megabytes: of each. The default is enough for a round or two, and has small journals, which format quickly.
         lvm: the volumes are logical volumes of one shared group.
         paths: to the iSCSI target; 0 if the guests share virtual disks.
         tgt: that target is tgt, and not LIO.
@@ -61,6 +64,7 @@ class Plan:
     nodes: int
     method: str
     filesystems: tuple[str, ...]
+    megabytes: int = 1000
     lvm: bool = False
     paths: int = 0
     label: str = "pcmk"
@@ -128,7 +132,7 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
     method = methods[seed % len(methods)]
     size = nodes[seed // len(methods) % len(nodes)]
     if method == SITE:
-        return Plan(seed, suite, min(size, SITE_NODES), method, ("ocfs2",), paths=2)
+        return Plan(seed, suite, min(size, SITE_NODES), method, ("ocfs2",), MEGABYTES, paths=2)
     paths = chance.choice((0, 1))
     filesystems = tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 1, 2))))
     return Plan(
@@ -137,6 +141,7 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         size,
         method,
         filesystems,
+        megabytes=MEGABYTES,
         lvm=chance.random() < 0.3,
         paths={"scsi": 1, "mpath": 2}.get(method, paths),
         label=chance.choice(("pcmk", "cman")),

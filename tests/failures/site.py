@@ -30,7 +30,6 @@ from tests.real.vm.scsi.lio_setup import IQN
 from tests.support.manual import typed
 
 POINT: Final = "/srv/vm"
-MEGABYTES: Final = 4000
 WRITE_MILLISECONDS: Final = 10
 """How long the array takes for a write, so that it always has some in flight."""
 PATH_MEGABITS: Final = 40
@@ -109,10 +108,9 @@ class BusySite(Cluster):
         return BusyWorkload(POINT, rest)
 
     def _make_rig(self) -> Rig:
-        parts = {"storage": Cables(paths=self.plan.paths), "init": WithIscsi()}
-        return Rig(
-            self.plan.nodes, 0, 1, MEGABYTES, suite=self.plan.suite, control="nobody", packages=packages(), **parts
-        )
+        plan = self.plan
+        parts = {"storage": Cables(paths=plan.paths), "init": WithIscsi()}
+        return Rig(plan.nodes, 0, 1, plan.megabytes, suite=plan.suite, control="nobody", packages=packages(), **parts)
 
     def _restore_files(self, number: int) -> None:
         """They are on its disk."""

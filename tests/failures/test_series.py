@@ -10,7 +10,7 @@ from tests.failures import series
 from tests.failures.checker import Checker
 from tests.failures.cluster import Cluster
 from tests.failures.fencing import before_corosync
-from tests.failures.plan import LIAR, WAIVED, Plan
+from tests.failures.plan import LIAR, MEGABYTES, WAIVED, Plan
 from tests.real.vm.lab.cache import Unavailable
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.uml import FASTEST, STABLE
@@ -78,7 +78,7 @@ def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
 @pytest.mark.apart
 def test_checks_report_both_faults_of_direct_writes_with_the_old_settings(tmp_path):
     """A growing qcow2 image loses writes only in a race, which not every round meets."""
-    plan = Plan(0, FASTEST, 2, WAIVED, ("ocfs2",), fencing="delay = 0", **PATIENT)
+    plan = Plan(0, FASTEST, 2, WAIVED, ("ocfs2",), MEGABYTES, fencing="delay = 0", **PATIENT)
     plan, lines = replace(plan, waives_modules=True, unsafe_images=True), []
 
     def unreported():

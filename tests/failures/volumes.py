@@ -13,8 +13,6 @@ from libo2cb.volumes.fstab import parse
 from tests.failures.plan import Plan
 from tests.real.vm.lab.corosync import NAME
 
-MEGABYTES: Final = 4000
-"""Of a volume. Each node that mounts OCFS2 takes a window of up to 256 MiB."""
 GROUP: Final = "shared"
 DAMAGED: Final = "is damaged"
 """What fsck has found, if it is none of the known leaks."""
@@ -137,8 +135,9 @@ class Volumes:
         """Create the logical volumes, if the plan has any."""
         lines = ["set -e", self._lvmlockd]
         if self._plan.lvm:
+            size = self._plan.megabytes - 20
             lines.append(f"vgcreate --shared {GROUP} {self.disks[0]}")
-            lines += [f"lvcreate -asy -L {MEGABYTES - 20}M -n v{index} {GROUP}" for index in range(len(self.all))]
+            lines += [f"lvcreate -asy -L {size}M -n v{index} {GROUP}" for index in range(len(self.all))]
         return "\n".join(lines)
 
     def adjust(self) -> str:
