@@ -21,8 +21,14 @@ from protocol.identity import UNKNOWN_BOOT, Life
 
 
 def for_statement(state: State) -> tuple[Life, ...]:
-    """Return the unfenced boots of those nodes, and the unknown one of each. A new daemon has only its handover."""
+    """Return the unfenced boots of those nodes, and the unknown one of each. A new daemon has only its handover.
+
+    While some member's daemon is down, what was stated before is repeated: that daemon may be the only one that knows.
+    """
     held = state.fencing.held
+    is_daemon_down = not {member.node for member in state.channel.members}.issuperset(state.channel.nodes)
+    if is_daemon_down and state.table is not None:
+        held |= state.fencing.held_as_stated.intersection(life.node for life in needs_fence(state.table))
     owed = state.fencing.inherited.inheritance.owed if state.table is None else needs_fence(state.table)
     lives = {life for life in owed if life.node in held}
     lives.update(Life(node, UNKNOWN_BOOT) for node in held)

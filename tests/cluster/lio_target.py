@@ -158,6 +158,11 @@ class LioTarget(UnreliableArray):
         super().do(choice)
         self._exchange_news()
 
+    def _has_news(self, number):
+        """A new boot gets no disk while its login waits behind another."""
+        is_blocked = any(write.node == number and write.told and write.until > self.now for write in self.writes)
+        return super()._has_news(number) and not (is_blocked and number not in self.san.own)
+
     def _found(self, node):
         return [ev.WritesHeld(self._held_by(node.number)), *super()._found(node)]
 

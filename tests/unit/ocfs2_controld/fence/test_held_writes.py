@@ -73,7 +73,18 @@ def test_a_new_daemon_goes_on_with_the_fence_of_a_node_that_has_rebooted(other_s
     it.goes_on_after_the_write()
 
 
-def test_so_does_another_node_if_the_first_dies_as_its_login_begins():
+def test_the_new_boot_does_not_overrule_a_daemon_that_is_down():
+    it = Scene(2)
+    it.reboot()
+    it.kill_ocfs2(1)
+    it.settle()
+    assert it.failed in needs_fence(it.nodes[2].ocfs2.table)
+    it.start_ocfs2(1)
+    it.settle()
+    it.goes_on_after_the_write()
+
+
+def test_another_node_goes_on_if_the_first_dies_as_its_login_begins():
     it = Scene()
     it.power_off(1)
     it.power_on(3)
