@@ -136,7 +136,10 @@ class LioTarget(UnreliableArray):
         return [(call.target, call.step) for call in calls]
 
     def _held_by(self, number):
-        return frozenset({*self.known.get(number, EMPTY), *(victim for victim, _ in self._under_way(number))})
+        nodes = set(self.known.get(number, EMPTY))
+        for member in {number, *self.engine.engines[number].members}:
+            nodes.update(victim for victim, _ in self._under_way(member))
+        return frozenset(nodes)
 
     def _exchange_news(self):
         """Each daemon hears the others in its ring, forgets what it needs no more, and tells its controller."""
@@ -166,14 +169,14 @@ class LioTarget(UnreliableArray):
     def _found(self, node):
         return [ev.WritesHeld(self._held_by(node.number)), *super()._found(node)]
 
-    def _give_up_logins(self, number, heirs):
+    def _give_up_logins(self, number):
         """Whoever knows of a login whose answer nobody will get takes it for unanswered."""
         for victim, step in self._under_way(number):
-            for heir in heirs:
+            for heir in {number, *self.engine.engines[number].members}:
                 self._remember(heir, victim, step.due)
 
     def kill_ocfs2(self, number):
-        self._give_up_logins(number, [number])
+        self._give_up_logins(number)
         super().kill_ocfs2(number)
 
     def end_call(self, index, *result, **text):
@@ -184,7 +187,7 @@ class LioTarget(UnreliableArray):
         super().end_call(index, *result, **text)
 
     def power_off(self, number, **options):
-        self._give_up_logins(number, self.engine.engines[number].members)
+        self._give_up_logins(number)
         self.known = self.known.without(number)
         super().power_off(number, **options)
 

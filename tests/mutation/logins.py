@@ -62,6 +62,7 @@ OF_LOGINS = tuple(
         ("5-a-new-boot-loses-its-session", SESSIONS, "if _is_among(session, victim.sessions):", "if False:"),
         ("5-members-are-not-awaited", SESSIONS, "if node.rebooted and not cluster.quorate:", "if False:"),
         ("5-a-login-dies-with-its-node", f"{PLUGIN}/exchange.py", "not in members and last.logging_in:", "is None:"),
+        ("5-a-member-heeds-a-login-late", f"{PLUGIN}/logins.py", "in announcement.logging_in)", "in ())"),
         ("5-a-login-dies-with-its-daemon", f"{PLUGIN}/logins.py", "in self._under_way.items():", "in ():"),
         ("a-new-daemon-leaves-the-queue", f"{PLUGIN}/login_queue.py", "group in joined or ", ""),
         ("a-late-failure-ends-the-queue", f"{PLUGIN}/login_queue.py", "if not is_still_blocked and ", "if "),

@@ -128,6 +128,7 @@ class Logins:
         """Take over the unanswered logins that another member has announced."""
         for each in announcement.unanswered:
             self._add(each.node, each.sessions, time.monotonic() - sessions.UNANSWERED_SECONDS)
+        self._tell_controller()
 
     def _add(self, node: int, theirs: Collection[Session], since: float) -> None:
         is_new = node not in self.held
@@ -153,13 +154,19 @@ class Logins:
 
     def _publish(self) -> None:
         """Tell the controller, the other members and the next daemon."""
-        nodes = frozenset({*self.held, *self._under_way})
-        if nodes != self._posted:
-            self._posted = nodes
-            self._context.post(WritesHeld(nodes))
         unanswered, logging_in = held_writes.announced(self.held), held_writes.announced(self._under_way)
         self._exchange.amend(unanswered=unanswered, logging_in=logging_in)
+        self._tell_controller()
         self._changed()
+
+    def _tell_controller(self) -> None:
+        """The others' logins count from their start. If their daemon dies, the controller may hear of that first."""
+        nodes = {*self.held, *self._under_way}
+        for announcement in self._exchange.announced.values():
+            nodes.update(each.node for each in announcement.logging_in)
+        if nodes != self._posted:
+            self._posted = frozenset(nodes)
+            self._context.post(WritesHeld(self._posted))
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """Add a wait for each held write, and name it as the reason why its node is not fenced yet."""

@@ -73,8 +73,15 @@ def test_a_new_daemon_goes_on_with_the_fence_of_a_node_that_has_rebooted(other_s
     it.goes_on_after_the_write()
 
 
+class OnlyTheFencerKnows(Scene):
+    """The new boot has not heard the announcements of the logins yet."""
+
+    def _held_by(self, number):
+        return super()._held_by(number) if number == 1 else frozenset()
+
+
 def test_the_new_boot_does_not_overrule_a_daemon_that_is_down():
-    it = Scene(2)
+    it = OnlyTheFencerKnows(2)
     it.reboot()
     it.kill_ocfs2(1)
     it.settle()

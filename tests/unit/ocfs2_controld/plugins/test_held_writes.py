@@ -127,9 +127,11 @@ def test_so_it_does_for_a_member_that_sees_its_daemon_leave():
         daemon = await Daemon().join()
         daemon.receive(Delivered(B, encode(Announcement(2, logging_in=(Unanswered(3, (SESSION,)),)))))
         daemon.receive(Mock(ChannelMembers, members=(A, B)))
-        assert not daemon.logins.held
+        assert (daemon.logins.held, daemon.posted) == (EMPTY, [WritesHeld(frozenset({3}))])
         daemon.receive(Mock(ChannelMembers, members=(A,)))
         assert daemon.logins.held[3].sessions == {SESSION}
+        daemon.logins.update(after_the_failure(VICTIM))
+        assert daemon.posted[1:] == [WritesHeld(frozenset())]
 
     asyncio.run(scenario())
 
