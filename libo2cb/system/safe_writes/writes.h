@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* The cures that OCFS2 and GFS2 both need. Each module gets its own copy. */
+/* The cures that OCFS2 and GFS2 both need. Each module gets its own copy, after that of probes.h. */
 #include <linux/errseq.h>
 #include <linux/fs.h>
 #include <linux/pagemap.h>
@@ -7,6 +7,20 @@
 #include <linux/uio.h>
 
 typedef int (*fsync_function)(struct file *file, loff_t start, loff_t end, int datasync);
+
+/* Each module defines these. */
+static ssize_t safe_write(struct kiocb *iocb, struct iov_iter *from);
+static void adopt_volume(struct super_block *volume);
+
+/* The NFS server checks a permission before each change, but may have opened nothing. */
+static int at_permission(struct kprobe *probe, struct pt_regs *regs)
+{
+	struct inode *inode = argument(regs, 1);
+
+	if (smp_load_acquire(&attached))
+		adopt_volume(inode->i_sb);
+	return 0;
+}
 
 /* Both filesystems place an append before they keep other nodes out. By now they do, and know the size. */
 static void place_append(struct kiocb *iocb, struct iov_iter *from)
@@ -17,6 +31,16 @@ static void place_append(struct kiocb *iocb, struct iov_iter *from)
 	/* The check of the largest size is over too. */
 	if (size <= inode->i_sb->s_maxbytes - (loff_t)iov_iter_count(from))
 		iocb->ki_pos = size;
+}
+
+/* The probed function is the kernel's, so other filesystems come here too. */
+static int at_write(struct kprobe *probe, struct pt_regs *regs)
+{
+	struct kiocb *iocb = argument(regs, 0);
+
+	if ((iocb->ki_flags & IOCB_APPEND) && iocb->ki_filp->f_op->write_iter == safe_write)
+		place_append(iocb, argument(regs, 1));
+	return 0;
 }
 
 /* Ends a change of extents through a descriptor that may have O_DSYNC or O_SYNC. */

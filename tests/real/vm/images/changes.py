@@ -7,12 +7,12 @@ import struct
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.real.vm.images.durability import CLUSTER, FILE, POINT, PUNCH_HOLE, fallocate, syncfs
+from tests.real.vm.images.durability import CLUSTER, FILE, POINT, PUNCH_HOLE, fallocate, sync_file_range, syncfs
 from tests.real.vm.images.volatile_disk import BLOCK
 
 DATA: Final = b"new data" * (BLOCK // 8)
@@ -20,6 +20,7 @@ NFS_POINT: Final = "/run/nfs"
 _OCFS2_IOC_MOVE_EXT: Final = 0x40406F06
 _MOVE_REQUEST: Final = struct.Struct("7Q2I")
 _VM: Final = Path("/proc/sys/vm")
+_GROUP: Final = Path("/run/groups/short")
 
 
 def _nothing() -> None:
@@ -208,6 +209,41 @@ def _add_writes() -> None:
         "defragment, direct write, fdatasync", "hole", _then(_defragment_and_write, "fdatasync", os.O_DIRECT), _fragment
     )
     _row("small file, RWF_DSYNC", "written", _overwrite_small_file, _make_others)
+    _row("buffered write, fdatasync after memory ran short", "past-end", _write_and_lose_the_inode, _make_crowd)
+
+
+def _make_crowd() -> None:
+    for number in range(64):
+        (POINT / f"crowd-{number}").touch()
+
+
+def _write_and_lose_the_inode() -> None:
+    """The inode is read again into the memory of another, which needed no commit.
+
+    Only one control group is short of memory. drop_caches would also drop GFS2's locks, and that commits.
+    """
+    (_VM / "drop_caches").write_text("2")
+    shell(f"""[ -d {_GROUP} ] || mount --mkdir -t cgroup2 none {_GROUP.parent}
+        echo +memory >{_GROUP.parent}/cgroup.subtree_control; mkdir -p {_GROUP}; echo $PPID >{_GROUP}/cgroup.procs""")
+    crowd = sorted(POINT.glob("crowd-*"))
+    for path in (*crowd, FILE):
+        with path.open("rb") as file:
+            os.fdatasync(file)
+    for path in crowd[::4]:
+        os.open(path, os.O_RDONLY)  # these keep the pages in which the others lie
+    with FILE.open("r+b") as file:
+        _write(file.fileno())
+        sync_file_range(file.fileno(), CLUSTER, BLOCK)
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # its pages would keep the inode
+
+    with eager_writeback():
+        for _ in range(20):
+            time.sleep(0.05)
+            with suppress(BlockingIOError):  # there is not that much to free
+                (_GROUP / "memory.reclaim").write_text("1G")
+    for path in crowd[: len(crowd) // 3]:
+        path.stat()
+    os.fdatasync(os.open(FILE, os.O_RDWR))
 
 
 def _overwrite_small_file() -> None:

@@ -25,6 +25,7 @@ FILE: Final = POINT / "file"
 CLUSTER: Final = 64 << 10
 _FIRST, _SECOND = CLUSTER, CLUSTER + 8 * BLOCK
 PUNCH_HOLE, MS_RDONLY, _BLKFLSBUF = 3, 1, 0x1261
+_WRITE_AND_WAIT: Final = 7
 _IDLE_POLLS: Final = 10
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -42,6 +43,11 @@ def fallocate(descriptor: int, mode: int, start: int, size: int) -> None:
 def syncfs(descriptor: int) -> None:
     """The system call."""
     _require(_LIBC.syncfs(descriptor))
+
+
+def sync_file_range(descriptor: int, start: int, size: int) -> None:
+    """The system call, which here writes that range and waits for it."""
+    _require(_LIBC.sync_file_range(descriptor, ctypes.c_long(start), ctypes.c_long(size), _WRITE_AND_WAIT))
 
 
 def _behind_multipath(path: str) -> str:
