@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.real.vm.images.changes import NFS_POINT, aligned, detach_loop_device, export, shell, unexport
 from tests.real.vm.images.database_client import POSTGRES
-from tests.real.vm.images.durability import CLUSTER, FILE, POINT, prepare
+from tests.real.vm.images.durability import CLUSTER, FILE, POINT, prepare, sync_file_range
 from tests.real.vm.images.volatile_disk import BLOCK
 from tests.real.vm.lab.gfs2_journal import LOG_HEADER
 from tests.real.vm.safe_writes.stage import Stage, opened, until
@@ -85,20 +85,21 @@ class Scenes(Stage):
                 return [first, _outcome(os.fdatasync, file), _outcome(os.fdatasync, again)]
 
     def two_threads(self) -> list[str]:
-        """Both wait in fsync for a slow page, after the disk has refused another."""
+        """One still waits in fdatasync for a slow page, while the other is told that the disk has refused a page.
+
+        The kernel tells each open file only once. A second fsync would make the error last, so the other makes none.
+        """
         disk = self._disk
         with self._written_file(), opened() as file, self._refusing(), ThreadPoolExecutor() as threads:
             disk.held.clear()
             disk.holds = True
             os.pwrite(file, disk.slow, 0)
-            calls = [threads.submit(_outcome, os.fdatasync, file)]
-            disk.held.wait()
             os.pwrite(file, REFUSED, 2 * CLUSTER)
-            before = disk.requests
-            calls.append(threads.submit(_outcome, os.fdatasync, file))
-            until(lambda: disk.requests > before)
+            waiting = threads.submit(_outcome, os.fdatasync, file)
+            disk.held.wait()
+            told = _outcome(sync_file_range, file, 2 * CLUSTER, BLOCK)
             disk.holds = False
-            return [call.result() for call in calls]
+            return [told, waiting.result()]
 
     def loop_device(self) -> list[str]:
         """A flushed write that is refused, one after the disk's recovery, and one after attaching the file anew."""
