@@ -55,6 +55,7 @@ OF_LOGINS = tuple(
         ),
         ("5-the-new-boot-is-another-machine", f"{FENCE}/machines.py", " and not awaits_its_writes:", ":"),
         ("5-a-daemon-that-is-down-is-overruled", f"{FENCE}/held_writes.py", "if is_daemon_down and", "if False and"),
+        ("5-a-new-boot-has-a-mount", f"{PLUGIN}/view.py", " if not only_writes_remain(state, life))", ")"),
         ("5-any-method-may-fence", f"{FENCE}/held_writes.py", "may_fence=uses_reservations", "may_fence=True"),
         ("5-the-exchange-waits-for-the-login", CROSSING, "targets -= state.fencing.held", "targets -= set()"),
         ("5-an-old-session-is-a-new-login", SESSIONS, "    if node.rebooted:\n", "    if True:\n"),

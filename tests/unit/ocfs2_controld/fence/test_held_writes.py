@@ -99,6 +99,20 @@ def test_another_node_goes_on_if_the_first_dies_as_its_login_begins():
     it.goes_on_after_the_write(survivor=2, seconds=100)
 
 
+def test_the_disks_are_reserved_again_after_a_restart_of_the_target_although_the_new_boot_has_no_key():
+    it = Scene()
+    it.reboot()
+    it.kill_ocfs2(1)
+    it.wipe()
+    it.start_ocfs2(1)
+    it.settle()
+    for number in (1, 2):
+        it.poll(number, operator=True)
+    it.settle()
+    assert all(disk.reserved for disk in it.san.disks)
+    it.goes_on_after_the_write()
+
+
 def test_an_operator_can_end_it():
     it = Scene()
     it.reboot()
