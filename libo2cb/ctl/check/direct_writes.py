@@ -35,6 +35,8 @@ def check_layouts(seen: Seen, cluster: str, *, protected: bool = False) -> Itera
         if volume.refcount:
             harm = "fsck.ocfs2 abort" if protected else "direct overwrites unsafe, and fsck.ocfs2 abort"
             why = f"a copy by cp or cat can make {harm}"
+            if not protected and volume.cluster_size > 1 << MIN_CLUSTER_BITS:
+                why += ", and cat can write wrong data"
             yield note(
                 "volumes", f"{has} refcount, with which {why}", f"optionally, move to a new volume: see {_MANUAL}"
             )

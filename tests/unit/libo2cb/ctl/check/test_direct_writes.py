@@ -32,10 +32,14 @@ def test_each_risky_feature_of_a_volume_is_named_once(tmp_path, options, noted):
     os.truncate(image, 64 << 20)
     make = f"mkfs.ocfs2 -F -b 4096 -N 2 -J size=4M -L vm --cluster-stack=cman {options}"
     subprocess.run([*make.split(), image], check=True, capture_output=True, stdin=subprocess.DEVNULL)
-    lines = direct_writes.check_layouts(dict.fromkeys(("/dev/sdb", "/dev/sdc"), read_superblock(image)), "prod")
+    seen = dict.fromkeys(("/dev/sdb", "/dev/sdc"), read_superblock(image))
+    lines = list(direct_writes.check_layouts(seen, "prod"))
     assert [(line.grade, line.what.partition(",")[0]) for line in lines] == [
         (Grade.NOTE, f"vm on /dev/sdb has the feature {it}") for it in noted
     ]
+    copies_wrongly = "refcount" in noted and "-C 4K" not in options
+    assert any("wrong data" in line.what for line in lines) is copies_wrongly
+    assert not any("wrong data" in line.what for line in direct_writes.check_layouts(seen, "prod", protected=True))
 
 
 def test_only_files_that_are_open_for_direct_writes_on_that_filesystem_are_found(tmp_path):
