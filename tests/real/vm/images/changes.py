@@ -303,6 +303,7 @@ def _add_names_and_attributes() -> None:
     }
     for name, change in names.items():
         _row(f"{name}, fsync of the folder", "written", _then(change, "fsync of the folder"), _make_others)
+    _row("rename, fsync of the file", "written", _then(names["rename"], "fsync"))
     attributes = {
         "setxattr": lambda file: os.setxattr(file, "user.new", b"new"),
         "large setxattr": lambda file: os.setxattr(file, "user.new", DATA[:3000]),
