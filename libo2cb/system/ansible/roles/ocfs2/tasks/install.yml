@@ -25,11 +25,11 @@
       ansible.builtin.replace:
         path: /etc/ocfs2/controld.toml
         regexp: "{{ ocfs2_place.regexp }}"
-        replace: "{{ ocfs2_place.replace }}"
+        replace: "{{ ocfs2_place.text }}"
         backup: true
       vars:
-        ocfs2_in_table: {regexp: '^(\s*\[kernel\].*)$', replace: '\1\nsafe_writes = false'}
-        ocfs2_at_end: {regexp: '\Z', replace: '\n[kernel]\nsafe_writes = false\n'}
+        ocfs2_in_table: {regexp: '^(\s*\[kernel\].*)$', text: '\1\nsafe_writes = false'}
+        ocfs2_at_end: {regexp: '\Z', text: '\n[kernel]\nsafe_writes = false\n'}
         ocfs2_place: "{{ ocfs2_in_table if ocfs2_found.has_kernel_table else ocfs2_at_end }}"
         ocfs2_found: "{{ ocfs2_survey.stdout | from_json }}"
       when: >-
