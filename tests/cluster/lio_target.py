@@ -26,13 +26,19 @@ TARGET = "iqn.disks"
 
 @dataclass(frozen=True)
 class Write:
-    """A write of a preempted node. `told` are the boots that know that a login has had to wait for it."""
+    """A write of a preempted node.
+
+    Attributes:
+        told: the boots that know that a login has had to wait for it.
+        lost: that node's boots for which a volume was waiting at the preemption.
+    """
 
     node: int
     port: str
     since: float
     until: float
     told: frozenset = frozenset()
+    lost: frozenset = frozenset()
 
 
 @dataclass(frozen=True)
@@ -209,14 +215,22 @@ class LioTarget(UnreliableArray):
         super().check_invariants()
         for write in self.writes:
             for life in write.told if write.until > self.now else ():
-                self._check_patience(life, write.node)
+                self._check_patience(life, write)
 
-    def _check_patience(self, life, victim):
-        state = self.nodes[life.node].ocfs2
+    def _is_back_without_a_volume(self, write):
+        """Whether the very boot that was lost is running, and has no lockspace. It has then left like any other."""
+        node = self.nodes[write.node]
+        return node.power and write.lost == {self.life(write.node)} and not node.kernel.dlm.spaces
+
+    def _check_patience(self, life, write):
+        state, victim = self.nodes[life.node].ocfs2, write.node
         if life != self.life(life.node) or state is None or not state.complete:
             return
-        if all(lost.node != victim for lost in (*needs_fence(state.table), *state.table.unseen)):
+        if any(lost.node == victim for lost in (*needs_fence(state.table), *state.table.unseen)):
+            return
+        if victim not in state.present or not self._is_back_without_a_volume(write):
             raise InvariantViolation(f"invariant 23: n{life.node} gives up waiting for the write of n{victim}")
+        self.writes = tuple(other for other in self.writes if other != write)
 
     # Fence calls.
 
@@ -245,7 +259,10 @@ class LioTarget(UnreliableArray):
             return abort.after(progress, call.step, ok=False)
         self._check_refence(call, key)
         port = sessions.port_of(self.initiator(key).real[-1])
-        self.writes = (*self.writes, Write(key, port, self.now, self.now + self.hold_seconds))
+        state = self.nodes[call.caller].ocfs2
+        awaited = needs_fence(state.table) if state and state.table else ()
+        lost = frozenset(life for life in awaited if life.node == key)
+        self.writes = (*self.writes, Write(key, port, self.now, self.now + self.hold_seconds, lost=lost))
         return abort.after_plain_preempt(progress, call.step, self._listing(name))
 
     def _are_logins_wanted(self, call):
