@@ -37,7 +37,7 @@ def test_the_unmount_hangs_if_the_next_commit_has_blocks():
 
 
 def test_the_unmount_crashes_if_the_next_commit_has_only_revokes():
-    """xfstests' generic/484 does this if background writeback happens to run while its disk fails."""
+    """So does generic/484 of xfstests, if background writeback happens to run while its disk fails."""
     script = f"""{VOLUME}; dd if=/bin/dash of=/mnt/0/file bs=4k count=1 conv=fsync
         {OUTAGE}; {NOTICE}"""
     with stock(RIG) as cluster:
