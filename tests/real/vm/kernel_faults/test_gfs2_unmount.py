@@ -6,18 +6,11 @@ Neither a cluster nor our module takes part.
 import pytest
 
 from tests.real.vm.lab.guest import GuestDied
-from tests.real.vm.lab.stock import Rig, stock
+from tests.real.vm.lab.stock import stock
+from tests.support.switchable_gfs2 import RIG, VOLUME
 
 pytestmark = pytest.mark.apart
 
-RIG = Rig(1, 0, 1, control="nobody", packages=("gfs2-utils", "dmsetup"))
-MOUNT = "mount -t gfs2 -o commit=600 /dev/mapper/lun /mnt/0"
-VOLUME = f"""set -e; export DM_DISABLE_UDEV=1; modprobe gfs2; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 /dev/vda
-    size=$(blockdev --getsz /dev/vda); dmsetup create lun --table "0 $size linear /dev/vda 0"; dmsetup mknodes
-    switch() {{ dmsetup load lun --table "0 $size $*"; dmsetup resume --nolockfs lun; }}
-    writeback() {{ echo $1 | tee /proc/sys/vm/dirty_{{expire,writeback}}_centisecs >/dev/null; }}
-    writeback 0; {MOUNT}"""
-"""Mounts a volume whose disk can be switched. Background writeback is off until it is given an interval."""
 OUTAGE = """switch error; writeback 1
     until dmesg | grep -q 'lost async page write'; do sleep 0.1; done
     switch linear /dev/vda 0"""

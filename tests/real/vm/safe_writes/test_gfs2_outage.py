@@ -5,9 +5,9 @@ If the disk refused such a write, GFS2 would withdraw, and its unmount would cra
 
 import pytest
 
-from tests.real.vm.kernel_faults.test_gfs2_unmount import MOUNT, RIG, VOLUME
 from tests.real.vm.lab import safe_writes
 from tests.real.vm.lab.stock import stock
+from tests.support.switchable_gfs2 import MOUNT, RIG, VOLUME
 
 pytestmark = pytest.mark.apart
 
