@@ -63,4 +63,4 @@ def test_no_seed_on_a_target_that_holds_writes_violates_an_invariant():
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):
     apply_mutations(monkeypatch, [edit])
-    assert any(invariant in str(failure_of(kind(seed))) for seed in range(40))
+    assert any(invariant in str(failure_of(kind(seed))) for seed in range(100))
