@@ -35,11 +35,16 @@ def check_layouts(seen: Seen, cluster: str, *, protected: bool = False) -> Itera
         if volume.refcount:
             harm = "fsck.ocfs2 abort" if protected else "direct overwrites unsafe, and fsck.ocfs2 abort"
             why = f"a copy by cp or cat can make {harm}"
-            if not protected and volume.cluster_size > 1 << MIN_CLUSTER_BITS:
+            if not protected and _has_large_clusters(volume):
                 why += ", and cat can write wrong data"
             yield note(
                 "volumes", f"{has} refcount, with which {why}", f"optionally, move to a new volume: see {_MANUAL}"
             )
+
+
+def _has_large_clusters(volume: Superblock) -> bool:
+    """Whether a cluster is more than one page, so that a write or a copy can cover only a part of it."""
+    return volume.cluster_size > 1 << MIN_CLUSTER_BITS
 
 
 def _loses_appends(volume: Superblock) -> bool:
@@ -47,7 +52,7 @@ def _loses_appends(volume: Superblock) -> bool:
 
     The fault is in the zeroing of the rest of a new cluster. A cluster of one page has no rest.
     """
-    return volume.append_dio and volume.cluster_size > 1 << MIN_CLUSTER_BITS
+    return volume.append_dio and _has_large_clusters(volume)
 
 
 def check_writers(mounts: Iterable[FstabLine]) -> Iterator[CheckLine]:
