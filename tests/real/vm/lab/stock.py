@@ -383,6 +383,13 @@ class StockCluster(Cluster):
             if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.console_tail()):
                 raise KernelComplained(f"{life.name}: {bad[0]}")
 
+    def discard(self, *numbers: int) -> None:
+        """Power these nodes off, and leave their present boots out of the check: the test has provoked a fault."""
+        for number in numbers:
+            self.power_off(number)
+            self.lives.remove(self.guests[number])
+            self.guests[number].close()
+
     def keep(self, place: Path | None = None) -> Path:
         """Copy the logs of all boots to a place that outlives the lab."""
         place = place or Path(tempfile.mkdtemp(prefix="stock-logs-"))
