@@ -2,7 +2,7 @@
 
 from tests.real.vm.lab.stock import Rig
 
-RIG = Rig(1, 0, 1, control="nobody", packages=("gfs2-utils", "dmsetup"))
+RIG = Rig(1, 0, 2, control="nobody", packages=("gfs2-utils", "dmsetup"))
 MOUNT = "mount -t gfs2 -o commit=600 /dev/mapper/lun /mnt/0"
 VOLUME = f"""set -e; export DM_DISABLE_UDEV=1; modprobe gfs2; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 /dev/vda
     size=$(blockdev --getsz /dev/vda); dmsetup create lun --table "0 $size linear /dev/vda 0"; dmsetup mknodes

@@ -16,6 +16,13 @@ OUTAGE = """switch error; writeback 1
     switch linear /dev/vda 0"""
 """The disk fails while committed blocks are written in place."""
 NOTICE = "sync --file-system /mnt/0 || true; dmesg | grep withdraw"
+UNMOUNT = """umount /mnt/0 &>/dev/null &
+    while sleep 0.5; kill -0 $!; do
+        cat /proc/$!/stack
+        if grep -Eq 'folio_wait_bit|lock_buffer|wait_on_buffer' /proc/$!/stack &&
+            grep -Eqx ' *0 +0' /sys/block/dm-0/inflight; then echo waits; break; fi
+    done"""
+"""It waits for ever if it waits for a block while the disk has no request."""
 
 
 def test_the_unmount_hangs_if_the_next_commit_has_blocks():
@@ -23,10 +30,9 @@ def test_the_unmount_hangs_if_the_next_commit_has_blocks():
         {OUTAGE}; touch /mnt/0/new; {NOTICE}"""
     with stock(RIG) as cluster:
         cluster.run(1, script).check()
-        state = cluster.run(1, "umount /mnt/0 &>/dev/null & sleep 30; ps -o stat= $!").out
-        cluster.power_off(1)
-        cluster.lives.pop().close()  # its kernel has complained
-    assert state.startswith("D"), "the kernel may have been repaired"
+        said = cluster.run(1, UNMOUNT).out
+        cluster.discard(1)
+    assert "waits" in said, "the kernel may have been repaired"
 
 
 def test_the_unmount_crashes_if_the_next_commit_has_only_revokes():
@@ -38,6 +44,5 @@ def test_the_unmount_crashes_if_the_next_commit_has_only_revokes():
         with pytest.raises(GuestDied):
             cluster.run(1, "umount /mnt/0")
         console = cluster.guests[1].machine.serial.read_text(errors="replace")
-        cluster.power_off(1)
-        cluster.lives.pop().close()
+        cluster.discard(1)
     assert "gfs2_jindex_free" in console

@@ -17,6 +17,12 @@ CHANGES = {
     "fsync of a folder": "chmod 700 folder; sync folder",
     "sync": f"{OVERWRITE}; sync --file-system .",
 }
+AWAIT_WRITEBACK = """exec 7>/dev/vdb
+    for _ in $(seq 10); do
+        before=$(grep nr_written /proc/vmstat); echo >&7
+        while grep -qx "$before" /proc/vmstat; do sleep 0.05; done
+    done"""
+"""Background writeback has had ten turns once it has written a page of another disk as often."""
 
 
 @pytest.mark.parametrize("with_module", [False, True], ids=["without", "with"])
@@ -29,7 +35,7 @@ def test_a_synced_volume_outlasts_a_short_outage(change, with_module):
         script = f"""{VOLUME}
             cd /mnt/0; mkdir folder; {OVERWRITE}; cd /; umount /mnt/0; {MOUNT}
             cd /mnt/0; {CHANGES[change]}
-            switch error; writeback 1; sleep 2; writeback 0; switch linear /dev/vda 0
+            switch error; writeback 1; {AWAIT_WRITEBACK}; writeback 0; switch linear /dev/vda 0
             dmesg"""
         assert "lost async page write" not in cluster.run(1, script).check()
         cluster.run(1, "touch /mnt/0/new && sync /mnt/0/new && umount /mnt/0").check()
