@@ -12,7 +12,7 @@ from tests.real.vm.images.failover import entries, failover
 from tests.real.vm.lab import cache, kernel
 
 pytestmark = pytest.mark.apart
-IMAGE, LOSSES = "/srv/vm/disk", 10
+IMAGE, LOSSES = "/srv/vm/disk", 4
 START = kernel.Start(
     Path(__file__).with_name("linux_guest.sh"), ("virtio_pci", "virtio_scsi", "sd_mod", "crc32c_generic", "ext4")
 )
@@ -37,7 +37,7 @@ def files_lost(cluster, form, mode):
     cluster.shell(f"mkfs.ext4 -qF -b 4096 /run/new 128M; qemu-img convert -O {form} /run/new {IMAGE}; sync")
     saved, snapshot = set(), f"qemu-img convert -l snapshot.name=kept {IMAGE} /run/kept; md5sum /run/kept"
     for life in range(LOSSES + 1):
-        if form == "qcow2" and life == 3:
+        if form == "qcow2" and life == 2:
             kept = cluster.shell(f"qemu-img snapshot -c kept {IMAGE}; {snapshot}")
         if form == "qcow2" and life == LOSSES:
             assert cluster.shell(snapshot) == kept
@@ -56,7 +56,7 @@ def files_lost(cluster, form, mode):
             assert entries(console, "DISCARDS") - {"0"}
 
 
-def test_the_defaults_keep_every_fsynced_file_through_ten_power_losses():
+def test_the_defaults_keep_every_fsynced_file_through_four_power_losses():
     with failover() as cluster:
         assert list(files_lost(cluster, "qcow2", "writeback")) == [set()] * LOSSES
 

@@ -18,11 +18,12 @@ from tests.real.vm.images.programs import NFS_SERVER, PREPARE, mariadb
 from tests.real.vm.lab import cache, safe_writes, uml
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.rig import Rig, emulated
-from tests.real.vm.lab.stock import NEWEST, stock
+from tests.real.vm.lab.stock import stock
 
 pytestmark = pytest.mark.apart
 
-KERNELS = {"uml": uml.FASTEST, "6.1-qemu": "", "6.12-qemu": "trixie", "newest-qemu": NEWEST}
+KERNELS = {"uml": uml.FASTEST, "6.1-qemu": "", "6.12-qemu": "trixie"}
+"""test_loading.py has the real kprobes of the newest kernel."""
 MEGABYTES = 600
 IMAGES = profile.layout(MEGABYTES << 20, 2, small_files=False)
 OLDER = ("-N", "2", "-b", "4096", "-C", "64K", "-J", "size=16M", "--fs-features=append-dio,refcount")

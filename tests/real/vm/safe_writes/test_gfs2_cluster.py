@@ -16,11 +16,12 @@ from tests.real.vm.images.image import SECONDS
 from tests.real.vm.lab import cache, safe_writes, uml
 from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.rig import Rig, emulated
-from tests.real.vm.lab.stock import NEWEST, stock
+from tests.real.vm.lab.stock import stock
 
 pytestmark = pytest.mark.apart
 
-KERNELS = {"uml": uml.FASTEST, "6.1-qemu": "", "6.12-qemu": "trixie", "newest-qemu": NEWEST}
+KERNELS = {"uml": uml.FASTEST, "6.1-qemu": "", "6.12-qemu": "trixie"}
+"""test_loading.py has the real kprobes of the newest kernel."""
 MEGABYTES = 400
 DELETED = "the text of a deleted file"
 VOLUME = Volume("gfs2", "/dev/vda", "/srv/web", ("noatime", TURN_OFF))

@@ -81,9 +81,14 @@ def endure(cluster, end):
     cluster.until("the outage has lasted", lambda: time.monotonic() >= end or not cluster.on)
 
 
-@pytest.mark.parametrize("paths", [1, 2])
-@pytest.mark.parametrize("answer", [NO, YES], ids=["no", "yes"])
-@pytest.mark.parametrize("scene", OUTAGES)
+@pytest.mark.parametrize(
+    ("scene", "answer", "paths"),
+    [
+        *(("cuts", NO, 1), ("cuts", NO, 2), ("cuts", YES, 2)),  # test_maintenance.py has a yes on one path
+        *(("stall", NO, 1), ("stall", YES, 2)),
+        *(("stall_without_pings", NO, 2), ("stall_without_pings", YES, 1)),
+    ],
+)
 def test_who_resets_and_that_no_fsync_succeeds_for_lost_data(scene, answer, paths):
     backstore, outages = OUTAGES[scene]
     # The worse of multipath's defaults: it queues nothing for an unknown array, and tests LIO's paths by reads.
