@@ -43,7 +43,7 @@ def test_without_the_module_the_volume_stops():
         cluster.run(1, EXPORT).check()
         list_uncached(cluster, "upper")
         said = cluster.run(1, "touch /mnt/0/new; dmesg").out
-        cluster.discard(1)
+        cluster.power_off_unchecked(1)
     assert "but physical max of" in said, "the kernel may have been repaired"
     assert "Read-only file system" in said
 

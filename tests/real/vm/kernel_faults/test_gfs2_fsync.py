@@ -113,4 +113,4 @@ def test_errors_panic_costs_the_node_when_the_whole_array_fails():
         cluster.run(2, "until dmesg | grep 'about to withdraw'; do sleep 1; done").check()
         assert PANIC in cluster.guests[1].machine.serial.read_text(errors="replace")
         assert cluster.on == [2]
-        cluster.discard(1, 2)
+        cluster.power_off_unchecked(1, 2)

@@ -31,5 +31,5 @@ def test_a_thaw_can_make_a_volume_withdraw():
     with stock(rig) as cluster:
         cluster.run(1, FREEZES)
         messages = cluster.run(1, "dmesg").out
-        cluster.discard(1)
+        cluster.power_off_unchecked(1)
     assert "adding buf while frozen" in messages, "the kernel may have been repaired"

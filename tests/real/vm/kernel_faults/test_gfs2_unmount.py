@@ -31,7 +31,7 @@ def test_the_unmount_hangs_if_the_next_commit_has_blocks():
     with stock(RIG) as cluster:
         cluster.run(1, script).check()
         said = cluster.run(1, UNMOUNT).out
-        cluster.discard(1)
+        cluster.power_off_unchecked(1)
     assert "waits" in said, "the kernel may have been repaired"
 
 
@@ -44,5 +44,5 @@ def test_the_unmount_crashes_if_the_next_commit_has_only_revokes():
         with pytest.raises(GuestDied):
             cluster.run(1, "umount /mnt/0")
         console = cluster.guests[1].machine.serial.read_text(errors="replace")
-        cluster.discard(1)
+        cluster.power_off_unchecked(1)
     assert "gfs2_jindex_free" in console

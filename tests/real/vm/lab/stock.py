@@ -383,7 +383,7 @@ class StockCluster(Cluster):
             if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.console_tail()):
                 raise KernelComplained(f"{life.name}: {bad[0]}")
 
-    def discard(self, *numbers: int) -> None:
+    def power_off_unchecked(self, *numbers: int) -> None:
         """Power these nodes off, and leave their present boots out of the check: the test has provoked a fault."""
         for number in numbers:
             self.power_off(number)

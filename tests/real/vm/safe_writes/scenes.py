@@ -60,7 +60,7 @@ def play(
         command = f"{shlex.quote(sys.executable)} -m tests.real.vm.safe_writes.{program} </out/job"
         said = cluster.run(1, command, 600).check()
         if logs_errors:
-            cluster.discard(1)
+            cluster.power_off_unchecked(1)
         else:
             assert "ERROR" not in cluster.run(1, "dmesg | grep ocfs2_").out
     return dict(zip(scenes, json.loads(said.splitlines()[-1]), strict=True))
