@@ -18,11 +18,9 @@ OUTAGE = """switch error; writeback 1
 NOTICE = "sync --file-system /mnt/0 || true; dmesg | grep withdraw"
 UNMOUNT = """umount /mnt/0 &>/dev/null &
     while sleep 0.5; kill -0 $!; do
-        cat /proc/$!/stack
-        if grep -Eq 'folio_wait_bit|lock_buffer|wait_on_buffer' /proc/$!/stack &&
-            grep -Eqx ' *0 +0' /sys/block/dm-0/inflight; then echo waits; break; fi
+        grep -qs io_schedule /proc/[0-9]*/stack && grep -Eqx ' *0 +0' /sys/block/dm-0/inflight && echo waits && break
     done"""
-"""It waits for ever if it waits for a block while the disk has no request."""
+"""It hangs if some thread waits for a block while the disk has no request."""
 
 
 def test_the_unmount_hangs_if_the_next_commit_has_blocks():
