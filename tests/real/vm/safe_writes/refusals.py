@@ -149,6 +149,8 @@ class Scenes(Stage):
             results["rows"], results["next checkpoint"] = _sql("select count(*) from t"), _sql("checkpoint")
             results["panicked"] = "PANIC" in Path("/run/db/log").read_text()
             shell(f"{POSTGRES}/pg_ctl -D {POINT}/db -t 300 stop || true")
+            # pg_ctl returns while the server still has its folder open.
+            shell("while pgrep -x -r R,S,D postgres; do sleep 0.1; done")
         return results
 
     def refused_commit(self, what: str) -> str:
