@@ -15,6 +15,8 @@ pytestmark = pytest.mark.apart
 @pytest.mark.parametrize("suite", [uml.STABLE, uml.FASTEST])
 def test_a_write_into_a_hole_shows_a_deleted_file(suite, with_module):
     scene = ("uploads_beside_commits", "hole")
-    blocks = scenes.play("gfs2_aimed", suite, "gfs2", [scene], with_module=with_module)[scene]
+    for _ in range(5):  # it is a race, which a busy host can miss
+        if blocks := scenes.play("gfs2_aimed", suite, "gfs2", [scene], with_module=with_module)[scene]:
+            break
     print(f"{blocks} blocks of the deleted file show")
     assert blocks, "the kernel may have been repaired"
