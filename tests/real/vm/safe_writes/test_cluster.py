@@ -157,8 +157,9 @@ def test_two_nodes_fill_the_same_clusters(cluster):
 
 
 def test_the_module_says_when_its_probes_are_switched_off(cluster):
-    if cluster.rig.kind == "uml":
-        pytest.skip("User-Mode Linux has no kprobes")
+    assert cluster.shell(f"cat {safe_writes.WORKING}") == "Y\n"
+    if cluster.rig.kind == "uml":  # its stand-in for kprobes has no switch
+        return
     for switch in ("/sys/kernel/debug/kprobes/enabled", "/proc/sys/kernel/ftrace_enabled"):
         cluster.run(1, f"echo 0 >{switch}")  # recent kernels refuse the second
         said = cluster.shell(f"cat {safe_writes.WORKING} /proc/self/fdinfo/0 </srv/vm/older-file; echo 1 >{switch}")
