@@ -6,6 +6,7 @@ gfs2_log_flush returns nothing. Here one block of the disk fails instead, and no
 """
 
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -17,7 +18,7 @@ from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST
-from tests.real.vm.scsi.lab import Storage, cluster_on
+from tests.real.vm.scsi.lab import Storage
 
 pytestmark = pytest.mark.apart
 
@@ -97,7 +98,9 @@ def test_with_barriers_a_commit_record_reaches_the_disk_before_its_transaction(o
 
 def test_errors_panic_costs_the_node_when_the_whole_array_fails():
     """That is why `setup volume` only offers it. n1 has the option, and n2 has not."""
-    with cluster_on(Storage(paths=2)) as cluster:
+    rig = Storage(paths=2).rig(2, 1, 0)
+    # Otherwise both nodes would reset themselves, whatever their options.
+    with stock(replace(rig, fencing=f"{rig.fencing}\ncache_survives = true")) as cluster:
         disk = cluster.disks[0].device
         cluster.install(1, "gfs2-utils")
         cluster.mount_all()  # waits for the registrations
@@ -105,6 +108,7 @@ def test_errors_panic_costs_the_node_when_the_whole_array_fails():
         cluster.run(1, f"{mkfs_gfs2('web', journals=2)} -K -r 32 {disk}").check()
         for number, errors in ((1, "panic"), (2, "withdraw")):
             cluster.run(number, f"mount -t gfs2 -o errors={errors} {disk} /mnt/0; date >/mnt/0/{number}; sync").check()
+        cluster.run(1, "cat /mnt/0/1").check()  # or it would have to read the folder, and never get to its write
         cluster.target.cut((1, 2))
         for number in (1, 2):
             cluster.run(number, "multipathd disablequeueing maps").check()  # as when the setup's 15 minutes are over
