@@ -6,7 +6,6 @@ gfs2_log_flush returns nothing. Here one block of the disk fails instead, and no
 """
 
 from contextlib import suppress
-from dataclasses import replace
 
 import pytest
 
@@ -18,7 +17,7 @@ from tests.real.vm.lab.guest import GuestDied
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import Rig, stock
 from tests.real.vm.lab.uml import FASTEST
-from tests.real.vm.scsi.lab import Storage
+from tests.real.vm.scsi.lab import Storage, cluster_on
 
 pytestmark = pytest.mark.apart
 
@@ -96,11 +95,17 @@ def test_with_barriers_a_commit_record_reaches_the_disk_before_its_transaction(o
         cluster.power_off(1)
 
 
+class WaitedFor(Storage):
+    """With the setup's own answer, both nodes would reset themselves, whatever their mount options."""
+
+    def configure(self, cluster, number):
+        super().configure(cluster, number)
+        cluster.run(number, f"ours ocfs2_ctl fence setup scsi --yes --wait-for-array {self.device(0)}").check()
+
+
 def test_errors_panic_costs_the_node_when_the_whole_array_fails():
     """That is why `setup volume` only offers it. n1 has the option, and n2 has not."""
-    rig = Storage(paths=2).rig(2, 1, 0)
-    # Otherwise both nodes would reset themselves, whatever their options.
-    with stock(replace(rig, fencing=f"{rig.fencing}\ncache_survives = true")) as cluster:
+    with cluster_on(WaitedFor(paths=2)) as cluster:
         disk = cluster.disks[0].device
         cluster.install(1, "gfs2-utils")
         cluster.mount_all()  # waits for the registrations
