@@ -69,7 +69,9 @@ class Series:
         except Spoiled as why:
             spoiled = str(why)
         except AssertionError as why:
-            checker.findings.append(Finding("no recovery", str(why)[:1000]))
+            text = str(why)  # a command comes first, and its error last
+            shortened = text if len(text) < 2000 else f"{text[:500]} ... {text[-1500:]}"
+            checker.findings.append(Finding("no recovery", shortened))
             self.cluster.each(self._save_state, self.cluster.running)
         except Exception as error:  # noqa: BLE001 (a fault of the lab; the rounds so far still count)
             spoiled = f"a fault of the lab: {error!r}"

@@ -64,4 +64,6 @@ def mariadb_server(folder: str, *settings: str) -> str:
     """The command for Debian 13's MariaDB, with its defaults except for these settings."""
     tree = cache.with_dependencies("trixie", "mariadb-server", "mariadb-client")
     server = f"{cache.command_in(tree, '../sbin/mariadbd')} --no-defaults --user=root --basedir={tree}/usr"
+    # By default it reserves 8 TiB of addresses, which User-Mode Linux 6.12 lacks. The pool itself has this size anyway.
+    server += " --innodb-buffer-pool-size-max=128M"
     return server + "".join(f" --{it}" for it in ("skip-networking", f"datadir={folder}", *settings))
