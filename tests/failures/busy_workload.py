@@ -1,6 +1,9 @@
 """What runs on the busy site beside the usual jobs: large writes, a full page cache, and two databases."""
 
 import shlex
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +24,9 @@ _LOADS: Final = {
     # The file is twice the dirty limit. A flush can follow its writer to its end, so a larger one would seem to hang.
     "buffered": f"{_DD} count=16 seek=$((step % 4 * 16))",
 }
-_REST: Final = "while [ -e /run/rest ]; do sleep 1; done"
+_REST_FLAG: Final = "/out/rest"
+"""The host can set it without a command, which a paused or dying guest would not answer."""
+_REST: Final = f"while [ -e {_REST_FLAG} ]; do sleep 1; done"
 _DATABASES: Final = ("postgres", "mariadb")
 
 
@@ -68,6 +73,8 @@ class BusyWorkload(Workload):
         self._point = point
         self._ledgers: dict[str, list[Path]] = {database: [] for database in _DATABASES}
         self._lost: set[str] = set()
+        self._rests = 0
+        self._rest_lock = threading.Lock()
 
     @property
     def commits(self) -> int:
@@ -109,7 +116,7 @@ class BusyWorkload(Workload):
             guest.run(f"{command} >/out/{ledger.name} 2>/out/{ledger.name}.errors </dev/null &").check()
 
     def end(self, guest: Guest, seconds: float) -> None:
-        guest.run("rm -f /run/load /run/rest").check()
+        guest.run(f"rm -f /run/load {_REST_FLAG}").check()
         super().end(guest, seconds)
         # The brackets keep each pattern from matching this script.
         script = """
@@ -119,6 +126,25 @@ class BusyWorkload(Workload):
         """
         guest.run(script, seconds=seconds).check()
 
+    @contextmanager
+    def resting(self) -> Iterator[bool]:
+        self._count_rests(1)
+        try:
+            yield True
+        finally:
+            self._count_rests(-1)
+
+    def _count_rests(self, change: int) -> None:
+        """Several checks can ask for a rest at once."""
+        with self._rest_lock:
+            self._rests += change
+            for guest in {job.guest for job in self.jobs if job.kind == LOAD and job.guest.machine.lives()}:
+                flag = guest.out / Path(_REST_FLAG).name
+                if self._rests:
+                    flag.touch()
+                else:
+                    flag.unlink(missing_ok=True)
+
     def lost_commits(self, reader: Guest, seconds: float, *, again: bool = False) -> int:
         """Wait until each database commits again, wherever it runs. With `again`, first start them on the reader.
 
@@ -126,13 +152,11 @@ class BusyWorkload(Workload):
         """
         if again:
             self._stand_by(reader)
-        writers = {job.guest for job in self.jobs if job.kind == LOAD and job.guest.machine.lives()}
-        for guest in writers:
-            guest.run("touch /run/rest").check()
-        for database, before in [(it, self._commits(it)) for it in _DATABASES]:
-            until(f"{database} commits", lambda it=database, had=before: self._commits(it) > had + 1, seconds, step=1)
-        for guest in writers:
-            guest.run("rm /run/rest").check()
+        with self.resting():
+            for database, before in [(it, self._commits(it)) for it in _DATABASES]:
+                until(
+                    f"{database} commits", lambda it=database, had=before: self._commits(it) > had + 1, seconds, step=1
+                )
         new = set().union(*map(lost_commits, self._ledgers.values())) - self._lost
         self._lost |= new
         return len(new)

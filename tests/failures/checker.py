@@ -163,8 +163,18 @@ class Checker:
                     return
                 if _LONG_RECOVERY.search(self._status(boot, job, since).out):
                     return
+            if self._is_only_slow(job, progress):
+                return
             if job.progress() == progress and boot.lives and job in boot.jobs and not job.errors():
                 self.find("status OK", f"n{boot.number} said OK while {job.point} hung")
+
+    def _is_only_slow(self, job: Job, progress: int) -> bool:
+        """Whether the writer goes on once the large writers rest. Behind them, one file can take a minute."""
+        with self._cluster.workload.resting() as has_large_writers:
+            for _ in range(2 * _FURTHER_LOOKS if has_large_writers else 0):
+                if self._ends.wait(STATUS_SECONDS / _FURTHER_LOOKS) or job.progress() != progress:
+                    return True
+        return False
 
     def _status(self, boot: Boot, job: Job, since: float):
         """Run status, and keep its output with the logs."""

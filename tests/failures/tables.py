@@ -124,11 +124,12 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     elif not wrong:
         sentences.append("No round needed an operator.")
     checks = [it for it in failed if it.name == "fsck"]
+    leaks = sum(it.has_only_leaked or it.ocfs2_has_only_leaked for it in checks)
     for what, count in (
         ("The setup failed", sum(it.name == "start" for it in failed)),
         ("The cold start failed", sum(it.name == "cold start" for it in failed)),
-        ("Afterwards fsck found errors", sum(not it.has_only_leaked for it in checks)),
-        ("GFS2 leaked blocks", sum(it.has_only_leaked for it in checks)),
+        ("Afterwards fsck found errors", len(checks) - leaks),
+        ("The kernel leaked some free space", leaks),
     ):
         if count:
             sentences.append(f"{what} on {count:,} of {counted(len(records), 'cluster')}.")

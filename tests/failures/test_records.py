@@ -213,12 +213,15 @@ def test_a_failed_fsck_is_not_counted_as_a_failed_round():
     assert text.endswith("fsck found errors on 1 of 1 cluster.")
 
 
-def test_the_summary_says_plainly_that_nothing_was_lost_and_tells_a_leak_from_damage():
-    leak = RoundRecord("fsck", 0, "failed", ["fsck: /mnt/0 (gfs2) has leaked the blocks of interrupted creates"])
+@pytest.mark.parametrize(
+    "found", ["(gfs2) has leaked the blocks of interrupted creates", "(ocfs2) has leaked free clusters"]
+)
+def test_the_summary_says_plainly_that_nothing_was_lost_and_tells_a_leak_from_damage(found):
+    leak = RoundRecord("fsck", 0, "failed", [f"fsck: /mnt/0 {found}"])
     sound = replace(SERIES, rounds=[ROUNDS[1]], lost_files=0)
     assert tables.summary([sound, replace(sound, rounds=[ROUNDS[1], leak])]) == (
         f"In 2 rounds with release {VERSION}, no acknowledged write was lost: 2,000 fsynced files and 40 updates of a"
-        " shared counter. No round needed an operator. GFS2 leaked blocks on 1 of 2 clusters."
+        " shared counter. No round needed an operator. The kernel leaked some free space on 1 of 2 clusters."
     )
 
 

@@ -17,6 +17,7 @@ GROUP: Final = "shared"
 DAMAGED: Final = "is damaged"
 """What fsck has found, if it is none of the known leaks."""
 GFS2_LEAK: Final = "has leaked the blocks of interrupted"
+OCFS2_LEAK: Final = "has leaked free clusters"
 PACKAGES: Final = (
     *("gfs2-utils", "lvm2", "lvm2-lockd", "libdlm3", "libdlmcontrol3", "libsanlock-client1"),
     *("libaio1", "libedit2", "libdevmapper1.02.1", "libdevmapper-event1.02.1"),
@@ -79,7 +80,7 @@ class Volume:
             rest, leaks = _OCFS2_LEAK.subn("", output)
             if "All passes succeeded" not in rest or re.search(r"\[[A-Z_]+\]", rest) or code != 0:
                 return DAMAGED
-            return "has leaked free clusters" if leaks else ""
+            return OCFS2_LEAK if leaks else ""
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
         passes, last, _ = output.partition("Starting check_statfs")
         complaints = [line for line in passes.splitlines() if not _GFS2_PROGRESS.fullmatch(line)]

@@ -5,7 +5,8 @@ Their output is on the host, so the record of what was fsynced outlives their no
 
 import itertools
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -156,6 +157,11 @@ class Workload:
     def lost_commits(self, _reader: Guest, _seconds: float, *, again: bool = False) -> int:  # noqa: ARG002
         """How many of those are newly missing."""
         return 0
+
+    @contextmanager
+    def resting(self) -> Iterator[bool]:
+        """Pause the jobs that only keep the paths full. Yields whether there are any."""
+        yield False
 
     def doubled_increments(self) -> int:
         """How many were lost for certain. This needs no node."""
