@@ -30,7 +30,8 @@ def _await_the_fence(context: RoundContext, others: list[Boot]) -> None:
     context.until_down()
     context.until_logged("life_fenced", others)
     marks = {job: job.progress() for boot in others for job in boot.jobs[:1]}
-    cluster.until("the others write", lambda: all(job.progress() != mark for job, mark in marks.items()))
+    with cluster.workload.resting():  # behind the large writers, one file can take longer than the margin
+        cluster.until("the others write", lambda: all(job.progress() != mark for job, mark in marks.items()))
     took = time.monotonic() - began
     lines = (line for boot in others for line in cluster.lines(boot.number, OCFS2))
     fence = max(line["seconds"] for line in lines if line["event"] == "fence_answered")
