@@ -16,7 +16,8 @@ from tests.real.vm.lab.stock import NEWEST, stock
 pytestmark = pytest.mark.apart
 
 FIO = "--rw=randwrite --bsrange=4k-128k --size=24M --fallocate=none --ioengine=io_uring --iodepth=8 --fdatasync=16"
-KERNELS = {"6.1": "bookworm", "6.12": "trixie", "6.17": f"{NEWEST}/6.17.13", "newest": NEWEST}
+KERNELS = {"6.17": f"{NEWEST}/6.17.13", "newest": NEWEST}
+"""Those without User-Mode Linux. safe_writes/test_cluster.py has images and fio on 6.1 and 6.12."""
 QEMU = Qemu(suite="trixie")
 DISKS = {"ocfs2": "/dev/vda", "gfs2": "/dev/vdb"}
 
