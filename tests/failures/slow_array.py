@@ -3,9 +3,10 @@
 The usual jobs rest meanwhile. They change too few inodes to show a journal that is replayed twice.
 """
 
+import threading
 from collections.abc import Sequence
 
-from tests.failures.cluster import Boot
+from tests.failures.cluster import PATIENCE, Boot
 from tests.failures.rounds import Family, RoundContext, _round
 from tests.support import replayed_files
 
@@ -27,10 +28,17 @@ def _fail_and_return(context: RoundContext, victims: Sequence[Boot]) -> None:
     cluster, point = context.cluster, context.cluster.volumes.all[0].point
     directories = {it.number: f"{point}/slow-{len(cluster.boots)}-n{it.number}" for it in victims}
     synced: list[int] = []
+    together = threading.Barrier(len(victims))
 
     def append(boot: Boot) -> None:
         script = "".join(f"({replayed_files.append(each, boot.number)}) & " for each in directories.values())
         synced.append(cluster.run(boot.number, f"{script}wait").check().count("synced"))
+
+    def come_back(boot: Boot) -> None:
+        cluster.enter(boot)
+        together.wait(PATIENCE)  # a node that comes seconds later finds the journal clean
+        cluster.mount_volumes(boot.number)
+        append(boot)
 
     cluster.each(cluster.end_jobs, context.nodes)
     for command in (replayed_files.create, replayed_files.leave_in_journal):
@@ -41,7 +49,7 @@ def _fail_and_return(context: RoundContext, victims: Sequence[Boot]) -> None:
         for boot in cluster.running[:1]:
             cluster.in_background(boot, append)
         for boot in cluster.boot_up(sorted(directories)):
-            cluster.in_background(boot, lambda it: (cluster.enter(it), cluster.mount_volumes(it.number), append(it)))
+            cluster.in_background(boot, come_back)
         for boot in cluster.running:
             boot.up.result()
     finally:
