@@ -200,6 +200,18 @@ class Checker:
 
     # After a round.
 
+    def check_replays(self) -> None:
+        """No two running nodes have replayed the same journal of GFS2 from the same block.
+
+        That overwrites newer data. The files need not show it, because another node may still write its copy back.
+        """
+        replays = []
+        for boot in self._cluster.running:
+            boot.guest.messages()
+            replays += _GFS2_REPLAY.findall("\n".join(boot.guest.kernel))
+        if len(replays) > len(set(replays)):
+            self.find("second replay", "GFS2 has replayed a journal twice")
+
     def longest_pause(self, boots: Iterable[Boot]) -> float | None:
         """Since the last call, among the writers of those of these nodes that still run."""
         healthy = [boot.guest for boot in boots if boot.lives]

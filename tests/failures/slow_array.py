@@ -54,6 +54,7 @@ def _fail_and_return(context: RoundContext, victims: Sequence[Boot]) -> None:
             boot.up.result()
     finally:
         cluster.target.slow_down(0)
+    context.checker.check_replays()
     cluster.each(cluster.end_work, cluster.running)  # a cache could hide the loss
     cluster.mount_volumes(reader := cluster.on[0])
     kept = sum(cluster.run(reader, replayed_files.read(each)).check().count("new") for each in directories.values())
