@@ -39,7 +39,8 @@ KEYS_SECONDS: Final = 60.0
 """Seconds between two readings: of the paths, of the volumes and controld.toml, and of whether the keys are kept."""
 FRESH_SECONDS: Final = 4.0
 """For how long another node's message counts. It sends one with each look."""
-_PEER_COUNTDOWN: Final = "array of a peer"
+_PEER_COUNTDOWN: Final = "waiting for a peer's array"
+"""Status shows the obstacle whose name sorts first. One of this node's own can be the cause, as on a clone."""
 
 
 class ArrayOutage(Plugin):
