@@ -22,6 +22,7 @@ from libo2cb.status.schema import Ocfs2Report
 from libo2cb.threads import in_thread
 from libo2cb.volumes.shutdown import is_shutting_down
 from ocfs2_controld.core.events import FencingReadiness, ResetDue
+from ocfs2_controld.core.fencing import PEER_COUNTDOWN
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.array_outage import kernel, rule
@@ -39,8 +40,6 @@ KEYS_SECONDS: Final = 60.0
 """Seconds between two readings: of the paths, of the volumes and controld.toml, and of whether the keys are kept."""
 FRESH_SECONDS: Final = 4.0
 """For how long another node's message counts. It sends one with each look."""
-_PEER_COUNTDOWN: Final = "waiting for a peer's array"
-"""Status shows the obstacle whose name sorts first. One of this node's own can be the cause, as on a clone."""
 
 
 class ArrayOutage(Plugin):
@@ -99,7 +98,7 @@ class ArrayOutage(Plugin):
 
     async def on_failure(self) -> None:
         """Let mounts and fences go ahead."""
-        for method in (COUNTDOWN, _PEER_COUNTDOWN):
+        for method in (COUNTDOWN, PEER_COUNTDOWN):
             self._report(FencingReadiness(method))
         await self.close()
 
@@ -258,7 +257,7 @@ class ArrayOutage(Plugin):
         self._lost_by_peers = {node: it for node, it in self._lost_by_peers.items() if now < it[0] + FRESH_SECONDS}
         counting = sorted(node for node, (_, lost) in self._lost_by_peers.items() if lost.holds_fences)
         why = f"{self._state.engine.name(counting[0])} has lost its array, and may reset itself" if counting else ""
-        self._report(FencingReadiness(_PEER_COUNTDOWN, why))
+        self._report(FencingReadiness(PEER_COUNTDOWN, why))
 
         answering = {disk.identity for disk in self._disks if disk.title in read} | self._running_arrays()
         if vouched := answering & self._lost_elsewhere():
