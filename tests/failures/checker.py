@@ -37,6 +37,11 @@ class Finding:
     text: str
 
 
+def _has_second_replay(kernel_log: str) -> bool:
+    replays = _GFS2_REPLAY.findall(kernel_log)
+    return len(replays) > len(set(replays))
+
+
 def known_causes(findings: Iterable[Finding], kernel_log: Iterable[str]) -> list[str]:
     """Hints for whoever reads the record of a round that has failed. They excuse nothing."""
     kinds = {finding.kind for finding in findings}
@@ -47,7 +52,7 @@ def known_causes(findings: Iterable[Finding], kernel_log: Iterable[str]) -> list
         return hints
     if "recover_slot jid -2" in log:
         hints.append("GFS2 logged 'recover_slot jid -2' in this series, and may have skipped a journal")
-    if len(replays := _GFS2_REPLAY.findall(log)) > len(set(replays)):
+    if _has_second_replay(log):
         hints.append("GFS2 replayed a journal twice from the same block in this series, perhaps because of a gap in it")
     return hints
 
@@ -205,11 +210,11 @@ class Checker:
 
         That overwrites newer data. The files need not show it, because another node may still write its copy back.
         """
-        replays = []
+        lines = []
         for boot in self._cluster.running:
             boot.guest.messages()
-            replays += _GFS2_REPLAY.findall("\n".join(boot.guest.kernel))
-        if len(replays) > len(set(replays)):
+            lines += boot.guest.kernel
+        if _has_second_replay("\n".join(lines)):
             self.find("second replay", "GFS2 has replayed a journal twice")
 
     def longest_pause(self, boots: Iterable[Boot]) -> float | None:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from libo2cb.daemon.cli import VERSION
-from tests.failures.volumes import GFS2_LEAK, OCFS2_LEAK
+from tests.failures.volumes import GFS2_LEAK
 from tests.real.vm.lab.machine import PROJECT, SOURCE
 
 Outcome = Literal["passed", "failed", "spoiled"]
@@ -39,15 +39,17 @@ class RoundRecord(NamedTuple):
     def is_round(self) -> bool:
         return self.name not in _NO_ROUNDS
 
-    @property
-    def has_only_leaked(self) -> bool:
-        """Whether all that was found is GFS2's known leak of blocks, which is the kernel's fault and loses no data."""
-        return bool(self.findings) and all(f"(gfs2) {GFS2_LEAK}" in text for text in self.findings)
+    def found_only(self, words: str) -> bool:
+        """Whether something was found, and each finding has these words."""
+        return bool(self.findings) and all(words in text for text in self.findings)
 
     @property
-    def ocfs2_has_only_leaked(self) -> bool:
-        """Likewise for OCFS2's known leak. That needs a second failure during a recovery, so no gate forgives it."""
-        return bool(self.findings) and all(OCFS2_LEAK in text for text in self.findings)
+    def has_only_leaked(self) -> bool:
+        """Whether all that was found is GFS2's known leak of blocks, which is the kernel's fault and loses no data.
+
+        OCFS2's known leak needs a second failure during a recovery, so no gate forgives it.
+        """
+        return self.found_only(f"(gfs2) {GFS2_LEAK}")
 
     @property
     def lost_data(self) -> bool:

@@ -14,6 +14,7 @@ from tests.failures import coverage
 from tests.failures.ledger import RoundRecord, SeriesRecord
 from tests.failures.plan import METHODS
 from tests.failures.rounds import ROUNDS, Family
+from tests.failures.volumes import OCFS2_LEAK
 from tests.real.vm.lab.machine import SOURCE
 
 PAGE: Final = SOURCE / "docs/internals/failures.md"
@@ -124,7 +125,7 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     elif not wrong:
         sentences.append("No round needed an operator.")
     checks = [it for it in failed if it.name == "fsck"]
-    leaks = sum(it.has_only_leaked or it.ocfs2_has_only_leaked for it in checks)
+    leaks = sum(it.has_only_leaked or it.found_only(OCFS2_LEAK) for it in checks)
     for what, count in (
         ("The setup failed", sum(it.name == "start" for it in failed)),
         ("The cold start failed", sum(it.name == "cold start" for it in failed)),

@@ -33,6 +33,5 @@ def test_our_reader_avoids_the_oops_of_proto_name(boot):
     cluster.begin(1, f"taskset 2 bash -c '{CARELESS}'", "careless")
     with pytest.raises(GuestDied):
         cluster.run(1, MOUNTS)
-    crashed = cluster.lives.pop()
-    assert "proto_name_show" in crashed.machine.serial.read_text()
-    crashed.close()
+    assert "proto_name_show" in cluster.guests[1].machine.serial.read_text()
+    cluster.power_off_unchecked(1)

@@ -53,10 +53,8 @@ def overwrite_with_a_refused_commit(cluster, errors):
     acknowledged = False
     with suppress(GuestDied):
         acknowledged = guest.run("printf new | dd of=/mnt/0/file conv=notrunc,fsync").code == 0
-    cluster.power_off(1)
     console = guest.machine.serial.read_text(errors="replace")
-    cluster.lives.remove(guest)  # its kernel has complained
-    guest.close()
+    cluster.power_off_unchecked(1)
     cluster.boot(1)
     return acknowledged, console, cluster.run(1, "mount -t gfs2 /dev/vda /mnt/0; cat /mnt/0/file; umount /mnt/0").out
 
@@ -95,17 +93,10 @@ def test_with_barriers_a_commit_record_reaches_the_disk_before_its_transaction(o
         cluster.power_off(1)
 
 
-class WaitedFor(Storage):
-    """With the setup's own answer, both nodes would reset themselves, whatever their mount options."""
-
-    def configure(self, cluster, number):
-        super().configure(cluster, number)
-        cluster.run(number, f"ours ocfs2_ctl fence setup scsi --yes --wait-for-array {self.device(0)}").check()
-
-
 def test_errors_panic_costs_the_node_when_the_whole_array_fails():
     """That is why `setup volume` only offers it. n1 has the option, and n2 has not."""
-    with cluster_on(WaitedFor(paths=2)) as cluster:
+    # With the setup's own answer, both nodes would reset themselves, whatever their mount options.
+    with cluster_on(Storage(paths=2, setup_options="--wait-for-array")) as cluster:
         disk = cluster.disks[0].device
         cluster.install(1, "gfs2-utils")
         cluster.mount_all()  # waits for the registrations

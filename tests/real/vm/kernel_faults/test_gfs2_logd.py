@@ -33,4 +33,4 @@ def test_only_a_kernel_without_preemption_stops(boot):
     cluster.run(1, "mount -t debugfs debugfs /sys/kernel/debug; echo none >/sys/kernel/debug/sched/preempt").check()
     with pytest.raises(GuestDied, match="no answer"):
         cluster.run(1, holes, seconds=3 * with_the_default.seconds)
-    cluster.lives.pop().close()
+    cluster.power_off_unchecked(1)

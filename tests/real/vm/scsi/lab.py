@@ -79,6 +79,7 @@ class Storage(Disks):
         tgt: the target is tgt, and not LIO.
         backstore: further options of `lio.Lio`. By default it reports a write cache, but loses nothing.
         covered: how many of the LUNs `ocfs2_ctl fence setup scsi` gets whenever a node is configured.
+        setup_options: of that command.
     """
 
     release: int | None = None
@@ -89,6 +90,7 @@ class Storage(Disks):
     unrecognised: bool = False
     tgt: bool = False
     covered: int = 0
+    setup_options: str = ""
     backstore: tuple[str, ...] = ()
 
     needs_switch = True
@@ -119,7 +121,7 @@ class Storage(Disks):
         """Set a node up as its operator would."""
         if disks := " ".join(disk.device for disk in cluster.disks[: self.covered]):
             _install, setup, _restart = typed("scsi")
-            command = f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes"
+            command = f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes {self.setup_options}"
             cluster.run(number, tgt.accepted(command) if self.tgt else command).check()
 
     def connect(self, target: lio.Lio, number: int, luns: int) -> str:
