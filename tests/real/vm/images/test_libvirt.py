@@ -46,9 +46,11 @@ DOMAIN = """<domain type="qemu">
 </domain>"""
 
 
-def test_a_guest_migrates_while_it_writes_and_cannot_be_started_twice(boot, tmp_path):
+@pytest.mark.parametrize("suite", ["bookworm", uml.STABLE])
+def test_a_guest_migrates_while_it_writes_and_cannot_be_started_twice(boot, tmp_path, suite):
+    """test_kernels.py migrates guests on later kernels."""
     packages = cache.lacking("libvirt-daemon-system", "libvirt-clients")
-    cluster = boot(Rig(suite=uml.FASTEST, packages=tuple(packages)))
+    cluster = boot(Rig(suite=suite, packages=tuple(packages)))
     cluster.mount_all()
     image = Image.new("/mnt/0/shop", "qcow2", 8)
     image.create(cluster.guests[1])

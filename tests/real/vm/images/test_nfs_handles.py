@@ -21,7 +21,7 @@ EXPORT = f"""set -e; mkfs.ocfs2 -qF -M local {LAYOUT} /dev/vda; mount -t ocfs2 -
     modprobe -a nfsd nfsv4; mount -t nfsd nfsd /proc/fs/nfsd
     echo 0 >/proc/sys/fs/leases-enable  # a delegation would keep a folder in the cache
     ip link set lo up; touch /etc/exports /var/lib/nfs/etab /var/lib/nfs/rmtab
-    exportfs -o rw,sync,fsid=0,no_root_squash,no_subtree_check 127.0.0.1:/mnt/0
+    exportfs -o rw,sync,fsid=0,no_root_squash,no_subtree_check 127.0.0.1:${{EXPORTED:-/mnt/0}}
     rpc.mountd -N 3 &>/dev/null; rpc.nfsd -N 3 --grace-time 10 2
     mount --mkdir -t nfs4 -o noac 127.0.0.1:/ /run/nfs"""
 
@@ -46,6 +46,13 @@ def test_without_the_module_the_volume_stops():
         cluster.power_off_unchecked(1)
     assert "but physical max of" in said, "the kernel may have been repaired"
     assert "Read-only file system" in said
+
+
+def test_without_the_module_a_folder_can_be_exported():
+    with stock(rig(uml.STABLE)) as cluster:
+        cluster.run(1, f"EXPORTED=/mnt/0/upper; {EXPORT}").check()
+        assert list_uncached(cluster, "lower") == ["file"]
+        cluster.run(1, "touch /mnt/0/new").check()
 
 
 @pytest.mark.parametrize(
