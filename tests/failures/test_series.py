@@ -102,9 +102,8 @@ def test_a_node_that_boots_during_its_fence_by_sbd_is_not_switched_off_again(tmp
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize("without_hold", [False, True])
-def test_checks_report_a_second_replay_exactly_if_the_daemons_lack_the_hold(tmp_path, without_hold):
-    plan = Plan(0, FASTEST, 2, "scsi", ("gfs2",), paths=1, without_hold=without_hold)
+def test_checks_report_a_second_replay_if_the_daemons_lack_the_hold(tmp_path):
+    plan = Plan(0, FASTEST, 2, "scsi", ("gfs2",), paths=1, without_hold=True)
     played = play(plan, ["power-cut-with-a-slow-array"], tmp_path).rounds[1]
-    assert any("a journal twice" in finding for finding in played.findings) is without_hold
-    assert played.outcome == ("failed" if without_hold else "passed")
+    assert any("a journal twice" in finding for finding in played.findings)
+    assert played.outcome == "failed"

@@ -17,7 +17,7 @@ from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.recipes import follow, survives_restarts
 from tests.real.vm.lab.site import site
-from tests.real.vm.lab.uml import FASTEST, STABLE
+from tests.real.vm.lab.uml import STABLE
 from tests.real.vm.scsi.lab import of_storage_page
 from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.manual import DOCS, section
@@ -26,6 +26,7 @@ from tests.support.stock_guests import SlowWriter, everywhere, typed
 
 pytestmark = pytest.mark.apart
 SETUP = "ocfs2_ctl setup volume --yes"
+DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails here
 APPEND_DIO = Path(__file__).with_name("images") / "append_dio.c"
 
 
@@ -173,39 +174,61 @@ def test_the_cluster_is_shut_down_and_started_and_its_key_is_changed_under_a_wri
         survives_restarts(cluster, 2)
 
 
-def test_a_dead_node_is_replaced():
+def a_dead_node_is_replaced(cluster):
+    cluster.power_off(2)
+    prose = {
+        1: lambda node: cluster.wait(node, "ocfs2_ctl status >/run/status && grep 'n2.*offline' /run/status"),
+        2: lambda node: new_machine(cluster, node),
+    }
+    follow(cluster, "Replacing a dead node", prose, subject=2)
+    all_share_the_volume(cluster, 1, 2)
+    survives_restarts(cluster, 2)
+
+
+def one_of_two_nodes_goes_on_alone_after_a_power_cut_and_the_other_joins_later(cluster):
+    cluster.each(cluster.save, cluster.on)
+    cluster.each(cluster.power_off, cluster.on)
+    cluster.power_on(1)
+    cluster.wait(1, "ocfs2_ctl status | grep UNMOUNTED")
+    page = section((DOCS / "troubleshooting.md").read_text(), "### Going on without quorum")
+    lower = re.search(r"corosync-quorumtool .*", page)[0]
+    cluster.wait(1, f"ocfs2_ctl status | grep -F '{lower}'")
+    typed(cluster, 1, lower)
+    cluster.wait(1, "ocfs2_ctl status | grep 'is absent but still registered'")
+    unfence, ack = re.findall(r"(?m)^\d.*`(ocfs2_ctl fence .*?)`", page)
+    typed(cluster, 1, f"{unfence}; {ack.replace('NODE', 'n2')} --yes-i-am-sure")
+    cluster.wait(1, "systemctl start /srv/vm")
+    all_share_the_volume(cluster, 1)
+
+    cluster.power_on(2)
+    follow(cluster, "After a power cut", {3: lambda node: cluster.wait(node, "mountpoint /srv/vm")})
+    all_share_the_volume(cluster, 1, 2)
+
+
+def the_cluster_goes_back(cluster, stack):
+    title, names = f"Going back to {stack}", {"10.0.0.": cluster.rig.networks[0], "DISK": cluster.disks[0].device}
+    prose = {
+        2: lambda _: follow(cluster, "Clearing a reservation", names=names),
+        4: DLM_CONF if stack == "dlm_controld" else None,
+        len(steps(title)): lambda node: cluster.wait(node, "mountpoint /srv/vm"),
+    }
+    follow(cluster, title, prose, names=names)
+    all_share_the_volume(cluster, 1, 2)
+    everywhere(cluster, "! systemctl is-active o2cb_controld ocfs2_controld")
+
+
+def test_a_cluster_outlives_a_node_and_a_power_cut_and_then_goes_back_to_dlm_controld():
     with site(nodes=2) as cluster:
         install(cluster)
-        cluster.power_off(2)
-        prose = {
-            1: lambda node: cluster.wait(node, "ocfs2_ctl status >/run/status && grep 'n2.*offline' /run/status"),
-            2: lambda node: new_machine(cluster, node),
-        }
-        follow(cluster, "Replacing a dead node", prose, subject=2)
-        all_share_the_volume(cluster, 1, 2)
-        survives_restarts(cluster, 2)
+        a_dead_node_is_replaced(cluster)
+        one_of_two_nodes_goes_on_alone_after_a_power_cut_and_the_other_joins_later(cluster)
+        the_cluster_goes_back(cluster, "dlm_controld")
 
 
-def test_one_of_two_nodes_goes_on_alone_after_a_power_cut_and_the_other_joins_later():
-    with site(nodes=2) as cluster:
+def test_the_cluster_goes_back_to_o2cb():
+    with site(nodes=2, suite=STABLE) as cluster:  # the page warns of O2CB's crash on the newest kernel
         install(cluster)
-        cluster.each(cluster.save, cluster.on)
-        cluster.each(cluster.power_off, cluster.on)
-        cluster.power_on(1)
-        cluster.wait(1, "ocfs2_ctl status | grep UNMOUNTED")
-        page = section((DOCS / "troubleshooting.md").read_text(), "### Going on without quorum")
-        lower = re.search(r"corosync-quorumtool .*", page)[0]
-        cluster.wait(1, f"ocfs2_ctl status | grep -F '{lower}'")
-        typed(cluster, 1, lower)
-        cluster.wait(1, "ocfs2_ctl status | grep 'is absent but still registered'")
-        unfence, ack = re.findall(r"(?m)^\d.*`(ocfs2_ctl fence .*?)`", page)
-        typed(cluster, 1, f"{unfence}; {ack.replace('NODE', 'n2')} --yes-i-am-sure")
-        cluster.wait(1, "systemctl start /srv/vm")
-        all_share_the_volume(cluster, 1)
-
-        cluster.power_on(2)
-        follow(cluster, "After a power cut", {3: lambda node: cluster.wait(node, "mountpoint /srv/vm")})
-        all_share_the_volume(cluster, 1, 2)
+        the_cluster_goes_back(cluster, "o2cb")
 
 
 def test_volumes_are_removed_and_a_missing_journal_is_named():
@@ -250,22 +273,3 @@ def test_append_dio_is_removed_from_a_volume_of_an_earlier_release():
         all_share_the_volume(cluster, 1, 2)
         typed(cluster, 2, f"{cache.program(APPEND_DIO, '-pthread')} /srv/vm/grown")
         survives_restarts(cluster, 2)
-
-
-DLM_CONF = "echo 'fence_all /bin/false' >/etc/dlm/dlm.conf"  # no node fails here
-
-
-@pytest.mark.parametrize("stack", ["dlm_controld", "o2cb"])
-def test_the_cluster_goes_back(stack):
-    # The page warns of O2CB's crash on the newest kernel.
-    with site(nodes=2, suite=STABLE if stack == "o2cb" else FASTEST) as cluster:
-        install(cluster)
-        title, names = f"Going back to {stack}", {"10.0.0.": cluster.rig.networks[0], "DISK": cluster.disks[0].device}
-        prose = {
-            2: lambda _: follow(cluster, "Clearing a reservation", names=names),
-            4: DLM_CONF if stack == "dlm_controld" else None,
-            len(steps(title)): lambda node: cluster.wait(node, "mountpoint /srv/vm"),
-        }
-        follow(cluster, title, prose, names=names)
-        all_share_the_volume(cluster, 1, 2)
-        everywhere(cluster, "! systemctl is-active o2cb_controld ocfs2_controld")

@@ -44,28 +44,80 @@ def damage(cluster, fstype, device=""):
     cluster.each(lambda node: cluster.wait(node, DAMAGED), cluster.on)
 
 
-@pytest.mark.parametrize(
-    "fstype", [pytest.param("ocfs2", marks=pytest.mark.long), pytest.param("gfs2", marks=pytest.mark.apart)]
-)
-def test_damage_outlasts_the_mount_and_the_daemons_until_the_recipe_has_been_followed(fstype):
+def damage_outlasts_the_mount_and_the_daemons_until_the_recipe_has_been_followed(cluster, fstype, disk):
+    damage(cluster, fstype)
+    advice = typed(cluster, 1, "ocfs2_ctl status", fails=True)
+    assert "on all nodes with systemctl stop, then on n1: ocfs2_ctl fsck /dev/" in advice
+    assert f"fsck.{fstype}" not in advice
+    assert "in use on n1 and n2" in typed(cluster, 2, f"ocfs2_ctl fsck --yes {disk}", fails=True)
+
+    def look_first(node):
+        assert "is damaged" in typed(cluster, node, "ocfs2_ctl check", fails=True)
+        assert "was not repaired" in typed(cluster, node, "ocfs2_ctl fsck /srv/vm", fails=True)
+        typed(cluster, node, DAMAGED)
+
+    follow(cluster, "Checking and repairing a volume", {2: look_first})
+    # The new daemon reads the old lines of the kernel's log again.
+    typed(cluster, 1, "ocfs2_ctl replace && ocfs2_ctl status")
+    assert "has no finding" in typed(cluster, 2, "ocfs2_ctl waive volume_damaged /srv/vm")
+    everywhere(cluster, "grep kept /srv/vm/kept; touch /srv/vm/$HOSTNAME")
+
+
+def no_node_mounts_or_checks_during_a_check_even_if_the_command_is_killed(cluster, fstype, disk):
+    everywhere(cluster, "systemctl stop /srv/vm")
+    typed(cluster, 1, f"{HELD_FSCK} | install -D /dev/fd/0 /run/held/fsck.{fstype}")
+    cluster.begin(1, f"sh -c 'echo $$ >/run/pid; PATH=/run/held:$PATH exec /usr/sbin/ocfs2_ctl fsck {disk}'", "fsck")
+    cluster.wait(1, "test -e /run/begun")
+    for step in ("ocfs2_ctl replace", "kill -9 $(cat /run/pid)"):
+        typed(cluster, 1, step)
+        for node, why in ((1, "already being checked"), (2, "in use on n1")):
+            typed(cluster, node, "systemctl start /srv/vm", fails=True)
+            assert why in typed(cluster, node, f"ocfs2_ctl fsck --yes {disk}", fails=True)
+        cluster.wait(2, "ocfs2_ctl status | grep 'CHANGING.*fsck is checking it on n1'")
+
+    cluster.reboot(2)
+    cluster.wait(2, "ocfs2_ctl status | grep -E 'is repeated in [3-9][0-9] s'")
+    typed(cluster, 1, "rm /run/begun")
+    cluster.wait(1, f"ocfs2_ctl fsck {disk} 2>&1 | grep 'still being tried on n2'")
+    typed(cluster, 2, "systemctl stop /srv/vm")
+    assert "is clean" in typed(cluster, 1, f"ocfs2_ctl fsck {disk}")
+    for node in cluster.on:  # in turn: GFS2's first mount can take a guest's one processor for seconds
+        typed(cluster, node, "systemctl start /srv/vm; touch /srv/vm/$HOSTNAME")
+
+
+def status_names_the_node_that_has_left_gfs2_frozen(cluster):
+    typed(cluster, 1, "fsfreeze --freeze /srv/vm")
+    cluster.begin(2, "touch /srv/vm/file /run/written", "writer")
+    cluster.wait(2, "ocfs2_ctl status | grep 'FROZEN.*n1 has kept it frozen'")
+    assert "n2 has kept" not in typed(cluster, 1, "ocfs2_ctl status", fails=True)
+    assert "fsfreeze --unfreeze" in typed(cluster, 1, "ocfs2_ctl ok-to-stop", fails=True)
+    typed(cluster, 1, "fsfreeze --unfreeze /srv/vm")
+    cluster.wait(2, "test -e /run/written && ocfs2_ctl status --strict")
+
+
+@pytest.mark.long
+def test_damage_outlasts_a_mount_of_ocfs2():
     with site(nodes=2, megabytes=200) as cluster:
-        disk = install(cluster, fstype)
-        damage(cluster, fstype)
-        advice = typed(cluster, 1, "ocfs2_ctl status", fails=True)
-        assert "on all nodes with systemctl stop, then on n1: ocfs2_ctl fsck /dev/" in advice
-        assert f"fsck.{fstype}" not in advice
-        assert "in use on n1 and n2" in typed(cluster, 2, f"ocfs2_ctl fsck --yes {disk}", fails=True)
+        disk = install(cluster, "ocfs2")
+        damage_outlasts_the_mount_and_the_daemons_until_the_recipe_has_been_followed(cluster, "ocfs2", disk)
 
-        def look_first(node):
-            assert "is damaged" in typed(cluster, node, "ocfs2_ctl check", fails=True)
-            assert "was not repaired" in typed(cluster, node, "ocfs2_ctl fsck /srv/vm", fails=True)
-            typed(cluster, node, DAMAGED)
 
-        follow(cluster, "Checking and repairing a volume", {2: look_first})
-        # The new daemon reads the old lines of the kernel's log again.
-        typed(cluster, 1, "ocfs2_ctl replace && ocfs2_ctl status")
-        assert "has no finding" in typed(cluster, 2, "ocfs2_ctl waive volume_damaged /srv/vm")
-        everywhere(cluster, "grep kept /srv/vm/kept; touch /srv/vm/$HOSTNAME")
+@pytest.mark.apart
+def test_a_check_is_alone_with_ocfs2():
+    with site(nodes=2, megabytes=200) as cluster:
+        disk = install(cluster, "ocfs2")
+        no_node_mounts_or_checks_during_a_check_even_if_the_command_is_killed(cluster, "ocfs2", disk)
+
+
+@pytest.mark.apart
+def test_gfs2_is_frozen_checked_and_damaged():
+    with site(nodes=2, megabytes=200) as cluster:
+        disk = install(cluster, "gfs2")
+        status_names_the_node_that_has_left_gfs2_frozen(cluster)
+        no_node_mounts_or_checks_during_a_check_even_if_the_command_is_killed(cluster, "gfs2", disk)
+        cluster.preload(2)  # it has rebooted
+        cluster.check_kernel_log()  # while it is still expected to be clean
+        damage_outlasts_the_mount_and_the_daemons_until_the_recipe_has_been_followed(cluster, "gfs2", disk)
 
 
 @pytest.mark.apart
@@ -91,47 +143,6 @@ def test_damage_outlasts_a_power_cut_and_a_node_that_was_off_does_not_bring_it_b
         damage(cluster, "ocfs2")
         assert "waived: damage found by n1" in typed(cluster, 3, f"ocfs2_ctl waive volume_damaged {disk}")
         everywhere(cluster, f"! {DAMAGED}")
-
-
-@pytest.mark.apart
-@pytest.mark.parametrize("fstype", ["ocfs2", "gfs2"])
-def test_no_node_mounts_or_checks_during_a_check_even_if_the_command_is_killed(fstype):
-    with site(nodes=2, megabytes=200) as cluster:
-        disk = install(cluster, fstype)
-        everywhere(cluster, "systemctl stop /srv/vm")
-        typed(cluster, 1, f"{HELD_FSCK} | install -D /dev/fd/0 /run/held/fsck.{fstype}")
-        cluster.begin(
-            1, f"sh -c 'echo $$ >/run/pid; PATH=/run/held:$PATH exec /usr/sbin/ocfs2_ctl fsck {disk}'", "fsck"
-        )
-        cluster.wait(1, "test -e /run/begun")
-        for step in ("ocfs2_ctl replace", "kill -9 $(cat /run/pid)"):
-            typed(cluster, 1, step)
-            for node, why in ((1, "already being checked"), (2, "in use on n1")):
-                typed(cluster, node, "systemctl start /srv/vm", fails=True)
-                assert why in typed(cluster, node, f"ocfs2_ctl fsck --yes {disk}", fails=True)
-            cluster.wait(2, "ocfs2_ctl status | grep 'CHANGING.*fsck is checking it on n1'")
-
-        cluster.reboot(2)
-        cluster.wait(2, "ocfs2_ctl status | grep -E 'is repeated in [3-9][0-9] s'")
-        typed(cluster, 1, "rm /run/begun")
-        cluster.wait(1, f"ocfs2_ctl fsck {disk} 2>&1 | grep 'still being tried on n2'")
-        typed(cluster, 2, "systemctl stop /srv/vm")
-        assert "is clean" in typed(cluster, 1, f"ocfs2_ctl fsck {disk}")
-        for node in cluster.on:  # in turn: GFS2's first mount can take a guest's one processor for seconds
-            typed(cluster, node, "systemctl start /srv/vm; touch /srv/vm/$HOSTNAME")
-
-
-@pytest.mark.apart
-def test_status_names_the_node_that_has_left_gfs2_frozen():
-    with site(nodes=2, megabytes=200) as cluster:
-        install(cluster, "gfs2")
-        typed(cluster, 1, "fsfreeze --freeze /srv/vm")
-        cluster.begin(2, "touch /srv/vm/file /run/written", "writer")
-        cluster.wait(2, "ocfs2_ctl status | grep 'FROZEN.*n1 has kept it frozen'")
-        assert "n2 has kept" not in typed(cluster, 1, "ocfs2_ctl status", fails=True)
-        assert "fsfreeze --unfreeze" in typed(cluster, 1, "ocfs2_ctl ok-to-stop", fails=True)
-        typed(cluster, 1, "fsfreeze --unfreeze /srv/vm")
-        cluster.wait(2, "test -e /run/written && ocfs2_ctl status --strict")
 
 
 @pytest.mark.apart

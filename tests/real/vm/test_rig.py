@@ -5,7 +5,6 @@ import pytest
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.own_disks import OwnDisk
 from tests.real.vm.lab.rig import Rig
-from tests.real.vm.lab.site import Systemd
 from tests.real.vm.scsi.lab import Storage
 from tests.real.vm.scsi.lio import PORTAL
 from tests.support.manual import ROOT, blocks
@@ -35,20 +34,16 @@ def test_the_example_passes_even_where_user_mode_linux_does_not_boot(boot, monke
 
 
 @pytest.mark.apart
-def test_iscsi_and_systemd_fall_back_to_qemu_too(boot, monkeypatch):
+def test_iscsi_systemd_and_a_disk_of_its_own_fall_back_to_qemu_too(boot, monkeypatch):
     monkeypatch.setattr(uml, "_try_to_boot", lambda _: "ptrace is denied")
-    cluster = boot(Rig(nodes=1, control="nobody", storage=Storage(), init=Systemd()))
+    cluster = boot(Rig(nodes=1, control="nobody", storage=Storage(), init=OwnDisk()))
     assert cluster.rig.kind == "qemu"
     assert "ocfs2" in cluster.run(1, f"blkid -p {cluster.disks[0].device}").check()
     cluster.run(1, "systemctl is-active corosync && systemctl is-active ocfs2_controld").check()
     cluster.target.cut([1])
     assert cluster.run(1, f"timeout 5 bash -c '</dev/tcp/{PORTAL}/3260'").code
+    cluster.target.repair([1])
 
-
-@pytest.mark.apart
-def test_a_disk_of_its_own_outlasts_a_power_loss_in_qemu_too(boot, monkeypatch):
-    monkeypatch.setattr(uml, "_try_to_boot", lambda _: "ptrace is denied")
-    cluster = boot(Rig(nodes=1, volumes=0, control="nobody", init=OwnDisk()))
     cluster.run(1, "echo kept >/var/file; sync").check()
     cluster.power_off(1)
     cluster.boot(1)

@@ -52,9 +52,9 @@ class Roomy(Init):
         return replace(super().equip(cluster, hardware), memory=max(1500, self.files // 60))
 
 
-def create_command(folder: str, files: int, python: str = sys.executable) -> str:
+def create_command(folder: str, files: int) -> str:
     """Make empty files."""
-    return shlex.join((python, "-ISc", _CREATE, folder, str(files))) + f" && sync -f {folder}"
+    return shlex.join((sys.executable, "-ISc", _CREATE, folder, str(files))) + f" && sync -f {folder}"
 
 
 def walk_command(folder: str) -> str:
@@ -62,9 +62,9 @@ def walk_command(folder: str) -> str:
     return f"ls -d {folder}/* | xargs -P 8 -n 2 du -s >/dev/null"
 
 
-def keep_open_command(folder: str, python: str = sys.executable) -> str:
+def keep_open_command(folder: str) -> str:
     """Leave a process with all files open. No drop of the caches frees their locks, so the step stays long."""
-    return f"setsid -w {shlex.join((python, '-ISc', _KEEP_OPEN, folder))} </dev/null >/dev/null 2>&1"
+    return f"setsid -w {shlex.join((sys.executable, '-ISc', _KEEP_OPEN, folder))} </dev/null >/dev/null 2>&1"
 
 
 def share_tree(cluster, master: int, reader: int, folder: str, files: int) -> None:

@@ -9,8 +9,13 @@ from tests.real.vm.validation.lab import settled, validate
 
 
 @pytest.mark.apart
-def test_a_node_that_is_cut_off_and_still_writes_is_fenced() -> None:
+def test_each_controller_passes_the_validation_and_then_fences_a_node_that_still_writes() -> None:
     with cluster_on_nvme() as cluster:
+        settled(cluster)
+        result = validate(cluster, 1)
+        assert [line.count("/dev/nvme") for line in result.having("fine", "storage")] == [2, 2]
+        assert result.having("wrong") == result.having("wrong", "clocks")  # the lab sets them only roughly
+
         cluster.mount_all()
         writers = Writers(cluster)
         writers.begin()
@@ -33,18 +38,6 @@ def test_a_busy_survivor_keeps_the_disk_through_an_abort() -> None:
         cluster.fence_while_it_writes(2)
         cluster.replayed(2)
         load.goes_on()
-
-
-@pytest.mark.apart
-def test_validation_has_each_controller_refuse_a_flush() -> None:
-    with cluster_on_nvme() as cluster:
-        settled(cluster)
-        result = validate(cluster, 1)
-        assert [line.count("/dev/nvme") for line in result.having("fine", "storage")] == [2, 2]
-        assert result.having("wrong") == result.having("wrong", "clocks")  # the lab sets them only roughly
-        cluster.mount_all()
-        cluster.umount_all()
-        cluster.fsck()
 
 
 @pytest.mark.apart

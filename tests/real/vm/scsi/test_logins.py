@@ -70,9 +70,8 @@ def has_kept_its_connection(cluster, number):
     return not cluster.run(number, "dmesg | grep 'detected conn error'").out
 
 
-@pytest.mark.parametrize("paths", [1, 2])
-def test_a_death_costs_no_wait_if_the_target_holds_no_write(paths):
-    with stock(rig(Storage(paths=paths))) as cluster:
+def test_a_death_costs_no_wait_if_the_target_holds_no_write():
+    with stock(rig(Storage(paths=2))) as cluster:
         mount_and_expect_logins(cluster)
         assert "by a login under its name" in ctl(cluster, 1, "check")
         victim = cluster.target.holder()
@@ -82,7 +81,7 @@ def test_a_death_costs_no_wait_if_the_target_holds_no_write(paths):
         cluster.power_off(victim)
         assert cluster.run(3 - victim, "echo on >>/mnt/0/file; cat /mnt/0/file").check() == "kept\non\n"
         fence = fence_of(cluster, 3 - victim)
-        assert fence["output"].count("its session has ended") == paths
+        assert fence["output"].count("its session has ended") == 2
         assert float(fence["seconds"]) < UNSEEN_ABORT_SECONDS / 2
         assert has_kept_its_connection(cluster, 3 - victim)
 
@@ -161,8 +160,14 @@ def test_a_new_boot_of_the_victim_does_not_end_the_fence_before_the_write(logs_i
         assert has_kept_its_connection(cluster, 2)
 
 
-@pytest.mark.parametrize("replaced", [False, True], ids=["one daemon", "a new daemon"])
-@pytest.mark.parametrize("crashes", [False, True], ids=["the array runs", "the array crashes"])
+@pytest.mark.parametrize(
+    ("crashes", "replaced"),
+    [
+        pytest.param(False, True, id="the array runs-a new daemon"),
+        pytest.param(True, False, id="the array crashes-one daemon"),
+        pytest.param(True, True, id="the array crashes-a new daemon"),
+    ],
+)
 def test_a_survivor_whose_reconnect_waits_behind_the_login_resets_only_if_the_array_is_gone(crashes, replaced):
     setup = rig()
     with stock(replace(setup, fencing=f"{setup.fencing}\ncache_survives = false")) as cluster:

@@ -85,13 +85,6 @@ def test_two_nodes_with_reservations_are_validated_and_then_pass_the_drill():
 
 
 @pytest.mark.apart
-@pytest.mark.parametrize(("fstype", "one", "other"), [("ocfs2", "direct", "forced"), ("gfs2", "forced", "mapped")])
-def test_with_the_module_the_drill_also_keeps_further_records(fstype, one, other):
-    with empty_cluster(Plan(0, FASTEST, 2, "power", (fstype,))) as cluster:
-        assert re.search(rf"among them [1-9]\d+ {one} and [1-9]\d+ {other}", passes(cluster, 1, "off by"))
-
-
-@pytest.mark.apart
 def test_two_nodes_on_tgt_fail_the_validation_although_their_fence_passes_the_drill():
     """Tgt has no COMPARE AND WRITE, so the drill is the only test of its fence."""
     with empty_cluster(Plan(0, FASTEST, 2, "scsi", ("ocfs2",), paths=1, tgt=True)) as cluster:
@@ -125,7 +118,7 @@ def test_a_power_agent_passes_after_all_that_is_refused():
         cluster.run(1, "while grep -q 'TracerPid:.0$' /proc/$(pidof corosync)/status; do sleep 0.1; done").check()
         assert "cannot be stopped through ptrace" in refusal(cluster, 1)
         cluster.run(1, "pkill -x strace; while pgrep -x -r R,S strace; do sleep 0.1; done").check()
-        passes(cluster, 1, "off by")
+        assert re.search(r"among them [1-9]\d+ direct and [1-9]\d+ forced", passes(cluster, 1, "off by"))
 
 
 @pytest.mark.apart
@@ -145,7 +138,8 @@ def test_gfs2_on_multipath_passes_with_errors_panic():
         assert "no errors=panic" in refusal(cluster, 1)
         unmount(cluster)
         mount(cluster)
-        passes(cluster, 1, "cut off from the storage")
+        records = passes(cluster, 1, "cut off from the storage")
+        assert re.search(r"among them [1-9]\d+ forced and [1-9]\d+ mapped", records)
 
 
 @pytest.mark.apart

@@ -23,54 +23,61 @@ def content(cluster):
         return hashlib.file_digest(image, "sha256").digest()
 
 
-@pytest.mark.parametrize("paths", [1, 2])
-def test_every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(paths):
-    with cluster_on(Storage(paths=paths), nodes=3) as cluster:
-        settled(cluster)
-        before = content(cluster)
-        assert "has never been tested" in cluster.run(3, "ours ocfs2_ctl check").check()
-        result = validate(cluster, 1)
-        assert result.passed
-        assert [line.count("/dev/sd") for line in result.having("fine", "storage")] == [paths] * 3
-        assert content(cluster) == before
-        assert "has never been tested" not in cluster.run(3, "ours ocfs2_ctl check").check()
-        print(cluster.run(2, VALIDATE).check())
+def every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(cluster, paths):
+    before = content(cluster)
+    assert "has never been tested" in cluster.run(3, "ours ocfs2_ctl check").check()
+    result = validate(cluster, 1)
+    assert result.passed
+    assert [line.count("/dev/sd") for line in result.having("fine", "storage")] == [paths] * 3
+    assert content(cluster) == before
+    assert "has never been tested" not in cluster.run(3, "ours ocfs2_ctl check").check()
+    print(cluster.run(2, VALIDATE).check())
 
 
-def test_nodes_that_use_the_disk_are_left_out_and_undisturbed_and_a_real_fence_works_afterwards():
+def nodes_that_use_the_disk_are_left_out_and_undisturbed_and_a_real_fence_works_afterwards(cluster):
+    cluster.mount(1).check()
+    loop = "until [ -e /run/stop ]; do dd if=/dev/zero of=/mnt/0/f bs=4k count=1 conv=fsync; sleep 0.5; done"
+    writer = cluster.begin(1, f"sh -c '{loop}'", "dd")
+    cluster.begin(2, f"sh -c 'exec sleep 600 <>{cluster.disks[0].device}'", "user")
+    result = validate(cluster, 1)
+    assert (result.exit, result.passed, len(result.having("fine", "storage"))) == (0, False, 1)
+    mounted, opened = result.having("skipped")
+    assert "mounted volume" in mounted
+    assert "sleep (pid" in opened
+    assert "from 1 disk " in result.having("fine", "latency")[0]
+    assert "rror" not in writer.read_text()
+    cluster.run(1, "touch /run/stop; until umount /mnt/0; do sleep 0.2; done").check()
+
+    cluster.mount_all()
+    cluster.power_off(3)
+    cluster.replayed(3)
+    cluster.umount_all()
+    cluster.fsck()
+
+
+def a_wrong_clock_and_a_dead_path_are_named(cluster):
+    cluster.run(2, "date -s '+20 seconds'").check()
+    cluster.target.cut([1], 2)
+    cluster.until("the path is down", lambda: "faulty" in cluster.run(1, "multipath -ll").out)
+    result = validate(cluster, 1)
+    clock, path = result.having("wrong")
+    assert "the clock of n2 is " in clock
+    assert "on n1: the path /dev/sd" in path
+    assert ["could not be tried" in line for line in result.having("skipped")] == [True]
+
+
+def test_three_nodes_with_one_path():
     with cluster_on(Storage(), nodes=3) as cluster:
         settled(cluster)
-        cluster.mount(1).check()
-        loop = "until [ -e /run/stop ]; do dd if=/dev/zero of=/mnt/0/f bs=4k count=1 conv=fsync; sleep 0.5; done"
-        writer = cluster.begin(1, f"sh -c '{loop}'", "dd")
-        cluster.begin(2, f"sh -c 'exec sleep 600 <>{cluster.disks[0].device}'", "user")
-        result = validate(cluster, 1)
-        assert (result.exit, result.passed, len(result.having("fine", "storage"))) == (0, False, 1)
-        mounted, opened = result.having("skipped")
-        assert "mounted volume" in mounted
-        assert "sleep (pid" in opened
-        assert "from 1 disk " in result.having("fine", "latency")[0]
-        assert "rror" not in writer.read_text()
-        cluster.run(1, "touch /run/stop; until umount /mnt/0; do sleep 0.2; done").check()
-
-        cluster.mount_all()
-        cluster.power_off(3)
-        cluster.replayed(3)
-        cluster.umount_all()
-        cluster.fsck()
+        every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(cluster, paths=1)
+        nodes_that_use_the_disk_are_left_out_and_undisturbed_and_a_real_fence_works_afterwards(cluster)
 
 
-def test_a_wrong_clock_and_a_dead_path_are_named():
-    with cluster_on(Storage(paths=2), nodes=2) as cluster:
+def test_three_nodes_with_two_paths():
+    with cluster_on(Storage(paths=2), nodes=3) as cluster:
         settled(cluster)
-        cluster.run(2, "date -s '+20 seconds'").check()
-        cluster.target.cut([1], 2)
-        cluster.until("the path is down", lambda: "faulty" in cluster.run(1, "multipath -ll").out)
-        result = validate(cluster, 1)
-        clock, path = result.having("wrong")
-        assert "the clock of n2 is " in clock
-        assert "on n1: the path /dev/sd" in path
-        assert ["could not be tried" in line for line in result.having("skipped")] == [True]
+        every_path_refuses_each_of_three_nodes_and_the_disk_is_unchanged(cluster, paths=2)
+        a_wrong_clock_and_a_dead_path_are_named(cluster)
 
 
 def test_a_port_that_drops_jumbo_frames_on_the_second_path_is_named(monkeypatch):
