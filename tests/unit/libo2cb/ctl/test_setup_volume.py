@@ -14,7 +14,7 @@ import stat
 import subprocess
 import uuid
 import zlib
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -100,12 +100,22 @@ class Machine:
 
     def refuses(self, *words):
         """Return the message of a refusal, and assert that nothing was changed."""
-        before = zlib.crc32(self.image.read_bytes()), self.fstab.read_text()
+        before = self.content(), self.fstab.read_text()
         code, output = self.run("--yes", *words)
         assert code == 1, output
-        assert (zlib.crc32(self.image.read_bytes()), self.fstab.read_text()) == before
+        assert (self.content(), self.fstab.read_text()) == before
         assert self.calls() == []
         return output
+
+    def content(self):
+        """A checksum for each MiB of the image that is not a hole. Reading the holes would take most of the time."""
+        sums, offset = {}, 0
+        with self.image.open("rb", buffering=0) as file, suppress(OSError):  # ENXIO: only a hole is left
+            while True:
+                offset = os.lseek(file.fileno(), offset, os.SEEK_DATA)
+                sums[offset] = zlib.crc32(file.read(1 << 20))
+                offset = file.tell()
+        return sums
 
     def calls(self):
         calls = self.home / "calls"
