@@ -90,10 +90,9 @@ def test_a_mutation_that_only_crashes_is_undecided(name: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("every", [100, pytest.param(40, marks=pytest.mark.long)])
-def test_the_test_that_caught_a_mutation_last_time_still_catches_it(every: int) -> None:
+def test_the_test_that_caught_a_mutation_last_time_still_catches_it() -> None:
     with tree() as copy:
-        for edit in [each for each in MUTATIONS if each.name in NOTICED][::every]:
+        for edit in [each for each in MUTATIONS if each.name in NOTICED][::40]:
             found = tried(copy, edit, Trial(SHORT_SEEDS))
             assert (found.verdict, found.by.partition(": ")[0]) == (Verdict.CAUGHT, NOTICED[edit.name])
 

@@ -22,7 +22,8 @@ from tests.support.waiting import DEADLINE
 needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 
 SHARE: Final = 3
-"""Kills for each scenario. All together take two to three minutes on two slow cores."""
+"""Kills for each scenario."""
+IN_CI: Final = ("mount", "death")
 _THREADS: Final = """
 import threading, time
 for _ in range(4):
@@ -43,7 +44,9 @@ while True:
 @needs_strace
 @pytest.mark.process
 @pytest.mark.long
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "scenario", [pytest.param(it, id=it.name, marks=() if it.name in IN_CI else pytest.mark.apart) for it in SCENARIOS]
+)
 def test_cluster_recovers_from_a_kill_before_a_system_call(
     scenario: Scenario, record_property: Callable[[str, object], None]
 ) -> None:

@@ -36,9 +36,18 @@ LARGER = {
     "dlm-group2-join-leave",
 }
 """These take half of the time of SHORT."""
+LARGEST = {
+    *("dlm-reload", "dlm-next-life", "dlm-join-unparked", "dlm-withdraw", "dlm-last-killed", "dlm-renewed"),
+    *("dlm-unparked", "dlm-ordering-c-killed", "dlm-no-table", "dlm-ordering-own-events", "dlm-group3-fence-fails"),
+}
+"""These take three quarters of the time of LONGER, and are left to `make proofs`."""
 
 
-@pytest.mark.parametrize("name", sampled([*SHORT, *LONGER], quick=set(SHORT) - LARGER))
+def _longer(name):
+    return pytest.param(name, marks=pytest.mark.apart if name in LARGEST else pytest.mark.long)
+
+
+@pytest.mark.parametrize("name", [*sampled(SHORT, quick=set(SHORT) - LARGER), *map(_longer, LONGER)])
 def test_every_state_of_a_small_model_satisfies_the_invariants_and_can_reach_a_stable_state(name: str) -> None:
     scenario = SCENARIOS[name]
     result = search(scenario, 50_000)

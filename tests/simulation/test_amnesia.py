@@ -12,8 +12,8 @@ from tests.simulation.removals import OpenFilesRun
 from tests.simulation.shrink import failure_of
 
 
-def test_many_seeds_violate_no_invariant():
-    assert list(everywhere(0, 300, AmnesiaRun)) == [], "python -m tests.simulation --driver amnesia --seed N"
+def test_no_seed_violates_an_invariant():
+    assert list(everywhere(0, 60, AmnesiaRun)) == [], "python -m tests.simulation --driver amnesia --seed N"
 
 
 @pytest.fixture

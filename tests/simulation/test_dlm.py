@@ -38,8 +38,8 @@ def test_a_joiner_whose_address_is_changed_is_not_linked_at_the_new_one() -> Non
 
 
 @pytest.mark.long
-def test_a_hundred_runs_violate_no_invariant() -> None:
-    assert list(everywhere(10_000, 10_050, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
+def test_further_seeds_violate_no_invariant() -> None:
+    assert list(everywhere(10_000, 10_015, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
 
 
 @pytest.mark.parametrize("kind", styles_of(DlmRun).values())

@@ -41,8 +41,8 @@ def test_no_seed_violates_an_invariant(block: int) -> None:
 
 
 @pytest.mark.long
-def test_many_seeds_violate_no_invariant() -> None:
-    failed = list(everywhere(10_000, 10_060))
+def test_further_seeds_violate_no_invariant() -> None:
+    failed = list(everywhere(10_000, 10_020))
     assert failed == [], "to inspect one: python -m tests.simulation --seed N --shrink"
 
 

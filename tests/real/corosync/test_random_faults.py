@@ -1,4 +1,4 @@
-"""Faults from a seed: each of them once; outside CI twice, and also over knet."""
+"""Faults from a seed: each of them once; in `make series` twice, and also over knet."""
 
 from typing import Final
 
@@ -42,10 +42,10 @@ def test_rounds_cover_every_action_and_every_fault() -> None:
 
 
 @pytest.mark.process
-@pytest.mark.long
+@pytest.mark.apart
 @pytest.mark.parametrize(
     ("transport", "turns"),
-    [("udpu", 1), *(pytest.param(each, 2, marks=(pytest.mark.apart, pytest.mark.series)) for each in ("udpu", "knet"))],
+    [("udpu", 1), *(pytest.param(each, 2, marks=pytest.mark.series) for each in ("udpu", "knet"))],
 )
 def test_invariants_hold_under_every_fault(transport: str, turns: int) -> None:
     settings, rounds = random_faults.settings_of(transport), turns * len(random_faults.FAULTS)

@@ -41,7 +41,7 @@ def connections(lab: RealLab, name: str) -> int:
     )
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_sixteen_nodes_recover_from_losing_three_at_once() -> None:
     says = Clock()
     with RealLab.of(16, Settings(grace=120.0, corosync=Corosync(token=1000))) as lab:

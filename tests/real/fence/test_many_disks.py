@@ -241,7 +241,7 @@ def until_at_rest(array):
     until("only the first disk is read", lambda: array.sent("-k")[-3:] == ["lun00"] * 3)
 
 
-@pytest.mark.long
+@pytest.mark.apart
 @pytest.mark.process
 def test_thirty_slow_disks_allow_a_mount_and_are_all_watched_only_after_a_fence(tmp_path):
     array = SlowArray(tmp_path, 30)
