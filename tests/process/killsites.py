@@ -151,10 +151,10 @@ class Places:
         # Ignore a region that an earlier scenario has left.
         return None if _UUID.search(inside) else f"{{home}}/{inside}"
 
-    def real(self, path: str) -> str:
-        """The argument for -P in this run."""
-        inodes = {role: inode for inode, role in self.sockets.items()}
-        return inodes.get(path) or path.replace("{home}", str(self.home)).replace("{fs}", self.fs)
+    def real(self, path: str) -> list[str]:
+        """The arguments for -P in this run. Each of a daemon's channels is a socket with the same role."""
+        inodes = [inode for inode, role in self.sockets.items() if role == path]
+        return inodes or [path.replace("{home}", str(self.home)).replace("{fs}", self.fs)]
 
 
 def socket_roles(pid: int) -> Iterator[tuple[str, str]]:
@@ -221,7 +221,7 @@ class Strace:
     def killer(cls, pid: int, output: Path, shot: KillPlan, places: Places) -> "Strace":
         """Kills before the call."""
         call = shot.site.call
-        chosen = ("-P", places.real(shot.path)) if shot.path else ()
+        chosen = [f"--trace-path={path}" for path in places.real(shot.path)] if shot.path else []
         return cls(pid, output, "-e", f"trace={call}", *chosen, "-e", f"inject={call}:signal=KILL:when={shot.when}")
 
     def __enter__(self) -> Self:

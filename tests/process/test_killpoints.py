@@ -119,6 +119,12 @@ def test_one_kill_for_each_site_or_for_each_count() -> None:
     assert [(s.path, s.when) for s in sent] == [("hub.sock", 1)]
 
 
+def test_a_role_selects_all_its_sockets() -> None:
+    """With only one of the connections to the hub, the kill could wait on an idle channel."""
+    places = Places(Path("/lab/n1"), FS, {"socket:[7]": "hub.sock", "socket:[8]": "wake-up", "socket:[9]": "hub.sock"})
+    assert places.real("hub.sock") == ["socket:[7]", "socket:[9]"]
+
+
 def test_kill_site_is_found_in_the_recording() -> None:
     assert [(c.name, c.about) for c in killed_at(LINES, PLACES)] == [
         ("sendto", "hub.sock send"),
