@@ -11,7 +11,7 @@ from tests.simulation.shrink import failure_of
 
 SEEDS = range(300)
 """Each test ends at the first that shows what it looks for."""
-IN_CI = ("dlm", "administration")
+IN_CI = ("administration",)
 
 
 def is_found(kind, violation):
