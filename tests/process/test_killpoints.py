@@ -7,7 +7,6 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -47,13 +46,9 @@ while True:
 @pytest.mark.parametrize(
     "scenario", [pytest.param(it, id=it.name, marks=() if it.name in IN_CI else pytest.mark.apart) for it in SCENARIOS]
 )
-def test_cluster_recovers_from_a_kill_before_a_system_call(
-    scenario: Scenario, record_property: Callable[[str, object], None]
-) -> None:
+def test_cluster_recovers_from_a_kill_before_a_system_call(scenario: Scenario) -> None:
     kills, sites = run(scenario, SHARE)
-    reported = f"{scenario.name}: killed before {len(kills)} of {sites} call sites"
-    record_property("kills", reported)
-    print(reported)
+    print(f"{scenario.name}: killed before {len(kills)} of {sites} call sites")
     assert len(kills) == min(SHARE, sites)
 
 
