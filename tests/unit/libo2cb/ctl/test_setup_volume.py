@@ -14,7 +14,7 @@ import stat
 import subprocess
 import uuid
 import zlib
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -110,12 +110,16 @@ class Machine:
     def content(self):
         """A checksum for each MiB of the image that is not a hole. Reading the holes would take most of the time."""
         sums, offset = {}, 0
-        with self.image.open("rb", buffering=0) as file, suppress(OSError):  # ENXIO: only a hole is left
+        with self.image.open("rb", buffering=0) as file:
             while True:
-                offset = os.lseek(file.fileno(), offset, os.SEEK_DATA)
+                try:
+                    offset = os.lseek(file.fileno(), offset, os.SEEK_DATA)
+                except OSError as error:
+                    if error.errno != errno.ENXIO:  # which says that only a hole is left
+                        raise
+                    return sums
                 sums[offset] = zlib.crc32(file.read(1 << 20))
                 offset = file.tell()
-        return sums
 
     def calls(self):
         calls = self.home / "calls"
