@@ -95,7 +95,7 @@ def status_names_the_node_that_has_left_gfs2_frozen(cluster):
     cluster.wait(2, "test -e /run/written && ocfs2_ctl status --strict")
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_damage_outlasts_a_mount_of_ocfs2():
     with site(nodes=2, megabytes=200) as cluster:
         disk = install(cluster, "ocfs2")
