@@ -69,8 +69,8 @@ class Machines:
 
 
 def packages(suite: str) -> tuple[str, ...]:
-    """Those of Debian that a whole machine has."""
-    return (*(it for it in pair.PACKAGES[suite] if "corosync-q" not in it), "open-iscsi", "sg3-utils")
+    """Those of Debian that a whole machine has. With a mirror, apt would fetch libiscsi7 along with the package."""
+    return (*(it for it in pair.PACKAGES[suite] if "corosync-q" not in it), "open-iscsi", "sg3-utils", "libiscsi7")
 
 
 @contextmanager
