@@ -59,8 +59,12 @@ def machine():
 def test_mariadb_with_its_defaults_keeps_every_commit_through_a_power_loss(machine):
     [commands] = (body for _, body in blocks(ROOT / "README.md") if "setup volume" in body)
     install, fence, volume = (line.partition("#")[0].replace("DISK", bare.LUN) for line in commands.splitlines())
-    for command in (f"{install} -y -o Dpkg::Use-Pty=0", f"{fence} --yes", f"{volume} --format --yes"):
-        done = machine.run(f"cd /root; {command}", 5 * PATIENCE)  # an emulated processor compiles both modules
+    for command, limit in (
+        (f"{install} -y -o Dpkg::Use-Pty=0", 5 * PATIENCE),  # an emulated processor compiles both modules
+        (f"{fence} --yes", PATIENCE),
+        (f"{volume} --format --yes", PATIENCE),
+    ):
+        done = machine.run(f"cd /root; {command}", limit)
         print(f"# {command}\n{done.check()}[{done.seconds:.0f} s]", flush=True)
     assert "ocfs2_safe_writes works" in done.out
 
