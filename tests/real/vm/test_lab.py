@@ -15,6 +15,7 @@ from tests.real.vm.lab.guest import GuestDied, KernelComplained
 from tests.real.vm.lab.machine import SOURCE
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.qemu import QEMU, accelerator, refuse
+from tests.real.vm.lab.rig import emulated
 from tests.support.waiting import until
 
 PATIENCE = 120.0
@@ -116,6 +117,19 @@ def test_a_sweep_kills_what_was_left_running_even_without_a_command_line(vms: Vm
         guest.sweep()
         # A killed process keeps its name until init has reaped it, but it has given up its memory.
         assert guest.run(f"grep -s VmSize /proc/{sleeper}/status /proc/{nameless}/status").out == ""
+
+
+def test_a_kprobe_can_be_set_in_code_that_another_processor_is_running(boot):
+    """With QEMU 7.2 the guest crashes within some dozens of times."""
+    why = "User-Mode Linux has one processor, and no kprobes"
+    cluster = boot(emulated(why, nodes=1, volumes=0, blank=1, control="nobody", processors=2))
+    cluster.begin(1, "taskset 2 bash -c 'while :; do echo >/run/busy; done'", "busy")
+    probing = """set -e; taskset -p 1 $$ >/dev/null; mount --mkdir -t tracefs none /run/tracing; cd /run/tracing
+        echo 'p:write __generic_file_write_iter' >kprobe_events
+        for _ in {1..300}; do echo 1 >events/kprobes/enable; echo 0 >events/kprobes/enable; done
+        cat kprobe_profile"""
+    _, hits, _ = cluster.run(1, probing).check().split()
+    assert int(hits) > 300
 
 
 def test_kernel_warning_fails_the_scenario(vms: VmLab) -> None:

@@ -14,7 +14,7 @@ from typing import Final
 
 import psutil
 
-from tests.real.vm.lab import kernel
+from tests.real.vm.lab import cache, kernel
 from tests.real.vm.lab.agent import PORT
 from tests.real.vm.lab.machine import AGENT, ENVIRONMENT, THEN_SYSTEMD, Boot, Hardware, Machine, copy_into_root, require
 from tests.real.vm.lab.network import Switch
@@ -58,6 +58,18 @@ def accelerator(processor: Path = PROCESSOR) -> str:
     return "kvm" if has and os.access("/dev/kvm", os.R_OK | os.W_OK) else "tcg"
 
 
+def _program(runs_on: str, processors: int) -> list[str]:
+    """This machine's QEMU, or QEMU 10 where several processors are emulated.
+
+    In QEMU 7.2 one of them can run code that another has replaced already. The kernel then crashes at a new kprobe.
+    """
+    if runs_on == "kvm" or processors == 1:
+        return [QEMU]
+    tree = cache.with_dependencies("trixie", "qemu-system-x86")
+    firmware = ("-L", f"{tree}/usr/share/qemu", "-L", f"{tree}/usr/share/seabios")
+    return [*shlex.split(cache.command_in(tree, QEMU)), *firmware]
+
+
 def host(hardware: Hardware, home: Path) -> Boot:
     """The root file system of this machine; the directory is /out in the guest, which can write there."""
     linux = kernel.fetch(hardware.suite)
@@ -89,7 +101,8 @@ class QemuMachine(Machine):
         boot = boot or host(hardware, home)
         runs_on = "tcg" if hardware.without_kvm else accelerator()
         command = [
-            *(QEMU, "-accel", ACCELERATION[runs_on], "-machine", "q35", "-m", str(hardware.memory)),
+            *_program(runs_on, hardware.processors),
+            *("-accel", ACCELERATION[runs_on], "-machine", "q35", "-m", str(hardware.memory)),
             *("-smp", str(hardware.processors)),
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
