@@ -1,6 +1,7 @@
 """A fault of Linux 6.1: GFS2 can withdraw when it is thawed while programs are waiting to write.
 
 gfs2_thaw_super lets the writers go before it notes the end of the freeze. Neither a cluster nor our module takes part.
+With two processors a writer wins that race once in some hundred thaws. Here it preempts the thaw, and wins at once.
 """
 
 import pytest
@@ -13,19 +14,19 @@ pytestmark = pytest.mark.apart
 FREEZES = """set -e; modprobe gfs2; mkfs.gfs2 -O -q -K -p lock_nolock -J 8 /dev/vda; mount -t gfs2 /dev/vda /mnt/0
     for number in 1 2 3 4 5 6; do (while echo line >>/mnt/0/$number; do sleep 0.01; done) &>/dev/null & done
     for _ in $(seq 60); do
-        timeout 10 fsfreeze -f /mnt/0; sleep 0.1; timeout 10 fsfreeze -u /mnt/0; sleep 0.1
+        timeout 10 fsfreeze -f /mnt/0; sleep 0.1; timeout 10 chrt --idle 0 fsfreeze -u /mnt/0; sleep 0.1
         if dmesg | grep 'while frozen'; then break; fi
     done"""
 
 
 def test_a_thaw_can_make_a_volume_withdraw():
     rig = emulated(
-        "the race needs two processors",
+        "the race needs a kernel that preempts",
         nodes=1,
         volumes=0,
         blank=1,
         control="nobody",
-        processors=2,
+        kernel_options="preempt=full",
         packages=("gfs2-utils",),
     )
     with stock(rig) as cluster:
