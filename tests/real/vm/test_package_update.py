@@ -8,10 +8,12 @@ import json
 import pytest
 
 from libo2cb.daemon.cli import VERSION
+from protocol.group import MINOR
 from tests.package.chroot import built, previous_package
 from tests.real.vm.lab import bare, mirror
 from tests.real.vm.lab.pair import DISK_BYTES, EQUIPMENT, PACKAGES, both, files, run, types
 from tests.real.vm.lab.system import System
+from tests.releases import PREVIOUS
 from tests.support.manual import typed
 from tests.support.systemd_guests import O2CB, OCFS2, POINT, ready, set_up_volume, stays_mounted, write
 
@@ -51,10 +53,11 @@ def test_an_update_under_a_mount_loses_no_write_and_a_failure_is_then_recovered(
         types(n1, "install", "new")
         n1.until(HEALTHY)
         write(*pair)
-        assert [(version.startswith(VERSION), is_earlier) for version, is_earlier in peers(n1)] == [
-            (True, False),
-            (False, True),
-        ]
+        (own_version, is_own_earlier), (peer_version, is_peer_earlier) = peers(n1)
+        assert own_version.startswith(VERSION)
+        assert peer_version.startswith(PREVIOUS.version)
+        assert not is_own_earlier
+        assert is_peer_earlier == (PREVIOUS.group_minor < MINOR)
         types(n2, "install", "new")
         n2.until(HEALTHY)
         write(*pair)
