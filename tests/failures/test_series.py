@@ -65,13 +65,20 @@ def test_a_guest_that_hangs_in_its_panic_is_ended_and_reported():
 
 @pytest.mark.apart
 def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
-    record = play(Plan(0, STABLE, 2, LIAR, ("ocfs2",), fencing="delay = 0", **PATIENT), ["partition"], tmp_path)
-    assert record.count("failed")
+    """The damage is random. It can keep the volume from mounting, and then the checks can read no file."""
+    plan = Plan(0, STABLE, 2, LIAR, ("ocfs2",), fencing="delay = 0", **PATIENT)
+    for attempt in range(5):
+        logs = tmp_path / str(attempt)
+        logs.mkdir()
+        record = play(plan, ["partition"], logs)
+        assert record.count("failed")
+        if record.lost_files:
+            break
     assert record.lost_files
     assert record.lost_increments
     assert any(finding.startswith("fsck") for each in record.rounds for finding in each.findings)
-    assert list(tmp_path.glob("*-n1/ocfs2_controld.jsonl"))
-    with (tmp_path / "disk0").open("rb") as disk:
+    assert list(logs.glob("*-n1/ocfs2_controld.jsonl"))
+    with (logs / "disk0").open("rb") as disk:
         assert b"OCFSV2" in disk.read(1 << 20)
 
 
