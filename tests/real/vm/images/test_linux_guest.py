@@ -22,7 +22,7 @@ def qemu(form, mode, life):
     """The disk has the options that Proxmox VE gives one with discard=on."""
     tree, linux = cache.with_dependencies("sid", "qemu-system-x86", "qemu-utils"), kernel.fetch()
     return (
-        f"{cache.command_in(tree, 'qemu-system-x86_64')} -L {tree}/usr/share/qemu -L {tree}/usr/share/seabios"
+        f"{cache.qemu_in(tree)}"
         f" -kernel {kernel.image(linux)} -initrd {kernel.initrd(linux, START)} -accel tcg,tb-size=64 -m 160"
         f" -append 'console=ttyS0 quiet no_timer_check cryptomgr.notests tsc=reliable life={life}'"
         " -nodefaults -display none -serial stdio -device virtio-scsi-pci -device scsi-hd,drive=disk"

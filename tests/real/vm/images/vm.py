@@ -26,11 +26,11 @@ def command(suite: str) -> str:
     """QEMU of a release of Debian, with all arguments but the disk's file."""
     tree = cache.with_dependencies(suite, "qemu-system-x86")
     words = (
-        *("-L", f"{tree}/usr/share/qemu", "-L", f"{tree}/usr/share/seabios", "-kernel", str(kernel())),
+        *("-kernel", str(kernel())),
         *("-accel", "tcg,tb-size=8", "-m", "4", "-nodefaults", "-display", "none", "-qmp", "stdio"),
         *("-device", "virtio-blk-pci,drive=disk,addr=4,disable-modern=on,queue-size=1024"),
     )
-    return f"{cache.command_in(tree, 'qemu-system-x86_64')} {shlex.join(words)}"
+    return f"{cache.qemu_in(tree)} {shlex.join(words)}"
 
 
 class Vm:

@@ -210,6 +210,12 @@ def command_in(tree: Path, name: str) -> str:
     return shlex.join((*loader, str(tree / "usr/bin" / name)))
 
 
+def qemu_in(tree: Path) -> str:
+    """The command that runs the QEMU of such a tree with its own firmware."""
+    firmware = ("-L", f"{tree}/usr/share/qemu", "-L", f"{tree}/usr/share/seabios")
+    return f"{command_in(tree, 'qemu-system-x86_64')} {shlex.join(firmware)}"
+
+
 @functools.cache
 def layer(*names: str) -> Path:
     """The files of these packages, as a lower layer of an overlay. There /bin and the like are links."""

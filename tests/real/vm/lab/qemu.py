@@ -66,8 +66,7 @@ def _program(runs_on: str, processors: int) -> list[str]:
     if runs_on == "kvm" or processors == 1:
         return [QEMU]
     tree = cache.with_dependencies("trixie", "qemu-system-x86")
-    firmware = ("-L", f"{tree}/usr/share/qemu", "-L", f"{tree}/usr/share/seabios")
-    return [*shlex.split(cache.command_in(tree, QEMU)), *firmware]
+    return shlex.split(cache.qemu_in(tree))
 
 
 def host(hardware: Hardware, home: Path) -> Boot:
