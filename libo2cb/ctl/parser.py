@@ -129,11 +129,20 @@ def add_confirmation(parser: argparse.ArgumentParser) -> None:
 
 
 def add_cache_answer(parser: argparse.ArgumentParser) -> None:
-    """Add --wait-for-array and --no-wait-for-array."""
-    parser.add_argument(
-        "--wait-for-array",
-        action=argparse.BooleanOptionalAction,
-        help="the write cache that the disk reports survives a crash of the array, or does not",
+    """Add --cache-survives and --cache-is-volatile."""
+    answer = parser.add_mutually_exclusive_group()
+    answer.add_argument(
+        "--cache-survives",
+        action="store_const",
+        const=True,
+        help="the write cache that the disk reports survives a crash of the array; a wrong yes loses data",
+    )
+    answer.add_argument(
+        "--cache-is-volatile",
+        action="store_const",
+        const=False,
+        dest="cache_survives",
+        help="that cache does not survive, or you are not sure",
     )
 
 

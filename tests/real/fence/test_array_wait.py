@@ -268,14 +268,14 @@ def test_yes_alone_means_no_and_the_wait_is_on_all_the_same(machine, cached, cap
     output = capsys.readouterr().out
     (remark,) = (line for line in output.splitlines() if "write cache" in line)
     assert all(words in remark for words in ("Note", "resets itself after 25 s", "a switch", "a wrong yes loses data"))
-    assert "--wait-for-array only if" in remark
-    assert "fence setup scsi --no-wait-for-array /" in output
+    assert "--cache-survives only if" in remark
+    assert "fence setup scsi --cache-is-volatile /" in output
 
 
 def test_a_repeated_setup_keeps_a_yes_and_its_wait(machine, cached, capsys):
-    assert machine.set_up(cached) == machine.set_up("--wait-for-array", cached) == 0
+    assert machine.set_up(cached) == machine.set_up("--cache-survives", cached) == 0
     assert (survives(machine), waits(machine)) == (True, True)
-    assert "fence setup scsi --wait-for-array /" in capsys.readouterr().out
+    assert "fence setup scsi --cache-survives /" in capsys.readouterr().out
     for queueing in ("180 chk", "500 sec"):  # the latter while the array is away
         machine.multipathd(queueing)
         assert machine.set_up(cached) == 0
@@ -306,7 +306,7 @@ def test_the_check_tells_a_site_without_the_wait_to_repeat_its_setup(machine, ca
 
 
 def test_a_disk_without_a_cache_records_no_answer(machine):
-    assert machine.set_up("--wait-for-array", machine.iscsi("sda", "1")) == 0
+    assert machine.set_up("--cache-survives", machine.iscsi("sda", "1")) == 0
     assert survives(machine) is None
 
 
@@ -397,7 +397,7 @@ def test_after_a_no_the_iscsi_paths_of_multipath_outlast_a_stall_but_their_sessi
     assert "a slow array can reset this node" in early.what
     assert (run_advice(machine, early), timeouts(), machine.sessions()) == (0, ["60", "60"], ["5", "5"])
     assert list(check_array_wait(load(machine.config), [FstabLine(1, str(disk), ())])) == [cache]
-    assert (machine.set_up("--wait-for-array", disk), timeouts()) == (0, ["30", "30"])
+    assert (machine.set_up("--cache-survives", disk), timeouts()) == (0, ["30", "30"])
 
 
 def test_a_wait_outlasts_the_change_to_multipath(machine):
@@ -413,7 +413,7 @@ def test_a_wait_outlasts_the_change_to_multipath(machine):
 def test_without_reservations_the_setup_of_the_volume_answers(cached, agent):
     assert notes(cached, agent) == notes(cached, agent, survives="false")
     early, cache = notes(cached, agent)
-    assert ("fence setup" in early.do, "setup volume --wait-for-array" in cache.do) == (False, True)
+    assert ("fence setup" in early.do, "setup volume --cache-survives" in cache.do) == (False, True)
     after_a_yes = notes(cached, agent, "timeouts.stuck = 165", survives="true")
     assert ["fails if the array is away" in line.what and "cache, " not in line.what for line in after_a_yes] == [True]
 
@@ -458,7 +458,7 @@ def test_the_cache_of_a_virtual_disk_is_no_matter_of_the_wait(machine):
         ("write through", "write through", (), "-1"),
         ("write back", "write through", (), "-1"),
         ("write back", "write back", (), "120"),
-        ("write back", "write back", ("--wait-for-array",), "-1"),
+        ("write back", "write back", ("--cache-survives",), "-1"),
     ],
 )
 def test_nvme_stops_failing_early_unless_a_cache_is_left_unprotected(machine, cache, neighbour, flags, after):
@@ -491,7 +491,7 @@ def test_pings_that_are_off_or_slow_are_refused_with_a_volatile_cache(machine, c
     assert (f"noop_out_timeout is {timeout}" in capsys.readouterr().err) == is_refused
     lines = check_array_wait(load(machine.config), [FstabLine(1, disk, ())])
     assert ["noop_out_interval" in line.what for line in lines if line.grade == "wrong"] == [True] * is_refused
-    assert machine.set_up("--wait-for-array", disk) == 0
+    assert machine.set_up("--cache-survives", disk) == 0
     assert not list(check_array_wait(load(machine.config), [FstabLine(1, disk, ())]))
     assert block.attribute(connection, "ping_tmo") == str(timeout)
 
@@ -505,26 +505,26 @@ def test_so_is_a_keep_alive_of_nvme(machine, capsys, kato, is_refused):
     assert ("keep-alive-tmo" in capsys.readouterr().err) == is_refused
 
 
-@pytest.mark.parametrize("flag", ["--wait-for-array", "--no-wait-for-array"])
+@pytest.mark.parametrize("flag", ["--cache-survives", "--cache-is-volatile"])
 def test_a_yes_holds_for_further_disks_of_its_array_only(machine, capsys, flag):
     first, sibling = machine.iscsi("sda", "1"), machine.iscsi("sdb", "2")
     plain, second = machine.iscsi("sdc", "3", session=2), machine.iscsi("sdd", "4", session=2)
     for name in ("sda", "sdb", "sdd"):
         machine.report_cache(name)
-    assert machine.set_up("--wait-for-array", first) == machine.set_up(sibling) == machine.set_up(plain) == 0
+    assert machine.set_up("--cache-survives", first) == machine.set_up(sibling) == machine.set_up(plain) == 0
     before = machine.config.read_text()
     assert (machine.set_up(second), machine.config.read_text()) == (1, before)
     said = capsys.readouterr().err
-    assert (second in said, first in said, "--no-wait-for-array" in said) == (True, False, True)
+    assert (second in said, first in said, "--cache-is-volatile" in said) == (True, False, True)
     assert machine.set_up(flag, second) == machine.set_up(second) == 0
-    assert survives(machine) == (flag == "--wait-for-array")
+    assert survives(machine) == (flag == "--cache-survives")
 
 
 def test_a_terminal_is_asked_again_for_a_second_array(machine, monkeypatch):
     disks = machine.iscsi("sda", "1"), machine.iscsi("sdb", "2", session=2)
     machine.report_cache("sda")
     machine.report_cache("sdb")
-    assert machine.set_up("--wait-for-array", disks[0]) == 0
+    assert machine.set_up("--cache-survives", disks[0]) == 0
     keyboard, terminal = pty.openpty()
     with os.fdopen(keyboard, "w") as keys, os.fdopen(terminal) as stdin:
         monkeypatch.setattr(sys, "stdin", stdin)
@@ -538,7 +538,7 @@ def test_a_terminal_is_asked_again_for_a_second_array(machine, monkeypatch):
     ("theirs", "fails"), [({"naa.1": False}, True), ({"naa.1": True}, False), ({"naa.2": False}, False), ({}, False)]
 )
 def test_the_check_fails_if_a_peer_has_given_the_opposite_answer_for_a_disk(machine, cached, theirs, fails):
-    assert machine.set_up("--wait-for-array", cached) == 0
+    assert machine.set_up("--cache-survives", cached) == 0
     config, nodes = load(machine.config), {n: ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2)}
     engine = EngineUp("demo", 1, tuple(nodes.values()))
     view = CheckMessage("look!", "1/7", nodes=nodelist(engine.nodes), caches=theirs)

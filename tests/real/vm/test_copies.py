@@ -48,7 +48,7 @@ def test_a_snapshot_is_refused_until_it_is_treated_as_the_check_or_the_recipe_sa
         assert "copies.md" in typed(cluster, 2, f"{SETUP} {copy} /srv/copy", fails=True).splitlines()[-1]
         typed(cluster, 2, "test ! -s /etc/fstab")
         # The restarted daemon has not seen its node's mount, and without a mount helper no client names the device.
-        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes --wait-for-array {original}; {UNTIL_READY}")
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes --cache-survives {original}; {UNTIL_READY}")
         bare = f"mount --mkdir -i {'-o cluster_stack=cman' if fstype == 'ocfs2' else ''}"
         why = is_refused(cluster, 2, f"{bare} {copy} /mnt/restore")
         assert all(f"naa.{disk.rpartition('0x')[2]}" in why for disk in (original, copy))

@@ -31,7 +31,7 @@ def cluster():
         typed(made, 1, f"vgcreate --shared vg {shared}; lvcreate -y -an -L 160M -n lv vg")
         for node in made.on:
             for device, point in ((plain, "/srv/vm"), ("/dev/vg/lv", "/srv/lvm")):
-                typed(made, node, f"ocfs2_ctl setup volume --yes --format --wait-for-array {device} {point}")
+                typed(made, node, f"ocfs2_ctl setup volume --yes --format --cache-survives {device} {point}")
         yield made
 
 

@@ -114,7 +114,7 @@ class Monitoring(threading.Thread):
 def set_up(cluster):
     first, second = (disk.device for disk in cluster.disks)
     # The lab's array reports a write cache. GFS2 is formatted only if that survives a crash.
-    everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes --wait-for-array {first} {second}")
+    everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes --cache-survives {first} {second}")
     for node in cluster.on:
         cluster.install(node, *PACKAGES, *cache.lacking("quota"))
         for disk, point, fstype in ((first, OCFS2, "ocfs2"), (second, GFS2, "gfs2")):

@@ -28,7 +28,7 @@ def cluster():
         typed(made, 1, f"vgcreate --shared vg {disks[2]}; lvcreate -y -an -L 160M -n lv vg")
         for node in made.on:
             for device, point in zip((*disks[:2], "--type gfs2 /dev/vg/lv"), POINTS, strict=True):
-                typed(made, node, f"ocfs2_ctl setup volume --yes --format --wait-for-array {device} {point}")
+                typed(made, node, f"ocfs2_ctl setup volume --yes --format --cache-survives {device} {point}")
         yield made
 
 

@@ -19,7 +19,7 @@ def test_three_nodes_mount_and_serve_when_the_array_returns_five_minutes_after_t
     with site(nodes=3, luns=2, megabytes=400, storage=LateStorage(paths=2)) as cluster:
         plain, shared = (disk.device for disk in cluster.disks)
         wait_for_paths(cluster, 4)
-        everywhere(cluster, f"udevadm settle; ocfs2_ctl fence setup scsi --yes --wait-for-array {plain} {shared}")
+        everywhere(cluster, f"udevadm settle; ocfs2_ctl fence setup scsi --yes --cache-survives {plain} {shared}")
         typed(cluster, 1, f"systemctl start lvmlocks; vgcreate --shared vg {shared}")
         typed(cluster, 1, "lvcreate -L 200M -n web vg; lvcreate -L 160M -n db vg")
         volumes = {"vm": (plain, "ocfs2"), "web": ("/dev/vg/web", "gfs2"), "db": ("/dev/vg/db", "ocfs2")}

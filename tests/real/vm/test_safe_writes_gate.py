@@ -111,7 +111,7 @@ def test_a_mistake_in_the_configuration_and_a_restart_or_a_crash_cost_no_node(cl
 
 def test_gfs2_is_refused_in_the_same_way_and_needs_only_its_own_module():
     with stock(Rig(1, 0, 1, 300, suite=uml.FASTEST, control="nobody", storage=Storage(), init=Systemd())) as it:
-        setup = f"ocfs2_ctl setup volume --yes --wait-for-array --format --type gfs2 {it.disks[0].device} /srv/web"
+        setup = f"ocfs2_ctl setup volume --yes --cache-survives --format --type gfs2 {it.disks[0].device} /srv/web"
         typed(it, 1, f"{setup}; systemctl stop /srv/web; sed -i /safe_writes/d {CONFIG}")
         assert "add --without-safe-writes" in typed(it, 1, setup, fails=True)
         assert "refuses writable mounts of GFS2" in typed(it, 1, "ocfs2_ctl status", fails=True)

@@ -44,4 +44,4 @@ def test_that_also_works_on_a_logical_volume_that_lvcreate_has_left_active():
         typed(cluster, 1, f"vgcreate --shared vg {cluster.disks[0].device}; lvcreate -y -L 128M -n web vg")
         typed(cluster, 2, "vgchange --lock-start vg")
         for changed in (True, False):
-            assert at_once(cluster, f"{SETUP} --wait-for-array --type gfs2 /dev/vg/web /srv/web") == [changed] * 2
+            assert at_once(cluster, f"{SETUP} --cache-survives --type gfs2 /dev/vg/web /srv/web") == [changed] * 2

@@ -56,7 +56,7 @@ def test_gfs2_is_made_on_a_shared_logical_volume_and_its_physical_volume_is_refu
     everywhere(cluster, LVMLOCKD)
     typed(cluster, 1, "vgcreate --shared my-vg /dev/vdc; lvcreate -y -L 100M -n web my-vg")
     assert "is in use by /dev/mapper/my--vg-web" in typed(cluster, 1, f"{SETUP} --format /dev/vdc /srv/a", fails=True)
-    typed(cluster, 1, f"{SETUP} --format --wait-for-array --type gfs2 /dev/my-vg/web /srv/web; echo n1 >/srv/web/file")
+    typed(cluster, 1, f"{SETUP} --format --cache-survives --type gfs2 /dev/my-vg/web /srv/web; echo n1 >/srv/web/file")
     typed(cluster, 2, f"vgchange --lock-start my-vg; vgchange -asy my-vg; {SETUP} /dev/my-vg/web /srv/web")
     assert typed(cluster, 2, "cat /srv/web/file") == "n1\n"
     everywhere(cluster, "umount /srv/web /srv/vm; vgchange -an my-vg; vgchange --lock-stop my-vg")

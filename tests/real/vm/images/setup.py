@@ -37,6 +37,6 @@ def run_setup(cluster: StockCluster, node: int, device: str, point: str, *flags:
 
 def set_up_volume(cluster: StockCluster, node: int, device: str, point: str, *flags: str) -> str:
     """The same, for a test that is neither about the array's cache nor about the decision on the modules."""
-    flags = (*flags, "--wait-for-array")  # the lab's disks report a write cache, but lose nothing
+    flags = (*flags, "--cache-survives")  # the lab's disks report a write cache, but lose nothing
     flags += ("--without-safe-writes",)  # a test that wants the module loads it afterwards
     return run_setup(cluster, node, device, point, *flags)

@@ -96,7 +96,7 @@ def test_with_barriers_a_commit_record_reaches_the_disk_before_its_transaction(o
 def test_errors_panic_costs_the_node_when_the_whole_array_fails():
     """That is why `setup volume` only offers it. n1 has the option, and n2 has not."""
     # With the setup's own answer, both nodes would reset themselves, whatever their mount options.
-    with cluster_on(Storage(paths=2, setup_options="--wait-for-array")) as cluster:
+    with cluster_on(Storage(paths=2, setup_options="--cache-survives")) as cluster:
         disk = cluster.disks[0].device
         cluster.install(1, "gfs2-utils")
         cluster.mount_all()  # waits for the registrations

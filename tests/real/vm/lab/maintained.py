@@ -37,7 +37,7 @@ class Maintained:
     def follow_the_guide(self) -> None:
         first, *others = self.nodes
         # The lab's array reports a write cache, but passes each write on to a disk that outlasts its crash.
-        fencing = [f"{line} --wait-for-array" for line in typed("fencing")]
+        fencing = [f"{line} --cache-survives" for line in typed("fencing")]
         for lines in (typed("corosync"), typed("install"), fencing):
             both(self.nodes, lambda node, lines=lines: self.machines.type(node, *lines).check())
         for node, block in ((first, "validate"), (first, "format"), *((other, "volume") for other in others)):

@@ -57,7 +57,7 @@ class NvmeCluster(StockCluster):
         super().configure(number)
         _install, setup, _check = typed("nvme")
         # With the slow keep-alive of these guests, the setup rightly refuses any other answer.
-        self.run(number, f"ours {setup.replace('/dev/nvme1n1', self.disks[0].device)} --yes --wait-for-array").check()
+        self.run(number, f"ours {setup.replace('/dev/nvme1n1', self.disks[0].device)} --yes --cache-survives").check()
         self._configuration = self.run(number, "cat /etc/ocfs2/controld.toml").check()
 
     def status(self, number: int) -> str:

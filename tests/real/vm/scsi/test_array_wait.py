@@ -30,7 +30,7 @@ def set_up_under_a_mount(machines, second, stuck):
         everywhere(machines, *typed(block))
     for node, block in zip(machines.nodes, ("format", "volume"), strict=True):
         assert "taken not to survive a crash" in machines.type(node, *typed(block)).check()
-    setup = f"{typed('fencing')[0]} {second} --wait-for-array"
+    setup = f"{typed('fencing')[0]} {second} --cache-survives"
     everywhere(machines, setup)
     for node in machines.nodes:
         node.until("sleep 2; ocfs2_ctl status --strict")
@@ -46,7 +46,7 @@ def end_the_wait_and_turn_it_on_again(machines):
     both(machines.nodes, lambda node: run(node, of_storage_page("end-wait-iscsi")))
     expect(machines, TIMEOUTS, "120 30")
     everywhere(machines, "ocfs2_ctl fence test")
-    for answer in ("--no-wait-for-array", "--wait-for-array"):
+    for answer in ("--cache-is-volatile", "--cache-survives"):
         everywhere(machines, f"{setup} {answer}")
         expect(machines, TIMEOUTS, "900 150")
 
@@ -99,7 +99,7 @@ def test_a_node_whose_login_at_boot_has_failed_still_logs_out_and_reboots():
         n1, n2 = machines.nodes
         everywhere(machines, *typed("corosync"))
         everywhere(machines, *typed("install"))
-        everywhere(machines, f"{typed('fencing')[0]} --wait-for-array")
+        everywhere(machines, f"{typed('fencing')[0]} --cache-survives")
         for node, block in ((n1, "format"), (n2, "volume")):
             machines.type(node, *typed(block)).check()
         run(n1, f"iscsiadm -m node -T {TARGET} -p 10.8.1.99 -o new")

@@ -70,7 +70,7 @@ def test_gfs2_is_set_up_on_a_shared_logical_volume(pair):
         run(machine, f"ocfs2_ctl fence setup scsi --yes {SECOND_DISK}")
     both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status --strict"))
     run(n1, f"vgcreate --shared my-vg {SECOND_DISK}; lvcreate -y -L 100M -n web my-vg")
-    setup = "ocfs2_ctl setup volume --yes --wait-for-array /dev/my-vg/web /srv/web"
+    setup = "ocfs2_ctl setup volume --yes --cache-survives /dev/my-vg/web /srv/web"
     print(run(n1, f"{setup} --format --type gfs2; echo 1 >/srv/web/file"))
     run(n2, f"{setup}; grep -x 1 /srv/web/file; sync -f /")
 

@@ -10,7 +10,7 @@ from tests.support.late_storage import LateStorage, wait_for_paths
 from tests.support.stock_guests import everywhere, typed
 
 pytestmark = pytest.mark.apart
-YES, NO = "--wait-for-array", "--no-wait-for-array"
+YES, NO = "--cache-survives", "--cache-is-volatile"
 FILE, BLOCK = ("fileio", "buffered"), ()
 """LIO's backstores. The first really loses its cache in a crash, and answers no pings while its disk stalls."""
 OUTAGES = {

@@ -69,7 +69,7 @@ def test_a_node_with_a_further_path_is_fenced_and_fences_and_then_changes_to_mul
     storage = OnePathAtFirst(paths=2)
     with site(nodes=2, storage=storage) as cluster:
         disk = cluster.disks[0].device
-        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes --wait-for-array {disk}")
+        everywhere(cluster, f"ocfs2_ctl fence setup scsi --yes --cache-survives {disk}")
         for node in cluster.on:
             cluster.wait(node, STRICT)
             typed(cluster, node, f"ocfs2_ctl setup volume --yes {'--format' * (node == 1)} {disk} /srv/vm")

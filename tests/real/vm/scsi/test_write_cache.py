@@ -54,8 +54,8 @@ def test_without_pings_the_setup_refuses_and_the_check_fails_but_a_crash_still_r
         cluster.check_kernel_log = lambda: None
         disk = cluster.disks[0].device
         for setup in (f"fence setup scsi --yes {disk}", f"setup volume --yes --format {disk} /srv/vm"):
-            assert "noop_out_interval is 0" in typed(cluster, 1, f"ocfs2_ctl {setup} --no-wait-for-array", fails=True)
-            typed(cluster, 1, f"ocfs2_ctl {setup} --wait-for-array")
+            assert "noop_out_interval is 0" in typed(cluster, 1, f"ocfs2_ctl {setup} --cache-is-volatile", fails=True)
+            typed(cluster, 1, f"ocfs2_ctl {setup} --cache-survives")
         typed(cluster, 1, f"sed -i /^cache_survives/d /etc/ocfs2/controld.toml; {WRITE.format('old')}")
         assert "noop_out_interval is 0" in typed(cluster, 1, "ocfs2_ctl check", fails=True)
         endure(cluster, 8)  # the daemon reads the file anew
@@ -157,7 +157,7 @@ def test_the_wait_is_ended_without_losing_the_fence_and_brought_back():
     with site(nodes=1, storage=LateStorage(paths=2, disguised=True)) as cluster:
         set_up(cluster)
         setup = f"ocfs2_ctl fence setup scsi --yes {cluster.disks[0].device}"
-        typed(cluster, 1, f"{setup} --wait-for-array")
+        typed(cluster, 1, f"{setup} --cache-survives")
         cluster.wait(1, f"{QUEUES} | grep -x '180 chk'")
         assert "Nothing needs to change" in typed(cluster, 1, setup)
         typed(cluster, 1, of_storage_page("end-wait-multipath"))

@@ -277,20 +277,20 @@ def test_barriers_are_turned_off_only_without_a_volatile_cache(
     assert [any(status_notes([mount])) for mount in mounts] == [bool(without), False]
 
 
-@pytest.mark.parametrize("flags", [(), ("--no-wait-for-array",)])
+@pytest.mark.parametrize("flags", [(), ("--cache-is-volatile",)])
 def test_gfs2_is_not_created_on_a_volatile_cache(machine, flags):
     (machine.home / "bin/mkfs.gfs2").symlink_to("/bin/true")
     machine.attributes(queue__write_cache="write back")
-    assert "add --wait-for-array" in machine.refuses("--format", "--type=gfs2", *flags)
+    assert "add --cache-survives" in machine.refuses("--format", "--type=gfs2", *flags)
     assert load(machine.config).fencing.cache_survives is None
-    code, output = machine.run("--dry-run", "--format", "--type=gfs2", "--wait-for-array")
+    code, output = machine.run("--dry-run", "--format", "--type=gfs2", "--cache-survives")
     assert (code, "mkfs.gfs2" in output, "+ cache_survives = true" in output) == (0, True, True), output
 
 
 def test_a_cache_that_survives_lets_gfs2_turn_its_barriers_off(machine):
     gfs2_on(machine, "LVM", "write back")
-    code, output = machine.run("--yes", "--wait-for-array")
-    assert (code, "barrier" in machine.line().options, "setup volume --wait-for-array" in output) == (0, True, True)
+    code, output = machine.run("--yes", "--cache-survives")
+    assert (code, "barrier" in machine.line().options, "setup volume --cache-survives" in output) == (0, True, True)
     assert not list(check_barriers([replace(machine.line(), options=("nobarrier",))], cache_survives=True))
 
 
@@ -298,10 +298,10 @@ def test_a_cache_that_survives_lets_gfs2_turn_its_barriers_off(machine):
     ("kind", "line", "flags", "recorded"),
     [
         ("mpath", "", (), False),
-        ("mpath", "", ("--wait-for-array",), True),
+        ("mpath", "", ("--cache-survives",), True),
         ("mpath", "/dev/other /srv/other ocfs2 defaults", (), False),
         ("LVM", "", (), None),
-        ("LVM", "", ("--wait-for-array",), None),
+        ("LVM", "", ("--cache-survives",), None),
     ],
 )
 def test_the_answer_on_the_cache_is_recorded_where_it_changes_something(machine, kind, line, flags, recorded):
@@ -317,7 +317,7 @@ def test_a_yes_for_another_disk_does_not_turn_barriers_off(machine):
     gfs2_on(machine, "LVM", "write back")
     machine.config.write_text(with_fencing_key(machine.config.read_text(), "cache_survives", True))
     assert "another array" in machine.refuses()
-    code, output = machine.run("--yes", "--no-wait-for-array")
+    code, output = machine.run("--yes", "--cache-is-volatile")
     assert (code, "barrier" in machine.line().options) == (0, False), output
     assert load(machine.config).fencing.cache_survives is False
 
@@ -328,7 +328,7 @@ def test_a_repeated_setup_suggests_neither_the_drill_nor_the_other_nodes(machine
     machine.attributes(dm__uuid="mpath-36001405", queue__write_cache="write back")
     assert "On every other node" in machine.run("--yes")[1]
     machine.node = replace(machine.node, mounts={str(machine.point): machine.device} if is_mounted else {})
-    code, output = machine.run("--yes", "--wait-for-array")
+    code, output = machine.run("--yes", "--cache-survives")
     assert (code, load(machine.config).fencing.cache_survives) == (0, True), output
     assert ("On every other node" in output, "Then " in output) == (False, False)
 

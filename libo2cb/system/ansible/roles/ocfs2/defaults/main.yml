@@ -6,5 +6,5 @@ ocfs2_cluster: ""
 ocfs2_disks: []
 ocfs2_volumes: []
 ocfs2_diskless: false
-ocfs2_wait_for_array: false
+ocfs2_cache_survives: false
 ocfs2_safe_writes: true

@@ -9,8 +9,8 @@ Object = dict[str, Any]
 _REMARK: Final = re.compile(r"(?im)^(?:warning:|note:|.* pves[hm] ).*")
 """Matches the lines of a setup that the operator should read: warnings, notes, and commands for Proxmox VE."""
 _VARIABLES: Final = {
-    "--wait-for-array": "ocfs2_wait_for_array: true",
-    "--no-wait-for-array": "cache_survives = false under [fencing] in controld.toml",
+    "--cache-survives": "ocfs2_cache_survives: true",
+    "--cache-is-volatile": "cache_survives = false under [fencing] in controld.toml",
     "--without-safe-writes": "ocfs2_safe_writes: false",
 }
 """What the inventory has in place of a flag."""

@@ -1,6 +1,12 @@
 ---
 # The role surveys the hosts, takes the one step that filter_plugins/ocfs2.py chooses, and surveys them again. It goes
 # only by what it finds there, so a run can be interrupted anywhere.
+- name: Refuse a variable that would be ignored
+  ansible.builtin.fail:
+    msg: "Nothing was changed. ocfs2_wait_for_array is now called ocfs2_cache_survives: rename it, and run this again."
+  when: ocfs2_wait_for_array is defined
+  any_errors_fatal: true
+
 - name: Read the inventory
   ansible.builtin.set_fact:
     # In an INI inventory, a value with `true` in it is a string.
@@ -11,8 +17,8 @@
           'volumes': ocfs2_volumes | from_yaml if ocfs2_volumes is string else ocfs2_volumes,
           'diskless': ocfs2_diskless | from_yaml if ocfs2_diskless is string else ocfs2_diskless,
           'safe_writes': ocfs2_safe_writes | from_yaml if ocfs2_safe_writes is string else ocfs2_safe_writes,
-          'wait_for_array': ocfs2_wait_for_array | from_yaml if ocfs2_wait_for_array is string
-                            else ocfs2_wait_for_array}
+          'cache_survives': ocfs2_cache_survives | from_yaml if ocfs2_cache_survives is string
+                            else ocfs2_cache_survives}
          | ocfs2_request(inventory_dir | default('.')) }}
 
 # A host that does not answer here is left out. The plan then does only what is safe without it.

@@ -2,7 +2,7 @@
 - name: Set up fencing
   ansible.builtin.command:
     argv: "{{ ['ocfs2_ctl', 'fence', 'setup', item.key, '--json', ansible_check_mode | ternary('--dry-run', '--yes')]
-              + (['--wait-for-array'] if ocfs2_wanted.wait_for_array else [])
+              + (['--cache-survives'] if ocfs2_wanted.cache_survives else [])
               + item.value }}"
   loop: "{{ (ocfs2_survey.stdout | from_json).fence_disks | dict2items }}"
   # A change restarts the daemons.
