@@ -141,6 +141,7 @@ $| = 1;
     $PVE::Storage::Custom::OCFS2Plugin::RUN_DIRECTORY = "$HOME/run";
     $PVE::Storage::Custom::OCFS2Plugin::NODES_DIRECTORY = "$HOME/nodes";
     $PVE::Storage::Custom::OCFS2Plugin::MODULE_WORKS = "$HOME/working";
+    $PVE::Storage::Custom::OCFS2Plugin::MODULE_VERSION = "$HOME/version";
     ($PVE::Storage::Custom::OCFS2Plugin::ANSWER_SECONDS) = $ENV{ANSWER_SECONDS} =~ /(\d+)/;
 }
 my $scfg = { type => 'ocfs2', path => $PATH, 'ocfs2-socket' => $SOCKET, ($settings->{storage} // {})->%* };
