@@ -137,6 +137,6 @@ SYSTEM_PARSERS: Final = {
         [b"\nrsb 1f 2 0 0 0 0 0 24 str        2            1234\nlkb 1 2 3 77 0 4 0 3 0 5 -1 0 0 1 7000 0\n"],
     ),
     "dlm locks": Parser(
-        lambda data: counted_on(LockCount(0, 0), data.split(b"\n")), [b'1 2 3 77 0 0 10000 2 5 -1 0 0 0 "name"\n']
+        lambda data: counted_on(LockCount(0, 0), data.split(b"\n")), [b"lkb 1 2 3 77 0 0 10000 2 5 -1 0 0 0 0 0 0\n"]
     ),
 }

@@ -16,7 +16,8 @@ _PACKAGES: Final = (
 )
 _JOURNAL: Final = "journalctl --output=short-iso-precise --lines=200000"
 _DEBUGFS: Final = "/sys/kernel/debug"
-_SHOW: Final = "grep --text --no-messages --with-filename --recursive ''"
+_SHOW: Final = "grep --text --with-filename --recursive ''"
+"""It names each file that it cannot read. Under Secure Boot, the kernel refuses to open the DLM's list of waiters."""
 _BLOCKED_TASKS: Final = r"""
 for status in $(grep --no-messages -l '^State:.D' /proc/[0-9]*/task/*/status); do
   task=${status%/status}; echo "$task $(cat "$task/comm")"; timeout 3 cat "$task/stack"

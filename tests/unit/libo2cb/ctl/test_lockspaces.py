@@ -12,11 +12,12 @@ from libo2cb.status.schema import Group, PosixLocks, RefusedJoin
 from tests import expected
 from tests.unit import samples
 
-HEAD = b"id nodeid remid pid xid exflags flags sts grmode rqmode time_ms r_nodeid r_len r_name\n"
-GRANTED = b'1a 0 0 412 0 48 0 2 3 -1 1905 0 31 "M000000000000000000000561f0a3b7"\n'
-CONVERTS = b'1b 2 7 412 0 4c 0 3 3 5 88 2 31 "N00000000000005\n\xff"\n'
-OF_A_PEER = b'1c 2 9 377 0 48 10000 2 3 -1 911 0 31 "M000000000000000000000561f0a3b7"\n'
-LOCKS = f"sys/kernel/debug/dlm/{samples.VM}_locks"
+HEAD = b"version rsb 1.1 lvb 1.1 lkb 1.1\n"
+RESOURCE = b"rsb 00000000f00d 0 0 0 0 0 0 31 str M000000000000000000000561f0a3b7\n"
+GRANTED = RESOURCE + b"lkb 1a 0 0 412 0 48 0 2 3 -1 0 0 0 0 1905 0\n"
+CONVERTS = RESOURCE + b"lvb 1 64 00 00\nlkb 1b 2 7 412 0 4c 0 3 3 5 0 0 2 0 88 0\n"
+OF_A_PEER = b"lkb 1c 2 9 377 0 48 10000 2 3 -1 0 0 0 0 911 0\n"
+LOCKS = f"sys/kernel/debug/dlm/{samples.VM}_all"
 
 
 def lay(root: Path, files: dict[str, bytes]) -> None:
@@ -32,9 +33,9 @@ def other(name: str, *numbers: int) -> Group:
 def test_the_screen_shows_owners_and_lock_counts(tmp_path: Path) -> None:
     files = {
         LOCKS: HEAD + 312 * GRANTED + 2 * CONVERTS + 40 * OF_A_PEER,
-        "sys/kernel/debug/dlm/lvm_global_locks": b"",
-        "sys/kernel/debug/dlm/web_locks": HEAD + 20 * GRANTED,
-        f"sys/kernel/debug/dlm/{samples.BK}_locks": HEAD + 2 * GRANTED,
+        "sys/kernel/debug/dlm/lvm_global_all": b"",
+        "sys/kernel/debug/dlm/web_all": HEAD + 20 * GRANTED,
+        f"sys/kernel/debug/dlm/{samples.BK}_all": HEAD + 2 * GRANTED,
         "sys/fs/gfs2/prod:web/id": b"254:16\n",
         "proc/self/mountinfo": b"40 1 254:16 / /srv/www rw - gfs2 /dev/vdb rw\n",
     }
@@ -56,8 +57,8 @@ def test_the_screen_shows_owners_and_lock_counts(tmp_path: Path) -> None:
 
 
 def test_status_waits_neither_for_a_million_locks_nor_for_a_kernel_that_hangs(tmp_path: Path) -> None:
-    lay(tmp_path, {LOCKS: b'1 0 0 1 0 0 0 2 3 -1 1 0 1 "M"\n' * 1_000_000})
-    os.mkfifo(hangs := tmp_path / "sys/kernel/debug/dlm/web_locks")
+    lay(tmp_path, {LOCKS: b"lkb 1 0 0 1 0 0 0 2 3 -1\n" * 1_000_000})
+    os.mkfifo(hangs := tmp_path / "sys/kernel/debug/dlm/web_all")
     writer = os.open(hangs, os.O_RDWR)
     many, silent = uses((samples.vm(), other("web", 1)), tmp_path, 0.05)
     hangs.unlink()
