@@ -33,6 +33,11 @@ def find(root: Path, release: str, name: str) -> Path | None:
     return directory / listed[begin:].split(maxsplit=1)[0].removesuffix(":")
 
 
+def is_from_dkms(file: Path) -> bool:
+    """Whether DKMS has installed a module's file."""
+    return file.parent.name == "dkms"
+
+
 def is_empty(file: Path) -> bool:
     """Whether a full disk or a power loss has left nothing in the file."""
     with suppress(OSError):

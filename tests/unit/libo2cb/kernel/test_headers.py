@@ -77,14 +77,14 @@ def test_a_kernel_that_no_update_replaces_needs_no_twin(machine, cause):
 @pytest.mark.parametrize(
     ("installed", "pins", "chosen"),
     [
-        ("6.1.0-10-amd64 6.1.0-11-amd64", {}, "6.1.0-10-amd64 6.1.0-11-amd64"),
+        ("6.1.0-10-amd64 6.1.0-11-amd64", {}, "6.1.0-11-amd64"),
         ("6.1.0-9-rt-amd64 6.1.0-8-amd64", {}, f"{RUNNING} 6.1.0-9-rt-amd64"),
         ("6.1.0-8-amd64", {"next-boot-pin": "6.1.0-8-amd64"}, f"6.1.0-8-amd64 {RUNNING}"),
         ("6.1.0-8-amd64 6.1.0-10-amd64", {"proxmox-boot-pin": "6.1.0-8-amd64"}, "6.1.0-8-amd64"),
         ("6.1.0-10-amd64", {"proxmox-boot-pin": "6.1.0-1-amd64"}, "6.1.0-10-amd64"),  # that one has been removed
     ],
 )
-def test_a_boot_may_choose_a_newer_kernel_unless_another_is_pinned_for_good(machine, installed, pins, chosen):
+def test_a_boot_may_choose_the_newest_kernel_unless_another_is_pinned_for_good(machine, installed, pins, chosen):
     machine.file("boot/vmlinuz-9.0.0-1-amd64.dpkg-tmp")
     for release in installed.split():
         machine.install(release)

@@ -1,12 +1,14 @@
 """Why a module does not work, now or after a reboot. tests/package/test_dkms.py has the real ones."""
 
+import struct
+import subprocess
+
 import pytest
 
-from libo2cb.kernel import module_files, safe_writes
+from libo2cb.kernel import safe_writes, secure_boot
 from tests.support.safe_writes import RUNNING, TYPES, Kernels, assembled
 
 NEXT = "6.1.0-10-amd64"
-SIGNED = {"sig_id": ["PKCS#7"], "sig_key": ["AB:CD"]}
 
 
 @pytest.fixture
@@ -84,6 +86,16 @@ def test_a_kernel_without_the_filesystem_is_named(machine):
     assert ("has no OCFS2" in after_reboot(), after_reboot("gfs2")) == (True, "")
 
 
+def test_a_cloud_kernel_has_to_go_because_grub_prefers_it(machine):
+    cloud = NEXT.replace("amd64", "cloud-amd64")
+    for release in (NEXT, cloud):
+        machine.install(release)
+    machine.file(f"boot/config-{cloud}", "# CONFIG_OCFS2_FS is not set")
+    assert "apt-get purge 'linux-image-*cloud*'" in after_reboot()
+    (machine.root / f"boot/vmlinuz-{cloud}").unlink()
+    assert not after_reboot()
+
+
 def test_secure_boot_rejects_an_unsigned_module(machine):
     machine.install(NEXT)
     machine.module(NEXT, "ocfs2_safe_writes", assembled())
@@ -92,26 +104,71 @@ def test_secure_boot_rejects_an_unsigned_module(machine):
     assert "which is not signed; apt-get install openssl" in after_reboot()
 
 
+def signed(machine, release, certificate="var/lib/dkms/mok.pub"):
+    """Make a key as DKMS does, and install the module with a signature by it. Return the certificate."""
+
+    def openssl(words):
+        return subprocess.run(("openssl", *words.split()), cwd=machine.root, check=True, capture_output=True).stdout
+
+    openssl("req -new -x509 -nodes -subj /CN=key -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout key -out pem")
+    machine.file(certificate).write_bytes(encoded := openssl("x509 -in pem -outform DER"))
+    machine.file("module").write_bytes(module := assembled(["srcversion=SAME"]))
+    signature = openssl("cms -sign -binary -nocerts -noattr -outform DER -signer pem -inkey key -in module")
+    trailer = struct.pack(">2xB5xI", 2, len(signature)) + b"~Module signature appended~\n"
+    machine.module(release, "ocfs2_safe_writes", module + signature + trailer)
+    return encoded
+
+
+@pytest.mark.parametrize("release", [RUNNING, NEXT])
 @pytest.mark.parametrize(
-    ("mokutil_says", "loaded_key", "is_rejected"),
+    ("mokutil_says", "is_rejected"),
     [
-        ("is not enrolled", None, True),
-        ("is not enrolled", "12:34", True),  # DKMS has made a new key
-        ("is not enrolled", "AB:CD", False),  # the kernel has the key from elsewhere
-        ("is already enrolled", None, False),
-        ("is already in the enrollment request", None, False),
-        ("", None, False),
+        ("is not enrolled", True),
+        ("is already enrolled", False),
+        ("is already in the built-in trusted keyring", False),
+        ("is already in the enrollment request", False),
+        ("", False),
     ],
 )
-def test_secure_boot_rejects_a_key_that_is_known_not_to_be_enrolled(
-    machine, monkeypatch, mokutil_says, loaded_key, is_rejected
+def test_a_key_that_is_not_enrolled_is_noticed_although_the_same_source_is_loaded(
+    machine, release, mokutil_says, is_rejected
 ):
+    machine.install(release)
+    machine.secure_boot(mokutil_says)
+    machine.load()
+    machine.file("sys/module/ocfs2_safe_writes/srcversion", "SAME")
+    signed(machine, release)
+    assert ("whose key is not enrolled; run `mokutil --import" in after_reboot()) == is_rejected
+
+
+@pytest.mark.parametrize("mokutil_says", ["is not enrolled", "is already enrolled"])
+def test_a_former_key_of_dkms_is_judged_by_the_firmwares_list(machine, mokutil_says):
     machine.install(NEXT)
     machine.secure_boot(mokutil_says)
-    if loaded_key:
-        machine.load()
-    monkeypatch.setattr(module_files, "describe", lambda it: SIGNED if NEXT in it.parts else {"sig_key": [loaded_key]})
-    assert ("whose key is not enrolled; run `mokutil --import" in after_reboot()) == is_rejected
+    former, present = signed(machine, NEXT), signed(machine, RUNNING)
+    assert not after_reboot(), "without that list, nothing is known"
+    enrolled = machine.file("sys/firmware/efi/mok-variables/MokListRT")
+    enrolled.write_bytes(present)
+    assert "no longer that of DKMS; apt-get install openssl" in after_reboot()
+    enrolled.write_bytes(present + former)
+    assert not after_reboot()
+
+
+@pytest.mark.parametrize(
+    ("release", "settings", "certificate"),
+    [
+        ("ID=debian", "", "/var/lib/dkms/mok.pub"),
+        ("ID=ubuntu\nID_LIKE=debian", "", "/var/lib/shim-signed/mok/MOK.der"),
+        ('ID=linuxmint\nID_LIKE="ubuntu debian"', "mok_certificate=/ignored", "/var/lib/shim-signed/mok/MOK.der"),
+        ("ID=ubuntu", "mok_signing_key=/root/key", "/var/lib/dkms/mok.pub"),
+        ("ID=ubuntu", "mok_signing_key=/root/key\nmok_certificate='/root/der'", "/root/der"),
+    ],
+)
+def test_the_certificate_is_chosen_as_dkms_does(machine, release, settings, certificate):
+    machine.file("var/lib/shim-signed/mok/MOK.der")
+    machine.file("etc/os-release", release)
+    machine.file("etc/dkms/framework.conf", settings)
+    assert secure_boot.certificate(machine.root) == certificate
 
 
 @pytest.mark.parametrize(("loaded", "is_outdated"), [("NEW", False), ("OLD", True), (None, True)])
