@@ -128,6 +128,19 @@ def test_an_update_from_the_previous_release_that_does_not_happen_leaves_the_mod
         debian.run(f"/usr/lib/ocfs2-controld/build-module; modinfo -k {new} gfs2_safe_writes").check()
 
 
+def test_a_purge_that_takes_dkms_along_leaves_no_record_at_which_it_would_stop():
+    with fresh("bookworm") as debian:
+        shutil.copy(built("bookworm"), debian.files / "our.deb")
+        debian.run(PREPARE).check()
+        debian.run(
+            f"{APT} --no-install-recommends install ./our.deb dkms linux-image-amd64 linux-headers-amd64"
+        ).check()
+        assert kernels_with_the_module(debian)
+        debian.run(f"{APT} remove dkms; {APT} purge ocfs2-controld").check()
+        assert kernels_with_the_module(debian) == set()
+        assert not debian.run("find /var/lib /usr/lib/modules -name '*fs2?safe?writes*'").check()
+
+
 @pytest.mark.parametrize("suite", PYTHONS)
 def test_each_kernel_with_headers_gets_the_module_and_no_installation_fails(suite):
     with fresh(suite) as debian:
