@@ -9,7 +9,7 @@ from libo2cb.config.scope import why_unused
 from libo2cb.ctl.check import volumes
 from libo2cb.fence.method import USE_AGENTS
 from libo2cb.fence.scsi.disk import named_disks
-from libo2cb.fence.stuck import advised_seconds, fences_members
+from libo2cb.fence.stuck import MAX_SECONDS, advised_seconds, fences_members
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.status.check_line import CheckLine, note, passed
 from libo2cb.volumes.fstab import CLUSTER_TYPES
@@ -43,6 +43,9 @@ def check_stuck(config: Config) -> Iterator[CheckLine]:
     elif seconds < least:
         what = f"timeouts.stuck is {seconds:g} s, so a node may be fenced while its storage paths fail over"
         yield note("fencing", what, f"set it to at least {least} on all nodes, then: ocfs2_ctl replace")
+    elif seconds >= MAX_SECONDS > least:
+        what = "timeouts.stuck is a whole day, and a node that has lost its disks hangs the others for that long"
+        yield note("fencing", what, f"set it to {least} on all nodes, then: ocfs2_ctl replace")
     else:
         yield passed(
             "fencing", f"if a single node loses its disks or the DLM's network, it is fenced after {seconds:g} s"

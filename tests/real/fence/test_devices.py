@@ -42,6 +42,14 @@ def test_already_off_counts_only_from_a_device_that_was_right_about_the_node(age
     assert "also reported that while the node was running" in fence(tmp_path, table).summary
 
 
+@pytest.mark.parametrize("spelling", ["network_fencing", "network-fencing"])
+def test_azure_is_not_told_to_take_a_closed_network_for_off(tmp_path, spelling):
+    table = device("n2", agent("fence_azure_arm", tmp_path), resourceGroup="group", **{spelling: 1})
+    azure = FenceAgent(fencing(table).device[0], 60)
+    assert "network_fencing" in azure.metadata.options
+    assert azure.options == {"resourcegroup": "group", "plug": "n2"}
+
+
 def test_that_is_remembered_even_if_it_cannot_be_written(agents, tmp_path):
     (tmp_path / "fence-evidence").touch()
     table = device("n2", agents["dummy"], status_file=plug(tmp_path / "plug"))

@@ -66,9 +66,24 @@ def test_the_advice_outlasts_the_failover_of_the_paths_under_a_device(tmp_path, 
     assert advised_seconds([mapped]) == seconds
 
 
+@pytest.mark.parametrize("name", ["nvme1n1", "sda"])
+@pytest.mark.parametrize(("timeout", "seconds"), [(240, 255), (2147483, 60), (4294967295, 60)])
+def test_a_time_out_that_means_never_is_no_duration(tmp_path, monkeypatch, name, timeout, seconds):
+    (tmp_path / name / "device").mkdir(parents=True)
+    (tmp_path / ("sda/device/timeout" if name == "sda" else "io_timeout")).write_text(f"{timeout}\n")
+    monkeypatch.setattr("libo2cb.fence.stuck._NVME_TIMEOUT", tmp_path)
+    monkeypatch.setattr(block, "in_sysfs", Path)
+    assert advised_seconds([tmp_path / name]) == seconds
+
+
 @pytest.mark.parametrize(
     ("fencing", "seconds", "grade", "words"),
-    [(FENCES, 60, "fine", "after 60 s"), (FENCES, 59, "note", "at least 60"), ("", 60, "note", "no effect")],
+    [
+        (FENCES, 60, "fine", "after 60 s"),
+        (FENCES, 59, "note", "at least 60"),
+        ("", 60, "note", "no effect"),
+        (FENCES, 86400, "note", "set it to 60"),
+    ],
 )
 def test_check_warns_below_the_advice_and_without_fencing(fencing, seconds, grade, words):
     [line] = check_stuck(parse(f"{BASE}{fencing}timeouts.stuck = {seconds}"))

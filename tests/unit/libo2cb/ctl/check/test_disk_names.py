@@ -21,7 +21,14 @@ def test_a_name_from_the_order_of_discovery_is_noted(name):
     assert notes(f"/dev/{name}") == [f"/etc/fstab line 1 names /dev/{name}", f"controld.toml names /dev/{name}"]
 
 
-@pytest.mark.parametrize("name", ["disk/by-id/wwn-0x5", "mapper/36001405", "mapper/vg-lv", "vg/sdb", "drbd0"])
+@pytest.mark.parametrize("name", ["rbd0", "rbd1p1", "nbd2", "md127", "emcpowera"])
+def test_so_is_one_from_the_order_of_mapping(name):
+    assert len(notes(f"/dev/{name}")) == 2
+
+
+@pytest.mark.parametrize(
+    "name", ["disk/by-id/wwn-0x5", "mapper/36001405", "mapper/vg-lv", "vg/sdb", "drbd0", "rbd/a/b"]
+)
 def test_a_stable_name_is_not(name):
     assert notes(f"/dev/{name}") == []
 

@@ -19,3 +19,11 @@ def test_the_first_of_these_links_is_the_stable_name(tmp_path, links):
     for link in links:
         (by_id / link).symlink_to(tmp_path / "the-disk")
     assert stable_path(str(tmp_path / "the-disk"), tmp_path) == str(by_id / links[0])
+
+
+@pytest.mark.parametrize("name", ["rbd/pool/vm", "rbd/pool/namespace/vm"])
+def test_an_image_of_ceph_is_named_by_its_pool(tmp_path, name):
+    (tmp_path / name).parent.mkdir(parents=True)
+    (tmp_path / "rbd0").touch()
+    (tmp_path / name).symlink_to(tmp_path / "rbd0")
+    assert stable_path(str(tmp_path / "rbd0"), tmp_path) == str(tmp_path / name)
