@@ -21,7 +21,7 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.scsi import array
 from libo2cb.fence.two_nodes import survivor
 from libo2cb.kernel import safe_writes
-from libo2cb.volumes import cached_disks
+from libo2cb.volumes import cached_disks, divergence
 from libo2cb.volumes.safe_writes import needed, node_volumes
 from protocol.json_messages import decode_versioned, read
 
@@ -81,8 +81,10 @@ def answers_peer_check(config: Config) -> bool:
 
 def reboot_obstacles(config: Config) -> str:
     """Why this node could not mount its volumes writable after a reboot, with the remedy; empty if it could."""
-    sentences = []
-    for fstype in needed(config, node_volumes()):
+    sentences, volumes = [], node_volumes()
+    for found in divergence.of_volumes(config, volumes):
+        sentences.append(f"{found.after_reboot}; do: {found.do}")
+    for fstype in needed(config, volumes):
         for obstacle in safe_writes.obstacles_after_reboot(fstype):
             sentences.append(f"{obstacle.after_reboot}; do: {obstacle.do}")
     return "; ".join(sentences)

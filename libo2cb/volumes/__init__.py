@@ -25,6 +25,7 @@ keeps its path:
     generator.py                          orders the mounts before the guests
     seal.py                               makes the empty mount points immutable
     safe_writes.py                        refuses a writable mount without our module
+    divergence.py, served.py              or on DRBD that can diverge, if the volume is ours
     shutdown.py                           ends the processes that keep a volume
     long_unmount.py                       gives a stop more time while an unmount makes progress
 """

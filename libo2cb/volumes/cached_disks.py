@@ -9,7 +9,7 @@ from libo2cb.fence import shared_disk
 from libo2cb.fence.scsi import array, multipath
 from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.fence.scsi.topology import names_reservations
-from libo2cb.kernel.disks import block, logical_volumes
+from libo2cb.kernel.disks import block
 from libo2cb.volumes import table
 from libo2cb.volumes.write_cache import volatile_cache
 from protocol.array_outage import RESET_SECONDS
@@ -47,9 +47,8 @@ def already_set_up(fencing: Fencing) -> list[Path]:
 
 def of_shared_groups() -> list[Path]:
     """The `cached_array_disks` of the active logical volumes in the shared groups that this node has started."""
-    groups = logical_volumes.started_groups(lockspace.name for lockspace in shared_disk.LOCKSPACES.glob("*"))
     found: set[Path] = set()
-    for device in logical_volumes.uppermost(groups, block.BY_NUMBER):
+    for device in shared_disk.shared_logical_volumes():
         found.update(cached_array_disks(device))
     return sorted(found)
 

@@ -113,3 +113,26 @@ def test_the_helper_for_gfs2_refuses_in_the_same_way(tmp_path, config, works, op
     assert ("/b is not mounted writable, because the module gfs2_safe_writes" in done.stderr) == is_refused
     passed = f"--internal-only --types gfs2 /dev/a /b -n -o {options}\n"
     assert (done.returncode, done.stdout) == ((32, "") if is_refused else (0, passed))
+
+
+@pytest.mark.parametrize(
+    ("options", "shown", "remounts"),
+    [
+        ("rw,barrier", "rw,nobarrier", False),
+        ("rw,barrier,noatime", "rw", True),
+        ("ro,remount,nobarrier,barrier", "ro", True),
+        ("barrier,nobarrier", "rw", False),
+        ("rw,x-barrier", "rw", False),
+        ("rw,barrier", "", False),  # mount --fake
+    ],
+)
+def test_the_option_barrier_turns_gfs2s_barriers_off_on_either_kind_of_kernel(tmp_path, options, shown, remounts):
+    script(tmp_path / "mount", 'echo "$@"')
+    script(tmp_path / "findmnt", f"echo {shown}")
+    (tmp_path / "working").write_text("Y\n")
+    text = (SOURCE / "libo2cb/system/helpers/mount.gfs2").read_text().replace("/bin/mount", f"{tmp_path}/mount")
+    text = text.replace("/bin/findmnt", f"{tmp_path}/findmnt")
+    text = text.replace("/sys/module/gfs2_safe_writes/parameters", str(tmp_path))
+    said = subprocess.check_output(("/bin/sh", "-c", text, "mount.gfs2", "/dev/a", "/b", "-o", options), text=True)
+    first = f"--internal-only --types gfs2 /dev/a /b -o {options}"
+    assert said.splitlines() == [first, *[f"{first} -o remount,nobarrier"] * remounts]

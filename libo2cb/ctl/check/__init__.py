@@ -8,7 +8,8 @@ fence method goes into that method's `check_setup` instead. output.py prints the
     The cluster  corosync.py, cluster.py, peers.py, detour.py, o2cb.py
     Fencing      fencing.py, fence_disks.py, keys.py, panic.py, stuck.py, reconnect.py, validation.py
     The array    paths.py, array_wait.py, boot_login.py, san_login.py, disk_names.py
-    Volumes      volumes.py, entries.py, mounts.py, layers.py, copies.py, barriers.py, errors_panic.py
+    Volumes      volumes.py, entries.py, mounts.py, copies.py, barriers.py, errors_panic.py
+    Their layers layers.py, drbd.py, luks.py
     Their users  direct_writes.py, images.py, libvirt.py
 
 update.py is what the package checks before an update.

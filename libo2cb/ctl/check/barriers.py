@@ -19,7 +19,7 @@ from libo2cb.volumes.profile import BARRIER
 from libo2cb.volumes.write_cache import NO_BARRIERS, volatile_cache
 
 TURN_OFF: Final = "barrier"
-"""gfs2_parse_param() reads this option the wrong way round. A repaired kernel keeps barriers, and `check` says so."""
+"""gfs2_parse_param() reads this option the wrong way round. On a repaired kernel, our mount.gfs2 keeps that meaning."""
 WHY: Final = (
     f"Note: the option {TURN_OFF} turns GFS2's barriers off, in spite of its name. That keeps its journal in order."
     " It needs a disk whose write cache is off, or survives a crash."

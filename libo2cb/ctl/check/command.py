@@ -18,12 +18,14 @@ from libo2cb.ctl.check.corosync import check_corosync
 from libo2cb.ctl.check.detour import check_detour
 from libo2cb.ctl.check.dirty_limit import check_dirty_limit
 from libo2cb.ctl.check.disk_names import check_disk_names
+from libo2cb.ctl.check.drbd import check_drbd
 from libo2cb.ctl.check.entries import check_nofail
 from libo2cb.ctl.check.fence_disks import check_fence_disks
 from libo2cb.ctl.check.images import check_images
 from libo2cb.ctl.check.kernel import check_kernel
 from libo2cb.ctl.check.keys import check_keys
 from libo2cb.ctl.check.layers import check_layers
+from libo2cb.ctl.check.luks import check_luks
 from libo2cb.ctl.check.mounts import check_mounts
 from libo2cb.ctl.check.output import print_lines
 from libo2cb.ctl.check.panic import check_panic
@@ -242,6 +244,8 @@ def _check_mounted_volumes(config: Config, entries: Sequence[FstabLine]) -> Iter
     if proxmox.is_installed():
         yield from check_nofail(entries)
     yield from check_disk_names(config.fencing, entries)
+    yield from check_drbd((*entries, *mounts))
+    yield from check_luks(entries)
     yield from check_boot_login(volume_devices())
     yield from check_san_login(volume_devices())
     if not config.node.diskless:

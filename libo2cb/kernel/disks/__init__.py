@@ -4,6 +4,8 @@
     disk_names.py        the names that hold on every node and after every boot
     identifiers.py       world-wide identifiers
     logical_volumes.py   the active logical volumes of a group, and whether they are open
+    drbd.py              what a DRBD device does when it loses its peer
+    luks.py              the encrypted layers below a device, and their lines in crypttab
     labels.py            the labels of filesystems, from udev's links
     disk_users.py        whether anything on this node uses a disk
     silent_disks.py      finds the disks that do not answer, without hanging on them

@@ -27,7 +27,8 @@ from tests.real.vm.scsi.lab import Storage
 from tests.support.stock_guests import PACKAGES
 
 KEPT: Final = (
-    "etc/{fstab,corosync,default,dlm,lvm,multipath,ocfs2,rc?.d,systemd/system} var/lib/{corosync,ocfs2-controld}"
+    "etc/{fstab,crypttab,corosync,default,dlm,lvm,multipath,ocfs2,rc?.d,systemd/system}"
+    " var/lib/{corosync,ocfs2-controld}"
 )
 INSTALL: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 """What is left of the package's installation: every machine has its files."""
@@ -40,7 +41,7 @@ _EVERY_BOOT: Final = f"""
     ln -s ../systemd-{{journald,udevd,udev-trigger}}.service sysinit.target.wants
     ln -s ../remote-fs.target multi-user.target.wants
     ln -s /dev/null /etc/systemd/system/iscsid.service  # the lab runs one
-    : >/etc/fstab; hostname >/etc/hostname
+    : >/etc/fstab; : >/etc/crypttab; hostname >/etc/hostname
     {shlex.quote(sys.executable)} -m libo2cb.system / >/dev/null
     grep -q safe_writes /etc/ocfs2/controld.toml || sed -i '/^driver/a safe_writes = false' /etc/ocfs2/controld.toml
     echo 'global {{ use_lvmlockd = 1 }} activation {{ monitoring = 0 }}' >/etc/lvm/lvm.conf

@@ -13,7 +13,6 @@ from libo2cb.ctl.setup.safe_writes import decide
 from libo2cb.ctl.status import command as status
 from libo2cb.status.redundancy import degraded, strict_exit_code
 from libo2cb.status.verdict import exit_code, findings
-from libo2cb.volumes import safe_writes as volumes
 from libo2cb.volumes.safe_writes import needed, node_volumes
 from tests.support.safe_writes import RUNNING, TYPES, Kernels, assembled
 from tests.unit import samples
@@ -94,7 +93,7 @@ def test_the_volumes_of_o2cb_need_the_module_only_if_the_key_is_written(machine)
 
 def test_beside_dlm_controld_the_default_needs_no_module(machine, monkeypatch):
     machine.file("etc/fstab", f"{OCFS2}\n{GFS2}")
-    monkeypatch.setattr(volumes, "program_name", lambda pid: "dlm_controld" if pid == os.getpid() else "")
+    monkeypatch.setattr("libo2cb.volumes.served.program_name", lambda pid: "dlm_controld" if pid == os.getpid() else "")
     assert needed(config(), node_volumes()) == ([] if os.geteuid() == 0 else ["ocfs2", "gfs2"])
 
 
