@@ -6,6 +6,7 @@ Running:
     machine.py                  the building blocks of the state machines
     signals.py, replacement.py  requests to exit
     memory.py                   keeps the use of memory flat
+    resident.py                 keeps a daemon independent of swap and of the system disk
 
 Starting:
 
