@@ -12,10 +12,13 @@ from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.kernel.disks import block
 from libo2cb.volumes import table
 from libo2cb.volumes.write_cache import volatile_cache
-from protocol.array_outage import RESET_SECONDS
+from protocol.array_outage import DETECTION_SECONDS, RESET_SECONDS
 
 MAX_DETECTION_SECONDS: Final = RESET_SECONDS - 5
-"""A dead path must be noticed by then. The rest of the time is for asking the other nodes whether the array runs."""
+"""By then a dead path must be noticed, and a failover to a path on standby must have begun.
+
+The rest of the time is for that failover, or for asking the other nodes whether the array runs.
+"""
 
 
 def cached_array_disks(device: Path) -> list[Path]:
@@ -59,7 +62,7 @@ def unprotected_neighbours(disk: Path, protected: Iterable[Path]) -> list[Path]:
 
 
 def late_detection(disks: Iterable[Path]) -> tuple[str, str] | None:
-    """Why an outage of one of these disks would be noticed too late for the reset, and what to do; None if in time."""
+    """Why a dead path of one of these disks would be noticed too late, and what to do; None if in time."""
     for disk in disks:
         found = array.detection(disk)
         if found.seconds > MAX_DETECTION_SECONDS:
@@ -68,4 +71,18 @@ def late_detection(disks: Iterable[Path]) -> tuple[str, str] | None:
                 f" itself within {RESET_SECONDS} s of a crash of the array, and could go on without the lost writes"
             )
             return why, found.remedy
+        if found.seconds + (delay := array.failover_delay(disk)) > MAX_DETECTION_SECONDS:
+            return _late_failover(disk, found, delay)
     return None
+
+
+def _late_failover(disk: Path, found: array.Detection, delay: int) -> tuple[str, str]:
+    why = (
+        f"{block.title(disk)} reports a volatile write cache, and has paths on standby. A failover to them would begin"
+        f" only after {found.seconds + delay:g} s: {found.seconds:g} s to notice a dead path, and {delay} s for"
+        f" multipath's fast_io_fail_tmo. So this node would reset itself after {RESET_SECONDS} s, before it has ended"
+    )
+    remedies = [found.remedy] if found.seconds > DETECTION_SECONDS else []
+    if DETECTION_SECONDS + delay > MAX_DETECTION_SECONDS or not remedies:
+        remedies.insert(0, "set fast_io_fail_tmo to 5 in /etc/multipath.conf, and run `multipathd reconfigure`")
+    return why, "; and ".join(remedies)

@@ -21,7 +21,7 @@ from libo2cb.fence.scsi import iscsi_wait
 from libo2cb.fence.stuck import advised_seconds
 from libo2cb.kernel.disks import block
 from libo2cb.peer_check import CheckMessage, nodelist
-from libo2cb.volumes import table
+from libo2cb.volumes import cached_disks, table
 from libo2cb.volumes.fstab import FstabLine
 from ocfs2_controld.plugins.array_outage import kernel
 from tests.real.fence.agents import script
@@ -494,6 +494,32 @@ def test_pings_that_are_off_or_slow_are_refused_with_a_volatile_cache(machine, c
     assert machine.set_up("--cache-survives", disk) == 0
     assert not list(check_array_wait(load(machine.config), [FstabLine(1, disk, ())]))
     assert block.attribute(connection, "ping_tmo") == str(timeout)
+
+
+@pytest.mark.parametrize(
+    ("state", "pings", "fast_fail", "remedies"),
+    [
+        ("standby", 5, 5, ()),
+        ("standby", 5, 10, ()),
+        ("standby", 10, 5, ("noop_out_interval",)),
+        ("standby", 5, 15, ("set fast_io_fail_tmo",)),
+        ("standby", 10, 15, ("set fast_io_fail_tmo", "noop_out_interval")),
+        ("active/non-optimized", 10, 15, ()),
+    ],
+)
+def test_with_a_path_on_standby_the_failover_has_to_begin_in_time(machine, state, pings, fast_fail, remedies):
+    for session, name in enumerate(("sda", "sdb"), 1):
+        machine.iscsi(name, str(session), session, fast_fail)
+        (connection := machine.sys / f"session{session}/connection1:0/iscsi_connection/connection1:0").mkdir(
+            parents=True
+        )
+        for setting in ("recv_tmo", "ping_tmo"):
+            (connection / setting).write_text(f"{pings}\n")
+    machine.mapped("dm-0", "mpath-31", "sda", "sdb")
+    (block.in_sysfs("sdb") / "device/access_state").write_text(f"{state}\n")
+    why, do = cached_disks.late_detection([block.in_sysfs("dm-0")]) or ("", "")
+    assert (f"only after {2 * pings + fast_fail} s" in why) == bool(remedies)
+    assert tuple(each for each in ("set fast_io_fail_tmo", "noop_out_interval") if each in do) == remedies
 
 
 @pytest.mark.parametrize(("kato", "is_refused"), [(5, False), (30, True), (0, True)])

@@ -75,6 +75,11 @@ class Node:
         for path in paths or ("sda", "sdb"):
             self.write(f"sys/block/{path}/device", state=state)
 
+    def cannot_read(self):
+        """Both nodes have the same file for a disk, which would otherwise answer this one's test reads."""
+        self.plugin._prober.close()
+        self.plugin._prober.probe = lambda *_: None
+
     @property
     def resets(self):
         return [event.why for event in self.posted if isinstance(event, ResetDue)]
@@ -283,11 +288,22 @@ async def test_paths_that_are_removed_count_except_in_a_shutdown(site, monkeypat
         assert bool(it.one.resets) != shuts_down
 
 
+def leave_the_volume(node):
+    node.list_mount("")
+    node.state.locals = FrozenMap()
+    node.plugin.update(node.state)
+
+
+@pytest.mark.parametrize("peer_uses_it", [True, False])
 @on_a_loop
-async def test_nothing_counts_while_a_peer_reads_the_disk(site):
+async def test_nothing_counts_while_a_peer_reads_the_disk(site, peer_uses_it):
     async with site() as it:
+        if not peer_uses_it:
+            leave_the_volume(it.two)
+            await eventually(lambda: not it.two.plugin._disks)
         it.disk.write_bytes(bytes(4096))
         it.one.set_paths("blocked")
+        it.one.cannot_read()
         for _ in range(8):
             await it.pass_time(5)
             await eventually(lambda: [clock.silent for clock in it.one.plugin._clocks.values()] == [0])
@@ -295,6 +311,62 @@ async def test_nothing_counts_while_a_peer_reads_the_disk(site):
         assert it.one.resets == []
         it.disk.unlink()
         await eventually(lambda: it.clock.append(it.clock.pop() + 0.5) or it.one.resets)
+
+
+@on_a_loop
+async def test_a_peer_reads_no_other_disk_and_stops_when_the_path_is_back(site):
+    async with site() as it:
+        leave_the_volume(it.two)
+        for name, identity, hidden in (("sdc", "naa.2", 0), ("nvme0c0n1", "naa.1", 1)):
+            it.two.write(f"sys/block/{name}", wwid=identity, hidden=hidden)
+        await eventually(lambda: not it.two.plugin._disks)
+        it.one.set_paths("blocked")
+        await eventually(lambda: list(it.two.plugin._probes) == ["/dev/mapper/data"])
+        it.one.set_paths("running")
+        await eventually(lambda: it.clock.append(it.clock.pop() + 0.5) or not it.two.plugin._probes)
+        assert it.two.resets == []
+
+
+@on_a_loop
+async def test_a_read_that_succeeds_overrules_sysfs(site):
+    async with site() as it:
+        leave_the_volume(it.two)
+        it.two.cannot_read()
+        it.disk.write_bytes(bytes(4096))
+        it.one.write("sys/block/sdb/device", access_state="standby")
+        it.one.set_paths("transport-offline", "sda")
+        for _ in range(8):
+            await it.pass_time(5)
+            await eventually(lambda: [clock.silent for clock in it.one.plugin._clocks.values()] == [0])
+        assert it.one.resets == []
+        it.disk.unlink()
+        await eventually(lambda: it.clock.append(it.clock.pop() + 0.5) or it.one.resets)
+
+
+@pytest.mark.parametrize(("lost", "resets"), [("old", False), ("old before the move", False), ("new", True)])
+@on_a_loop
+async def test_only_the_disk_to_which_a_volume_has_moved_counts(site, lost, resets):
+    async with site() as it:
+        node = it.one
+        node.write("sys/block/sdc/queue", write_cache="write back")
+        node.write("sys/block/sdc/device", state="running", wwid="naa.2")
+        node.stack("dm-2", "254:2", "sdc", stat="1 0 0 0 1")
+        node.write("sys/block/dm-2/dm", uuid="mpath-32", name="new")
+        node.stack("dm-1", "254:1", "dm-0")
+        node.write("proc/self", mountinfo="36 35 254:1 / /srv/vm rw - ocfs2 /dev/dm-1 rw")
+        node.state.locals = FrozenMap({"B" * 32: node.state.locals[VOLUME]})
+        node.plugin.update(node.state)
+        await it.surveyed()
+        assert [disk.title for disk in node.plugin._disks] == ["/dev/mapper/data"]
+        if lost == "old before the move":
+            node.set_paths("blocked")
+            await it.pass_time(2)
+        (node.root / "sys/block/dm-1/slaves/dm-2").symlink_to("../../dm-2")
+        (node.root / "sys/block/dm-1/slaves/dm-0").unlink()
+        node.set_paths("blocked", *["sdc"] * (lost == "new"))
+        await it.surveyed()
+        await it.pass_time(30)
+        assert bool(node.resets) == resets
 
 
 @pytest.mark.parametrize(("forgets", "resets"), [(True, True), (None, True), (False, False)])

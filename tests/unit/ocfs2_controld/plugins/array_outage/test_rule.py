@@ -18,6 +18,7 @@ LOOKS = {
     "s": Look(has_path=True),  # silent
     "a": Look(has_path=True, awaited=True),  # asked, and silent
     "-": Look(has_path=False),
+    "r": Look(has_path=False, read=True),  # sysfs is out of date
     "p": Look(has_path=False, read_by_peer=True),
     "l": Look(has_path=False, login_waits=True),
 }
@@ -58,6 +59,20 @@ def test_a_path_that_returns_cancels_the_reset_even_in_the_last_second():
     assert play(("w" + "-" * 24) * 5)[1] is None
     clocks, reset = play("w" + "-" * 24 + "s")
     assert (rule.countdowns(clocks), reset) == ([], None)
+
+
+@pytest.mark.parametrize("disk", [CACHED, FORGETFUL])
+def test_a_read_that_succeeds_overrules_sysfs(disk):
+    clocks, reset = play("w" + "r--" * 100, disk, in_doubt=True)
+    assert (rule.countdowns(clocks), reset) == ([], None)
+    assert play("w" + "r" * 100 + "-" * 60, disk, in_doubt=True)[1] == 125
+
+
+@pytest.mark.parametrize("disk", [CACHED, FORGETFUL])
+def test_a_gap_of_a_few_seconds_begins_no_countdown(disk):
+    clocks, _ = play("w-----" * 20, disk, in_doubt=True)
+    assert (rule.countdowns(clocks), rule.holds_fences(clocks)) == ([], False)
+    assert rule.countdowns(play("w------", disk, in_doubt=True)[0])
 
 
 def test_a_pause_of_this_machine_does_not_count():
