@@ -7,11 +7,11 @@ The key of a node that has announced none is derived from the configuration.
 import json
 from contextlib import suppress
 from dataclasses import asdict
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeAlias
 
 from protocol.framing import BadMessage
 from protocol.frozen import frozen
-from protocol.json_messages import MALFORMED, Json, Reader, typed
+from protocol.json_messages import MALFORMED, Json, Read, Reader, typed
 
 CHANNEL: Final = "ocfs2_controld.keys"
 VERSION: Final = 1
@@ -19,7 +19,6 @@ VERSION: Final = 1
 MAX_KEY: Final = 2**64 - 1
 _MAX_SESSION: Final = 2**24 - 1
 _FIRST: Final = ("key", "registering", "disks", "uncovered")
-_reader: Final = Reader()
 
 
 def _session_number(value: Json) -> int:
@@ -50,10 +49,57 @@ class Session:
 
 @frozen
 class Unanswered:
-    """A failed node for which a login has been unanswered, and all the sessions that its fence has to end."""
+    """A failed node for which a login has been unanswered, and all the sessions that its fence has to end.
+
+    Attributes:
+        boot: that of the node, if it was fenced as a member; otherwise empty.
+    """
 
     node: int
     sessions: tuple[Session, ...]
+    boot: str = ""
+
+
+def _key(value: Json) -> int:
+    if not 0 < (key := typed(value, int)) <= MAX_KEY:
+        raise ValueError(f"{key} is no reservation key")
+    return key
+
+
+def _or_else(kind: object, *, default: object) -> Read:
+    """Read a field whose damage must not hide the key."""
+
+    def read(value: Json) -> object:
+        try:
+            return _reader(kind)(value)
+        except MALFORMED:
+            return default
+
+    return read
+
+
+def valid_keys(value: object) -> tuple[int, ...]:
+    """The keys in a list from JSON. Anything else is left out."""
+    return tuple(it for it in value if type(it) is int and 0 < it <= MAX_KEY) if isinstance(value, list) else ()
+
+
+def valid_sessions(value: object) -> tuple[Session, ...] | None:
+    """The sessions in a list from JSON; None if there is anything else in it, because a part of them proves nothing."""
+    sessions: tuple[Session, ...] | None = _or_else(tuple[Session, ...], default=None)(value)
+    return sessions
+
+
+def _valid_logins(value: object) -> tuple[Unanswered, ...]:
+    """A damaged entry does not hide the others."""
+    found = []
+    for each in value if isinstance(value, list) else ():
+        with suppress(*MALFORMED):
+            found.append(_reader(Unanswered)(each))
+    return tuple(found)
+
+
+_Texts: TypeAlias = Annotated[tuple[str, ...], _or_else(tuple[str, ...], default=())]
+_Logins: TypeAlias = Annotated[tuple[Unanswered, ...], _valid_logins]
 
 
 @frozen
@@ -75,22 +121,32 @@ class Announcement:
         unanswered: the logins of which it knows, whichever member has sent them.
         logging_in: its own that are under way. They count as unanswered if it leaves the group meanwhile.
         logged_in: those of `sessions` whose login has been answered.
+        answered: for nodes in `unanswered`, the sessions that its own logins have ended since. Only status uses that.
+        secrets: for each of `sessions`, a mark of its CHAP secret. Only status uses that.
+        boot: the id of its boot; empty if not said.
     """
 
-    key: int
+    key: Annotated[int, _key]
     registering: bool = False
     disks: tuple[str, ...] = ()
     uncovered: str = ""
-    split: bool = False
-    initiators: tuple[str, ...] = ()
-    devices: tuple[str, ...] = ()
-    in_use: tuple[str, ...] | None = None
-    former: tuple[int, ...] = ()
-    sessions: tuple[Session, ...] | None = None
-    boots_from_iscsi: bool = False
-    unanswered: tuple[Unanswered, ...] = ()
-    logging_in: tuple[Unanswered, ...] = ()
-    logged_in: tuple[Session, ...] = ()
+    split: Annotated[bool, _or_else(bool, default=False)] = False
+    initiators: _Texts = ()
+    devices: _Texts = ()
+    in_use: Annotated[tuple[str, ...] | None, _or_else(tuple[str, ...], default=None)] = None
+    former: Annotated[tuple[int, ...], valid_keys] = ()
+    sessions: Annotated[tuple[Session, ...] | None, valid_sessions] = None
+    boots_from_iscsi: Annotated[bool, _or_else(bool, default=True)] = False
+    unanswered: _Logins = ()
+    logging_in: _Logins = ()
+    logged_in: Annotated[tuple[Session, ...], _or_else(tuple[Session, ...], default=())] = ()
+    answered: _Logins = ()
+    secrets: _Texts = ()
+    boot: Annotated[str, _or_else(str, default="")] = ""
+
+
+_reader: Final = Reader(optional=frozenset(Announcement.__dataclass_fields__).difference(_FIRST))
+"""It also lets `Unanswered.boot` be missing."""
 
 
 def encode(announcement: Announcement) -> bytes:
@@ -100,52 +156,14 @@ def encode(announcement: Announcement) -> bytes:
     return json.dumps({name: value for name, value in fields if name in _FIRST or value != unsaid[name]}).encode()
 
 
-def _texts(value: object) -> tuple[str, ...] | None:
-    return tuple(value) if isinstance(value, list) and all(isinstance(each, str) for each in value) else None
-
-
-def valid_keys(value: object) -> tuple[int, ...]:
-    """The keys in a list from JSON. Anything else is left out."""
-    return tuple(it for it in value if type(it) is int and 0 < it <= MAX_KEY) if isinstance(value, list) else ()
-
-
-def valid_sessions(value: object) -> tuple[Session, ...] | None:
-    """The sessions in a list from JSON; None if there is anything else in it, because a part of them proves nothing."""
-    try:
-        sessions: tuple[Session, ...] = _reader(tuple[Session, ...])(value)
-    except MALFORMED:
-        return None
-    return sessions
-
-
-def _unanswered(value: object) -> tuple[Unanswered, ...]:
-    """A damaged entry does not hide the others."""
-    found = []
-    for each in value if isinstance(value, list) else ():
-        with suppress(*MALFORMED):
-            found.append(_reader(Unanswered)(each))
-    return tuple(found)
-
-
 def decode(payload: bytes) -> Announcement:
     """Parse an announcement. Raises BadMessage."""
     try:
         data = json.loads(payload)
     except (ValueError, RecursionError):
         raise BadMessage("an announcement of a key is not valid JSON") from None
-    match data:
-        case {"key": int(key), "registering": bool(registering), "disks": list(disks), "uncovered": str(uncovered)} if (
-            0 < key <= MAX_KEY and all(isinstance(disk, str) for disk in disks)
-        ):
-            initiators, devices, in_use = (_texts(data.get(name)) for name in ("initiators", "devices", "in_use"))
-            split, former = data.get("split") is True, valid_keys(data.get("former"))
-            return Announcement(
-                *(key, registering, tuple(disks), uncovered, split, initiators or (), devices or (), in_use, former),
-                sessions=valid_sessions(data.get("sessions")),
-                boots_from_iscsi=data.get("boots_from_iscsi", False) is not False,
-                unanswered=_unanswered(data.get("unanswered")),
-                logging_in=_unanswered(data.get("logging_in")),
-                logged_in=valid_sessions(data.get("logged_in")) or (),
-            )
-        case _:
-            raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type")
+    try:
+        announcement: Announcement = _reader(Announcement)(data)
+    except MALFORMED:
+        raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type") from None
+    return announcement

@@ -5,19 +5,21 @@ answered when the write of the session that it names has landed: at once, if the
 
 No fence may count before a write that the wait would have covered, nor before any write if it has not waited. A node
 that has sent a login behind a write, or has heard of an unanswered one, must wait for that fence until the write has
-landed, whatever else happens. No login may reach an old target, a member's session, or a node that boots from iSCSI.
+landed, whatever else happens. No login may reach an old target, a node that boots from iSCSI, or the session of a
+member, unless that very boot is being fenced. Such a member's fence must not merely wait if nothing forbids a login.
 """
 
 from dataclasses import dataclass, replace
+from math import inf
 
 from libo2cb.events import Event
 from libo2cb.fence.scsi import abort, rules, sessions
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.fence.calls import is_wanted
-from ocfs2_controld.plugins.reservations import held_writes
+from ocfs2_controld.plugins.reservations import unanswered_logins
 from protocol.frozen import EMPTY, FrozenMap
-from protocol.reservations import Session
+from protocol.reservations import Announcement, Session
 from tests.cluster.invariants import InvariantViolation, lives
 from tests.cluster.unreliable_array import UnreliableArray
 
@@ -30,7 +32,8 @@ class Write:
 
     Attributes:
         told: the boots that know that a login has had to wait for it.
-        lost: that node's boots for which a volume was waiting at the preemption.
+        lost: that node's boots that had a volume at the preemption, or for which one was waiting.
+        of_member: it was fenced as a member.
     """
 
     node: int
@@ -39,6 +42,7 @@ class Write:
     until: float
     told: frozenset = frozenset()
     lost: frozenset = frozenset()
+    of_member: bool = False
 
 
 @dataclass(frozen=True)
@@ -49,6 +53,11 @@ class Initiator:
     registered: tuple[Session, ...]
     announced: tuple[Session, ...] | None
     boots_from_iscsi: bool = False
+
+
+def _with_a_volume(state):
+    groups = state.table.groups.values() if state and state.table else ()
+    return {life for group in groups for life in group.members}
 
 
 class LioTarget(UnreliableArray):
@@ -112,6 +121,10 @@ class LioTarget(UnreliableArray):
 
     # What the daemons know.
 
+    def _announcement(self, number):
+        boot = self.life(number).boot if self.nodes[number].ocfs2 is not None else ""
+        return Announcement(number, sessions=self.initiator(number).announced, boot=boot)
+
     def _view(self, number):
         cluster, held = super()._view(number), self.known.get(number, EMPTY)
         nodes = []
@@ -126,13 +139,24 @@ class LioTarget(UnreliableArray):
     def _lands(self, session):
         return max((x.until for x in self.writes if x.port == sessions.port_of(session)), default=0.0)
 
-    def _remember(self, number, victim, due):
-        self.known = self.known.put(number, held_writes.add(self.known.get(number, EMPTY), victim, due, self.now))
+    def _remember(self, number, victim, write):
+        self.known = self.known.put(number, unanswered_logins.add(self.known.get(number, EMPTY), victim, write))
         self._note_as_told(number, victim)
+
+    def _of_call(self, caller, victim, step):
+        """What a daemon remembers and announces of its own login."""
+        boot = unanswered_logins.fenced_member(self.nodes[caller].ocfs2, victim)
+        return sessions.HeldWrite(step.due, self.now, boot)
+
+    def _remember_call(self, call):
+        self._remember(call.caller, call.target, self._of_call(call.caller, call.target, call.step))
 
     def _note_as_told(self, number, victim):
         state = self.nodes[number].ocfs2
-        if state is not None and state.complete and any(life.node == victim for life in needs_fence(state.table)):
+        if state is None or not state.complete:
+            return
+        members = {life for x in self.writes if x.node == victim and x.of_member for life in x.lost}
+        if any(life.node == victim for life in needs_fence(state.table)) or members & _with_a_volume(state):
             told = {self.life(number)}
             self.writes = tuple(replace(x, told=x.told | told) if x.node == victim else x for x in self.writes)
 
@@ -153,8 +177,9 @@ class LioTarget(UnreliableArray):
         for number, state in running.items():
             for peer in running.keys() & self.engine.engines[number].members & state.engine.members - {number}:
                 for victim, write in self.known.get(peer, EMPTY).items():
-                    self._remember(number, victim, write.sessions)
-            held = held_writes.still_needed(self.known.get(number, EMPTY), state)
+                    self._remember(number, victim, replace(write, since=self.now))
+                self._hear_of_own_fence(number, self.known.get(peer, EMPTY))
+            held = unanswered_logins.still_needed(self.known.get(number, EMPTY), state)
             self.known = self.known.put(number, held) if held else self.known.without(number)
         for number in running:
             node = self.nodes[number]
@@ -163,14 +188,29 @@ class LioTarget(UnreliableArray):
                 if self._held_by(number) != (unread[-1] if unread else node.ocfs2.fencing.held):
                     self.ocfs2(number, ev.WritesHeld(self._held_by(number)))
 
+    def _hear_of_own_fence(self, number, held):
+        own = self.san.own.get(number)
+        is_named = unanswered_logins.shows_fence_of(self.life(number), unanswered_logins.announced(held))
+        if is_named and own is not None and own.disks and not own.fenced:
+            if not self._has_lost_its_key(number) and not self.san.wiped and self.life(number) not in self.put_back:
+                raise InvariantViolation(f"invariant 24: n{number} has its key, and is told that it is fenced")
+            self._keep_record(number, replace(own, fenced=min(own.disks)))
+
     def do(self, choice):
         super().do(choice)
         self._exchange_news()
 
     def _has_news(self, number):
-        """A new boot gets no disk while its login waits behind another."""
-        is_blocked = any(write.node == number and write.told and write.until > self.now for write in self.writes)
-        return super()._has_news(number) and not (is_blocked and number not in self.san.own)
+        """A new boot gets no disk while its login waits behind another. Nor does a member whose write is held."""
+        held = [write for write in self.writes if write.node == number and write.until > self.now]
+        if own := self.san.own.get(number):
+            is_blocked = not own.fenced and any(x.of_member and self.life(number) in x.lost for x in held)
+        else:
+            is_blocked = any(write.told for write in held)
+        return super()._has_news(number) and not is_blocked
+
+    def wakes(self):
+        return [*super().wakes(), *(x.until for x in self.writes if x.of_member and self.now < x.until < inf)]
 
     def _found(self, node):
         return [ev.WritesHeld(self._held_by(node.number)), *super()._found(node)]
@@ -179,7 +219,7 @@ class LioTarget(UnreliableArray):
         """Whoever knows of a login whose answer nobody will get takes it for unanswered."""
         for victim, step in self._under_way(number):
             for heir in {number, *self.engine.engines[number].members}:
-                self._remember(heir, victim, step.due)
+                self._remember(heir, victim, self._of_call(number, victim, step))
 
     def kill_ocfs2(self, number):
         self._give_up_logins(number)
@@ -188,7 +228,7 @@ class LioTarget(UnreliableArray):
     def end_call(self, index, *result, **text):
         call = self.san.calls[index]
         if isinstance(call.step, sessions.LogIn):  # a real call waits until that is so
-            self._remember(call.caller, call.target, call.step.due)
+            self._remember_call(call)
         self._sent_at = self._sent_at.without((call.caller, call.target))
         super().end_call(index, *result, **text)
 
@@ -228,6 +268,10 @@ class LioTarget(UnreliableArray):
             return
         if any(lost.node == victim for lost in (*needs_fence(state.table), *state.table.unseen)):
             return
+        if write.lost & _with_a_volume(state):
+            if victim not in self.known.get(life.node, EMPTY) and victim not in self._held_by(life.node):
+                raise InvariantViolation(f"invariant 23: n{life.node} forgets the write of the member n{victim}")
+            return
         if victim not in state.present or not self._is_back_without_a_volume(write):
             raise InvariantViolation(f"invariant 23: n{life.node} gives up waiting for the write of n{victim}")
         self.writes = tuple(other for other in self.writes if other != write)
@@ -245,9 +289,9 @@ class LioTarget(UnreliableArray):
         match call.step:
             case rules.Preempt(name, key):
                 self._arrive(index, replace(call, progress=self._plain_preempt(call, progress, name, key)))
-            case sessions.Hold() if not self._are_logins_wanted(call):
+            case sessions.Postpone() if not self._are_logins_wanted(call):
                 self.end_call(index, text="it is not wanted any more")
-            case sessions.Hold():
+            case sessions.Postpone():
                 self._put_call(index, replace(call, step=None, due=self.now + sessions.UNANSWERED_SECONDS))
             case sessions.LogIn():
                 self._log_in(index, call, progress)
@@ -261,8 +305,10 @@ class LioTarget(UnreliableArray):
         port = sessions.port_of(self.initiator(key).real[-1])
         state = self.nodes[call.caller].ocfs2
         awaited = needs_fence(state.table) if state and state.table else ()
-        lost = frozenset(life for life in awaited if life.node == key)
-        self.writes = (*self.writes, Write(key, port, self.now, self.now + self.hold_seconds, lost=lost))
+        members = {life for life in _with_a_volume(state) if life.node == key}
+        lost = frozenset(life for life in awaited if life.node == key) | members
+        write = Write(key, port, self.now, self.now + self.hold_seconds, lost=lost, of_member=bool(members))
+        self.writes = (*self.writes, write)
         return abort.after_plain_preempt(progress, call.step, self._listing(name))
 
     def _are_logins_wanted(self, call):
@@ -272,7 +318,7 @@ class LioTarget(UnreliableArray):
         which, lands = (call.caller, call.target), self._lands(call.step.session)
         is_unanswered = self.now - self._sent_at[which] >= sessions.UNANSWERED_SECONDS
         if is_unanswered:
-            self._remember(call.caller, call.target, call.step.due)
+            self._remember_call(call)
         if self.now >= lands or self.refuses:
             self._answer(index, progress, unanswered=is_unanswered)
         elif is_unanswered and not self._are_logins_wanted(call):
@@ -289,15 +335,16 @@ class LioTarget(UnreliableArray):
         self._put_call(index, replace(call, step=None, progress=progress, due=self.now + pause))
 
     def _decide(self, index, call, progress):
-        """As in libo2cb/fence/levels.py, no device acts once the victim has rebooted."""
+        """A real call tries its devices first. They give up once they are not wanted, and have then proved nothing."""
         cluster = self._view(call.caller)
-        has_rebooted = any(node.rebooted for node in cluster.nodes if node.number == call.target)
-        if not has_rebooted or self._is_still_wanted(call):
+        victim = next((node for node in cluster.nodes if node.number == call.target), None)
+        conclusion = sessions.conclude(ev.Proof.NOTHING, victim, is_wanted=self._is_still_wanted(call))
+        if conclusion.proof is ev.Proof.NOTHING:
             super()._decide(index, call, progress)
-        elif step := sessions.owed_step(call.target, cluster, progress.logins):
+        elif conclusion.after_logins and (step := sessions.owed_step(call.target, cluster, progress.logins)):
             self._put_call(index, replace(call, step=step))
         else:
-            self.end_call(index, ev.Proof.OFF, "it has rebooted, and its old sessions have ended")
+            self.end_call(index, conclusion.proof, "it has rebooted, and its old sessions have ended")
             return
         step = self.san.calls[index].step
         if isinstance(step, sessions.LogIn) and not self._are_logins_wanted(call):
@@ -307,6 +354,24 @@ class LioTarget(UnreliableArray):
             self._send_login(call, step, is_first=not progress.logins.unanswered)
         elif isinstance(step, rules.Done):
             self._check_writes(call.caller, call.target, waited=progress.waited)
+        elif isinstance(step, abort.Wait):
+            self._check_wait(call, progress)
+
+    def _is_under_fence(self, caller, member):
+        """Whether the call is for the boot that this member really has."""
+        return self.life(member) in self.nodes[caller].ocfs2.fences
+
+    def _check_wait(self, call, progress):
+        has_removed = (
+            progress.failed
+            == progress.logins.removed.keys()
+            == {rules.Preempt(disk.disk, call.target) for disk in self.san.disks}
+        )
+        is_plain = not (self._initiators or self.is_old or progress.logins.refusal)
+        is_plain &= not any(listing.obstacle for listing in progress.logins.removed.values())
+        is_running = self.nodes[call.target].ocfs2 is not None and self._is_under_fence(call.caller, call.target)
+        if has_removed and is_plain and is_running:
+            raise InvariantViolation(f"invariant 23: n{call.caller} sends no login for the boot of n{call.target}")
 
     def _send_login(self, call, step, *, is_first):
         self._check_login(call.caller, call.target, step.session, is_first=is_first)
@@ -326,6 +391,8 @@ class LioTarget(UnreliableArray):
         if is_first and self.initiator(victim).boots_from_iscsi:
             raise InvariantViolation(f"invariant 23: n{caller} ends a session of n{victim}, which boots from iSCSI")
         for member in self.nodes[caller].ocfs2.engine.members & self.nodes.keys():
+            if member == victim and self._is_under_fence(caller, member):
+                continue
             if session in self.initiator(member).real and (is_first or member == victim):
                 raise InvariantViolation(f"invariant 23: n{caller} ends a session of the member n{member}")
 

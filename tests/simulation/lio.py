@@ -1,5 +1,6 @@
 """Seeded runs with reservations on a LIO that holds the writes of failed nodes."""
 
+from ocfs2_controld.core.events import FenceStuck, NoLongerStuck
 from tests.cluster.checked import OCFS2
 from tests.cluster.lio_target import LioTarget
 from tests.simulation.episodes import WALKS
@@ -26,6 +27,21 @@ class LioFaults(ArrayFaults):
 
     def on_next_boot_has_other_sessions(self, n):
         self.cluster.renumber_sessions(n)
+        return True
+
+    def on_fence_as_stuck(self, n, victim):
+        w = self.cluster
+        state = w.nodes[n].ocfs2
+        if n == victim or state is None or not state.complete or victim not in state.present:
+            return False
+        w.ocfs2(n, FenceStuck(state.present[victim].life, state.channel.change))
+        return True
+
+    def on_no_longer_stuck(self, n, victim):
+        w = self.cluster
+        if w.nodes[n].ocfs2 is None:
+            return False
+        w.ocfs2(n, NoLongerStuck(w.life(victim)))
         return True
 
     def on_setup_changes(self, what, n, other):
@@ -114,6 +130,15 @@ class LioRun(ArrayRun):
         self._rest(r.choice((60.0, 200.0)))
         self.fault("array repaired")
 
+    def _until_a_login(self, before, most=400):
+        for _ in range(most):
+            if self.cluster.logins > before:
+                break
+            if choices := self.cluster.choices():
+                self.do(self.random.choice(choices))
+            else:
+                self.pass_time()
+
     def reboot_behind_a_write(self):
         """The victim boots as the login begins, or later. Meanwhile the call, its daemon or its node may end."""
         r, w = self.random, self.cluster
@@ -121,13 +146,7 @@ class LioRun(ArrayRun):
         self.fault("writes are held", 150.0)
         victim, before = self.somebody(), w.logins
         self.fault("power off", victim, ())
-        for _ in range(400):
-            if w.logins > before:
-                break
-            if choices := w.choices():
-                self.do(r.choice(choices))
-            else:
-                self.pass_time()
+        self._until_a_login(before)
         if self.chance(0.7):
             self._rest(r.choice((0.0, 7.0)))
         if self.chance(0.5):
@@ -144,5 +163,47 @@ class LioRun(ArrayRun):
         for fault in (*r.choice(mishaps), ("power on", victim, "", False), *r.choice(mishaps)):
             self.fault(*fault)
             self.walk(r.choice(WALKS))
+        self._rest(r.choice((60.0, 200.0)))
+        self.fault("array repaired")
+
+
+class MemberRun(LioRun):
+    """One seeded run in which the victims are still members: they are stuck, or an operator asks for their fence."""
+
+    is_aimed = True
+
+    def play(self):
+        """Around the first login, its call, its daemon or its node may end, and the victim may leave or reboot."""
+        r, w = self.random, self.cluster
+        self.recover(PATIENCE)
+        self._mount_everywhere()
+        self.fault("writes are held", r.choice((3.0, 25.0, 150.0, 150.0)))
+        caller, victim, *others = r.sample(sorted(w.nodes), len(w.nodes))
+        third, before = next(iter(others), caller), w.logins
+        if self.chance(0.2):
+            self.fault("setup changes", r.choice(SETUPS), victim, third)
+        self.fault(r.choice(("fence now", "fence as stuck")), caller, victim)
+        self._until_a_login(before, r.choice((2, 6, 100, 100, 100)))
+        mishaps = (
+            [],
+            [("agent times out", 0)],
+            [("no longer stuck", caller, victim)],
+            [("logins are refused",)],
+            [("kill", caller, OCFS2), ("start", caller, OCFS2)],
+            [("kill", victim, OCFS2), ("start", victim, OCFS2)],
+            [("kill", third, OCFS2), ("start", third, OCFS2)],
+            [("kill", victim, OCFS2)],
+            [("power off", caller, ())],
+            [("power off", victim, ()), ("power on", victim, "", False)],
+            [("cut", (victim,), ())],
+            [("umount", victim, "F", False)],
+            [("fence now", third, victim)],
+        )
+        for _ in range(2):
+            if self.chance(0.4):
+                self._rest(r.choice((0.0, 7.0)))
+            for fault in r.choice(mishaps):
+                self.fault(*fault)
+                self.walk(r.choice(WALKS))
         self._rest(r.choice((60.0, 200.0)))
         self.fault("array repaired")

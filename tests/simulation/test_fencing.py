@@ -5,7 +5,7 @@ import pytest
 from tests.search.mutate import apply_mutations
 from tests.simulation.coverage import Coverage
 from tests.simulation.fencing import ArrayRun, ManyDisksRun, OperatorRun, ReservationsRun
-from tests.simulation.lio import LioRun
+from tests.simulation.lio import LioRun, MemberRun
 from tests.simulation.many import failures, in_all_styles
 from tests.simulation.shrink import failure_of
 
@@ -13,6 +13,7 @@ LOGIN_RULES = (
     *("1-any-target", "2-the-list-is-ignored", "3-a-boot-from-iscsi", "3-a-clone", "5-a-refusal-is-a-success"),
     *("5-one-session-is-enough", "5-a-later-call-only-waits", "5-a-new-boot-is-a-fence"),
 )
+MEMBER_RULES = ("3-a-stuck-member-only-waits", "5-a-member-is-forgotten")
 
 
 def test_no_seed_with_reservations_violates_an_invariant():
@@ -46,6 +47,14 @@ def test_no_seed_on_a_target_that_holds_writes_violates_an_invariant():
     assert all(run.cluster.logins for run in runs)
 
 
+@pytest.mark.long
+def test_no_seed_with_the_fence_of_a_member_violates_an_invariant():
+    runs = [MemberRun(seed) for seed in range(4)]
+    for run in runs:
+        run.go()
+    assert any(run.cluster.logins for run in runs)
+
+
 @pytest.mark.parametrize(
     ("kind", "edit", "invariant"),
     [
@@ -59,6 +68,7 @@ def test_no_seed_on_a_target_that_holds_writes_violates_an_invariant():
         pytest.param(ArrayRun, "an-unseen-abort-counts-at-once", "invariant 23", marks=pytest.mark.apart),
         pytest.param(ArrayRun, "an-empty-answer-is-a-fence", "invariant 24", marks=pytest.mark.apart),
         *(pytest.param(LioRun, f"login-{name}", "invariant 23", marks=pytest.mark.apart) for name in LOGIN_RULES),
+        *(pytest.param(MemberRun, f"login-{name}", "invariant 23", marks=pytest.mark.apart) for name in MEMBER_RULES),
     ],
 )
 def test_random_runs_find_a_removed_rule(monkeypatch, kind, edit, invariant):

@@ -68,7 +68,7 @@ class Wait:
     why: str = field(default="", compare=False)
 
 
-Step: TypeAlias = rules.FenceStep | Drain | sessions.LogIn | sessions.Hold | Wait
+Step: TypeAlias = rules.FenceStep | Drain | sessions.LogIn | sessions.Postpone | Wait
 
 
 def next_step(
@@ -91,7 +91,7 @@ def next_step(
     if progress.waited or not unseen:  # only a login that has been unanswered is still needed
         logins = replace(logins, removed=EMPTY)
     match decision := sessions.decide(victim, cluster, logins, disks=disks, aborted=confirmed, sent=sent):
-        case sessions.LogIn() | sessions.Hold():
+        case sessions.LogIn() | sessions.Postpone():
             return decision
         case sessions.Unproven(why) if unseen and not progress.waited:
             return Wait(unseen[0], UNSEEN_ABORT_SECONDS, why)

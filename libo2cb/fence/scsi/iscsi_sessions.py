@@ -39,6 +39,12 @@ def find(root: Path = Path("/")) -> dict[Session, Path]:
     return found
 
 
+def mark_of_secret(directory: Path) -> str:
+    """Sixteen bits that tell two CHAP secrets apart, and are too few to find one; empty without CHAP."""
+    secret = text(directory, "password")
+    return hashlib.sha256(f"ocfs2-controld:{secret}".encode()).hexdigest()[:4] if secret else ""
+
+
 def is_logged_in(directory: Path) -> bool:
     """Whether the target has answered the last login of this session, and its connection has not failed since."""
     return text(directory, "state") == "LOGGED_IN"

@@ -112,10 +112,10 @@ class Watcher(Protocol):
         """This login is under way, and may outlast its fence."""
 
     def unanswered(self, node: int, sessions: frozenset[Session], since: float) -> None:
-        """The target holds a write of this node, so each of these sessions needs a login that succeeds."""
+        """The target may hold a write of this node, so each of these sessions needs a login that succeeds."""
 
-    def answered(self, node: int) -> None:
-        """All of those logins have succeeded."""
+    def answered(self, node: int, ended: frozenset[Session]) -> None:
+        """A login has succeeded. So far this fence has ended these sessions."""
 
     def heard(self, disks: frozenset[str], at: float) -> None:
         """The target of the disks with these identifiers was still running then, without a restart since the login."""

@@ -5,14 +5,17 @@ configuration one by one. So each daemon announces the key that it really has.
 """
 
 from collections.abc import Callable
-from typing import Any
+from typing import Final
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
 from libo2cb.events import Event, log
 from ocfs2_controld.core.plugin import PluginContext
 from protocol.framing import BadMessage
 from protocol.frozen import replace
-from protocol.reservations import CHANNEL, Announcement, decode, encode
+from protocol.reservations import CHANNEL, Announcement, Session, Unanswered, decode, encode
+
+_AMENDED: Final = ("sessions", "logged_in", "secrets", "boots_from_iscsi", "unanswered", "logging_in", "answered")
+"""The fields that change while the disks may hang, and so do not wait for the next reading."""
 
 
 class KeyExchange:
@@ -37,7 +40,7 @@ class KeyExchange:
         self._context = context
         self._changed = changed
         self._received = received
-        self._amendments: dict[str, Any] = {}
+        self._amendments = Announcement(0)
         self._channel = context.channel(CHANNEL)
         self._ours: Announcement | None = None
         self._local = 0
@@ -51,7 +54,7 @@ class KeyExchange:
 
     async def announce(self, local: int, ours: Announcement) -> None:
         """Announce our key if it has changed. The first call joins the group."""
-        ours = replace(ours, **self._amendments)
+        ours = self._amended(ours)
         before, self._ours, self._local = self._ours, ours, local
         self.announced[local] = ours
         if before is None:
@@ -59,10 +62,34 @@ class KeyExchange:
         elif ours != before and self._awaited is not None:
             self._channel.send(encode(ours))
 
-    def amend(self, **fields: Any) -> None:
+    def amend_sessions(
+        self,
+        sessions: tuple[Session, ...],
+        *,
+        logged_in: tuple[Session, ...],
+        secrets: tuple[str, ...],
+        boots_from_iscsi: bool,
+    ) -> None:
         """Change these fields in our present announcement, and in all later ones."""
-        self._amendments |= fields
-        if self._ours is not None and (ours := replace(self._ours, **fields)) != self._ours:
+        changed = replace(self._amendments, sessions=sessions, logged_in=logged_in, secrets=secrets)
+        self._amend(replace(changed, boots_from_iscsi=boots_from_iscsi))
+
+    def amend_logins(
+        self,
+        *,
+        unanswered: tuple[Unanswered, ...],
+        logging_in: tuple[Unanswered, ...],
+        answered: tuple[Unanswered, ...],
+    ) -> None:
+        """Likewise for these."""
+        self._amend(replace(self._amendments, unanswered=unanswered, logging_in=logging_in, answered=answered))
+
+    def _amended(self, ours: Announcement) -> Announcement:
+        return replace(ours, **{name: getattr(self._amendments, name) for name in _AMENDED})
+
+    def _amend(self, amendments: Announcement) -> None:
+        self._amendments = amendments
+        if self._ours is not None and (ours := self._amended(self._ours)) != self._ours:
             self._ours = self.announced[self._local] = ours
             if self._awaited is not None:
                 self._channel.send(encode(ours))

@@ -64,7 +64,7 @@ def test_after_an_unanswered_login_the_fence_repeats_it_until_it_succeeds(fence)
     result, watcher = fence(answered("closed", late=True), None, answered("refused"), answered())
     assert (result.proved, "waiting" in result.output) == (Proof.STORAGE_LOST, False)
     assert watcher.unanswered.call_args.args[:2] == (2, {THEIRS})
-    watcher.answered.assert_called_once_with(2)
+    watcher.answered.assert_called_once_with(2, {THEIRS})
 
 
 @pytest.mark.long

@@ -77,19 +77,23 @@ class WithoutWaiting(Storage):
 
 @dataclass(frozen=True)
 class WithChap(Storage):
-    """All nodes have the same user and secret."""
+    """All nodes have the same user, and the same secret unless each is to have its own."""
+
+    own_secrets: bool = False
 
     def serve(self, lab, images) -> Lio:
         target = super().serve(lab, images)
         script = f"""
             set -e; modprobe -q md5 || true; echo 1 >{GROUP}/attrib/authentication
-            for acl in {GROUP}/acls/*; do printf lab >$acl/auth/userid; printf {SECRET} >$acl/auth/password; done
+            for acl in {GROUP}/acls/*; do
+              printf lab >$acl/auth/userid; printf {SECRET}{"${acl##*:n}" * self.own_secrets} >$acl/auth/password
+            done
         """
         target.guest.run(script).check()
         return target
 
     def connect(self, target: Lio, number: int, luns: int) -> str:
-        settings = {"authmethod": "CHAP", "username": "lab", "password": SECRET}
+        settings = {"authmethod": "CHAP", "username": "lab", "password": SECRET + str(number) * self.own_secrets}
         options = " ".join(f"-n node.session.auth.{name} -v {value}" for name, value in settings.items())
         update = f"iscsiadm -m node -T {TARGET} -p $portal -o update {options}"
         return super().connect(target, number, luns).replace("-o new", f"-o new; {update}")

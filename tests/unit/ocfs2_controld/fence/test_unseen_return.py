@@ -5,6 +5,7 @@ Or it was only slow to boot, and gets its power back.
 
 import pytest
 
+from ocfs2_controld.core.actions import RunFence
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.core.settings import FencingKind
@@ -166,6 +167,18 @@ def test_only_a_node_that_nobody_has_seen_may_be_booting():
     cluster.power_off(3)
     cluster.settle()
     assert not may_be_booting(cluster.nodes[1].ocfs2, THIRD)
+
+
+def test_the_fence_of_such_a_node_says_so(monkeypatch):
+    actions, act = [], DlmSimulatedCluster._ocfs2_act
+    monkeypatch.setattr(DlmSimulatedCluster, "_ocfs2_act", lambda it, n: (actions.append(n.ocfs2_todo[0]), act(it, n)))
+    cluster = DlmSimulatedCluster(3, fencing=FencingKind.AUTOMATIC)
+    for number in (1, 2):
+        cluster.power_on(number)
+    cluster.settle()
+    cluster.client(1, "F")
+    cluster.wait(120)
+    assert [(it.life, it.target_may_be_booting) for it in actions if isinstance(it, RunFence)] == [(THIRD, True)]
 
 
 @pytest.mark.parametrize("why_not", ["fence now", "the kernel links it", "its corosync runs", "lowered votes"])

@@ -57,7 +57,9 @@ def test_only_a_recent_lio_under_its_own_name_may_get_a_login(tmp_path, monkeypa
     monkeypatch.setattr(block, "in_sysfs", lambda _: device)
     output = registration("2", 1)
 
-    def run(path, program, *_, **__):
+    def run(path, program, _tool, options, *_, **__):
+        if "--read-full-status" in options:  # LIO can write 32 bytes more, which must stay within the last page
+            assert 0 < int(options.partition("--maxlen=")[2]) % 4096 <= 4096 - 32
         return Answer(Outcome.STANDBY if path == "standby" else change.get(program, Outcome.DONE), output)
 
     monkeypatch.setattr(tools, "run", run)

@@ -2,9 +2,10 @@
 
 import pytest
 
+from libo2cb.fence.proof import Proof
 from libo2cb.fence.scsi import abort, sessions
 from libo2cb.fence.scsi.rules import Cluster, Done, Node, Preempt, Reading, Registration
-from libo2cb.fence.scsi.sessions import Hold, Listing, LogIn
+from libo2cb.fence.scsi.sessions import Listing, LogIn, Postpone
 from protocol.frozen import FrozenMap, replace
 from protocol.reservations import Session
 
@@ -44,7 +45,7 @@ def play(progress, view, *answers):
     progress, steps, answers = abort.after(progress, abort.Drain()), [], list(answers)
     while (step := abort.next_step(2, OWN, READINGS, view, progress)) != Done():
         steps.append(step.session if isinstance(step, LogIn) else step)
-        if isinstance(step, Hold):
+        if isinstance(step, Postpone):
             break
         if isinstance(step, LogIn):
             answer = answers.pop(0) if answers else ""
@@ -120,6 +121,16 @@ def test_3_a_node_that_may_be_running_is_left_alone(changes, why):
     assert why in why_it_waits(removed(), cluster(**changes))
 
 
+FENCED_MEMBER = {"member": True, "under_fence": True}
+
+
+def test_3_the_member_that_is_being_fenced_gets_its_logins_under_the_other_conditions():
+    assert play(removed(), cluster(n2=FENCED_MEMBER)) == [FIRST, SECOND]
+    assert play(abort.Progress(), cluster(n2=HELD | FENCED_MEMBER)) == [FIRST, SECOND, WAIT]
+    assert "boots from iSCSI" in why_it_waits(removed(), cluster(n2=FENCED_MEMBER | {"boots_from_iscsi": True}))
+    assert "same iSCSI initiator name" in why_it_waits(removed(), cluster(n2=FENCED_MEMBER, n3={"sessions": THEIRS}))
+
+
 @pytest.mark.parametrize(
     "progress",
     [
@@ -172,7 +183,7 @@ def test_5_a_login_proves_nothing_of_a_key_that_is_removed_after_it():
 
 
 def test_5_they_are_put_off_while_the_victim_is_a_member():
-    assert play(abort.Progress(), cluster(n2=HELD | {"member": True})) == [Hold("n2 is a member of the cluster")]
+    assert play(abort.Progress(), cluster(n2=HELD | {"member": True})) == [Postpone("n2 is a member of the cluster")]
 
 
 def after_a_reboot(announced, logged_in=(), **changes):
@@ -213,6 +224,31 @@ def test_5_logins_outlast_the_return_of_the_victim_but_not_the_need_for_its_fenc
     assert sessions.goes_on_unwanted(2, view)
     assert not sessions.goes_on_unwanted(2, cluster())
     assert not sessions.goes_on_unwanted(2, replace(view, has_quorum=False))
+
+
+@pytest.mark.parametrize(
+    ("by_devices", "victim", "is_wanted", "proof", "after_logins"),
+    [
+        (Proof.OFF, {}, True, Proof.OFF, False),
+        (Proof.OFF, HELD, True, Proof.OFF, True),
+        (Proof.STORAGE_LOST, {"rebooted": True}, False, Proof.STORAGE_LOST, True),
+        (Proof.SELF_FENCED, HELD | {"rebooted": True}, False, Proof.SELF_FENCED, False),
+        (Proof.NOTHING, HELD, False, Proof.NOTHING, False),
+        (Proof.NOTHING, {"rebooted": True}, True, Proof.NOTHING, False),
+        (Proof.NOTHING, {"rebooted": True}, False, Proof.OFF, True),
+    ],
+)
+def test_5_neither_a_device_nor_a_new_boot_is_enough(by_devices, victim, is_wanted, proof, after_logins):
+    node = cluster(n2=victim).nodes[1]
+    assert sessions.conclude(by_devices, node, is_wanted=is_wanted) == sessions.Conclusion(proof, after_logins)
+
+
+@pytest.mark.parametrize(("theirs", "differs"), [(("a", "a"), False), (("a", "b"), True), ((), False)])
+def test_status_promises_no_login_that_another_secret_would_fail_but_a_fence_tries_it(theirs, differs):
+    secrets = {"n1": {"secrets": ("a", "a")}, "n2": {"secrets": theirs, **FENCED_MEMBER}}
+    why = sessions.outlook(cluster(**secrets), {"a": listing()})
+    assert why == "n2 has another CHAP secret than this node" * differs
+    assert play(removed(), cluster(**secrets)) == [FIRST, SECOND]
 
 
 def test_no_first_login_follows_the_wait():
