@@ -195,7 +195,7 @@ class DlmDriver(Driver):
         if state.errno == ENOENT and state.setup.real_kernel:
             return (
                 "modprobe -a dlm ocfs2_stack_user, with configfs mounted on /sys/kernel/config;"
-                " a cloud kernel has neither: boot the standard one"
+                " a cloud kernel has neither: see ocfs2_ctl check"
             )
         return "unmount this node's volumes, and stop its LVM lockspaces" if state.errno == EBUSY else ""
 
