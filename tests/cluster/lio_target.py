@@ -251,6 +251,11 @@ class LioTarget(UnreliableArray):
             self.writes = tuple(write for write in self.writes if write.node != life.node)
         super()._note(node, daemon, entry)
 
+    def umount(self, number, *args, **options):
+        """No fence follows an unmount, so a member's write is assumed to have ended by then."""
+        self.writes = tuple(x for x in self.writes if not (x.of_member and self.life(number) in x.lost))
+        super().umount(number, *args, **options)
+
     def check_invariants(self):
         super().check_invariants()
         for write in self.writes:
