@@ -17,7 +17,7 @@ from libo2cb.fence.scsi import abort, rules, sessions
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.fence.calls import is_wanted
-from ocfs2_controld.plugins.reservations import unanswered_logins
+from ocfs2_controld.plugins.reservations import unanswered_logins, view
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.reservations import Announcement, Session
 from tests.cluster.invariants import InvariantViolation, lives
@@ -125,15 +125,16 @@ class LioTarget(UnreliableArray):
         boot = self.life(number).boot if self.nodes[number].ocfs2 is not None else ""
         return Announcement(number, sessions=self.initiator(number).announced, boot=boot)
 
+    def _cluster_view(self, state, *keys, now):
+        return view.cluster(state, *keys, held=self.known.get(state.engine.local, EMPTY), now=now)
+
     def _view(self, number):
-        cluster, held = super()._view(number), self.known.get(number, EMPTY)
-        nodes = []
+        cluster, nodes = super()._view(number), []
         for node in cluster.nodes:
             initiator = self.initiator(node.number)
-            unanswered = held[node.number].sessions if node.number in held else frozenset()
             said = {"sessions": initiator.announced, "boots_from_iscsi": initiator.boots_from_iscsi}
             logged_in = frozenset(x for x in initiator.real if not (node.rebooted and self._lands(x) > self.now))
-            nodes.append(replace(node, unanswered=unanswered, logged_in=logged_in, **said))
+            nodes.append(replace(node, logged_in=logged_in, **said))
         return replace(cluster, nodes=tuple(nodes))
 
     def _lands(self, session):

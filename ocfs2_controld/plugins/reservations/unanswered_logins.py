@@ -51,6 +51,13 @@ def fenced_member(state: State, node: int) -> str:
     return ""
 
 
+def is_still_member(state: State, node: int, write: HeldWrite) -> bool:
+    """Rule 2: whether the boot that was fenced as a member still has a volume."""
+    if state.table is None or not write.boot:
+        return False
+    return any(Life(node, write.boot) in group.members for group in state.table.groups.values())
+
+
 def shows_fence_of(life: Life, unanswered: Collection[Unanswered]) -> bool:
     """Rule 3: whether these logins show that this boot's key has been removed from all disks."""
     return any(Life(each.node, each.boot) == life for each in unanswered if each.boot)
@@ -61,10 +68,7 @@ def still_needed(held: HeldWrites, state: State) -> HeldWrites:
     if state.table is None or not state.complete:
         return held
     unfenced = set(_unfenced(state))
-    for group in state.table.groups.values():
-        for life in group.members:
-            if life.node in held and held[life.node].boot == life.boot:
-                unfenced.add(life.node)
+    unfenced.update(node for node, write in held.items() if is_still_member(state, node, write))
     return FrozenMap({node: write for node, write in held.items() if node in unfenced})
 
 

@@ -164,6 +164,7 @@ def test_the_login_for_a_member_is_remembered_for_as_long_as_that_boot_has_a_vol
         other.receive(Delivered(B, encode(said)))
         other.receive(Delivered(B, encode(Announcement(2, unanswered=(Unanswered(3, (SESSION,)),)))))
         assert other.announced.unanswered == said.unanswered
+        assert view.cluster(with_the_member(), {}, {}, held=other.logins.held, now=0.0).nodes[2].awaited
         other.logins.update(with_the_member("new boot"))
         assert not other.logins.held
 

@@ -222,7 +222,8 @@ def test_5_a_new_boot_counts_only_when_all_members_have_said_what_they_know():
 def test_5_logins_outlast_the_return_of_the_victim_but_not_the_need_for_its_fence_or_quorum():
     view = cluster(n2={"member": True, "awaited": True})
     assert sessions.goes_on_unwanted(2, view)
-    assert not sessions.goes_on_unwanted(2, cluster())
+    assert sessions.goes_on_unwanted(2, cluster(n2=FENCED_MEMBER))
+    assert not sessions.goes_on_unwanted(2, cluster(n2={"under_fence": True}))
     assert not sessions.goes_on_unwanted(2, replace(view, has_quorum=False))
 
 
