@@ -1,7 +1,9 @@
 """The daemons depend neither on swap nor on the system disk, which may be slow, or lie on the array that has failed."""
 
+import re
 import subprocess
 import sys
+import sysconfig
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -52,6 +54,7 @@ def move_the_root_to_the_array(cluster, device):
     listed = subprocess.run((sys.executable, "-c", MODULES), cwd=SOURCE, capture_output=True, text=True, check=True)
     files = {*filter(None, listed.stdout.splitlines()), sys.executable, f"{sys.prefix}/pyvenv.cfg", "/etc/ld.so.cache"}
     files.update(str(SOURCE / package) for package in ("libo2cb", "ocfs2_controld", "protocol"))
+    files.update(f"{sysconfig.get_path('stdlib')}/{folder}" for folder in ("encodings", "lib-dynload"))
     (cluster.guests[1].out / "files").write_text("\n".join(name for name in files if Path(name).exists()))
     script = f"""
         set -e; mkfs.ext4 -q -E nodiscard {device}; mkdir /san; mount {device} /san; cd /san
@@ -70,7 +73,8 @@ def move_the_root_to_the_array(cluster, device):
     cluster.stop(1, OCFS2, "USR1")
     cluster.begin(1, f"chroot /san env PYTHONPATH={SOURCE} {sys.executable} -m {OCFS2}", "on_the_array")
     log = cluster.guests[1].out / "on_the_array.output"
-    cluster.until("it is ready", lambda: log.exists() and '"event":"ready"' in log.read_text())
+    cluster.until("it has started", lambda: log.exists() and re.search('"event":"ready"|Error', log.read_text()))
+    assert '"event":"ready"' in log.read_text(), log.read_text()
     return log
 
 
