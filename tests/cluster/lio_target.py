@@ -263,6 +263,10 @@ class LioTarget(UnreliableArray):
             for life in write.told if write.until > self.now else ():
                 self._check_patience(life, write)
 
+    def puts_a_login_off(self, node, ring):
+        """A member without a daemon may be a new boot, whose session a login would end."""
+        return any(other.ocfs2 is None and other.number in self.known.get(node.number, EMPTY) for other in ring)
+
     def _is_back_without_a_volume(self, write):
         """Whether the very boot that was lost is running, and has no lockspace. It has then left like any other."""
         node = self.nodes[write.node]

@@ -114,9 +114,9 @@ def explain(name: str, seconds: float, back: Comeback = Comeback.NONE, *, answer
     ack = f"If {name} is off or has rebooted, and the target has no write of it to this cluster's disks left:"
     ack += f" ocfs2_ctl fence ack {quoted}"
     if back is Comeback.WITHOUT_DAEMON:
-        summary = f"{name} is back without ocfs2_controld"
+        summary = f"{name} is in the cluster without ocfs2_controld"
         if answered:
-            why = f"the target has answered, and the fence only waits for the new boot: {summary}"
+            why = f"the target has answered, and the fence only waits for that node: {summary}, as after a new boot"
         else:
             why = f"{summary}, so no further login can show whether the target has finished its last command"
         do = f"on {name}: systemctl start ocfs2_controld; the fence then goes on by itself. {ack}"

@@ -9,7 +9,7 @@ import pytest
 from libo2cb.engine.port import ChannelMembers, Delivered
 from libo2cb.fence.scsi import iscsi_sessions, record
 from libo2cb.fence.scsi.rules import Registration
-from libo2cb.fence.scsi.sessions import HeldWrite
+from libo2cb.fence.scsi.sessions import HeldWrite, goes_on_unwanted
 from libo2cb.status.schema import Lost, Ocfs2Report
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import WritesHeld
@@ -102,8 +102,8 @@ def test_an_unanswered_login_is_announced_and_shown_and_needs_an_operator_after_
     [
         ({1, 2}, (A, B), (), "the target has not finished a command of n3"),
         ({1, 2}, (A, B), (SESSION,), "the target has answered a login for n3, but none for another"),
-        ({1, 2, 3}, (A, B), (), "n3 is back without ocfs2_controld, so no further login can show"),
-        ({1, 2, 3}, (A, B), (SESSION,), "the target has answered, and the fence only waits for the new boot"),
+        ({1, 2, 3}, (A, B), (), "n3 is in the cluster without ocfs2_controld, so no further login can show"),
+        ({1, 2, 3}, (A, B), (SESSION,), "the target has answered, and the fence only waits for that node: n3"),
         ({1, 2, 3}, (A, B, C), (), "the target has not finished a command of n3"),
         ({1, 2, 3}, (A, B, C), (SESSION,), "the target has answered, and the fence only waits until the new boot"),
         ({1, 2}, (A, B), (SESSION, SECOND), None),
@@ -164,7 +164,8 @@ def test_the_login_for_a_member_is_remembered_for_as_long_as_that_boot_has_a_vol
         other.receive(Delivered(B, encode(said)))
         other.receive(Delivered(B, encode(Announcement(2, unanswered=(Unanswered(3, (SESSION,)),)))))
         assert other.announced.unanswered == said.unanswered
-        assert view.cluster(with_the_member(), {}, {}, held=other.logins.held, now=0.0).nodes[2].awaited
+        cluster = view.cluster(with_the_member(), {}, {}, held=other.logins.held, now=0.0)
+        assert goes_on_unwanted(3, cluster)
         other.logins.update(with_the_member("new boot"))
         assert not other.logins.held
 
