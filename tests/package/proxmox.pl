@@ -24,6 +24,7 @@ sub PVE::RESTEnvironment::is_worker { $CALLER eq 'task' }
 sub PVE::RESTEnvironment::log_warn { -e "$HOME/no log" ? die "no log\n" : push our @WARNINGS, @_ }
 
 sub PVE::ProcFSTools::parse_proc_mounts {
+    our $TABLE_READS++;
     open my $table, '<', "$HOME/mounts" or die $!;
     return [map { [split] } <$table>];
 }
@@ -76,8 +77,16 @@ sub PVE::Storage::DirPlugin::start_guest {
     return our @WARNINGS;
 }
 
-sub PVE::Storage::DirPlugin::alloc_image { @_[1, 3 .. 6] }
-sub PVE::Storage::DirPlugin::clone_image { @_[2 .. 4] }
+sub new_image {
+    my ($volname) = $_[0] =~ /(.*)/;
+    mkdir "$HOME/100";
+    open my $file, '>', "$HOME/$volname" or die $!;
+    return $volname;
+}
+
+sub PVE::Storage::DirPlugin::alloc_image { new_image('100/' . ($_[5] // "vm-100-disk-0.$_[4]")) }
+sub PVE::Storage::DirPlugin::clone_image { new_image('100/vm-100-disk-0.qcow2') }
+sub PVE::Storage::DirPlugin::free_image { unlink "$HOME/$_[3]" }
 sub PVE::Storage::DirPlugin::allocate { $_[0]->alloc_image($_[1], $_[2], 100, decode_json($ENV{SETTINGS})->@{qw(format name)}, 8) }
 sub PVE::Storage::DirPlugin::link_clone { $_[0]->clone_image($_[2], $_[1], '100/base-100-disk-0.qcow2', 101) }
 
@@ -100,6 +109,67 @@ sub PVE::Storage::DirPlugin::finish_task {
     POSIX::sigaction(POSIX::SIGTERM(), $action);
     eval { $class->deactivate_volume($id, $scfg, $settings->{volume}, undef, {}) };
     return "$@";
+}
+
+# Asks so many storages as pvestatd does. Returns each one's status or error, and how often the mount table was read.
+sub PVE::Storage::DirPlugin::poll {
+    my ($class, undef, $scfg) = @_;
+    my ($cache, @answers) = ({});
+    for my $path (decode_json($ENV{SETTINGS})->{paths}->@*) {
+        my @storage = ('vm' . @answers, { %$scfg, path => $path }, $cache);
+        push @answers, eval { $class->activate_storage(@storage); [$class->status(@storage)] } // "$@";
+    }
+    return (\@answers, our $TABLE_READS);
+}
+
+sub PVE::Storage::config { +{ ids => { vm => { type => 'ocfs2', path => $PATH }, other => { type => 'dir' } } } }
+
+sub note_step {
+    open my $log, '>>', "$HOME/steps" or die $!;
+    print $log "@_\n";
+}
+
+# The functions by which Proxmox VE copies and records a disk, without those that a later version may have renamed.
+sub load_copiers {
+    my ($version, @renamed) = @_;
+    my %functions = (
+        ($version eq '8' ? 'PVE::QemuServer::qemu_img_convert' : 'PVE::QemuServer::QemuImage::convert') => 'convert',
+        'PVE::AbstractConfig::write_config' => 'config',
+        'PVE::LXC::run_command' => 'command',
+        'PVE::LXC::umount_all' => 'umount',
+    );
+    delete @functions{@renamed};
+    no strict 'refs';
+    for my $name (keys %functions) {
+        *$name = sub { note_step($functions{$name}) };
+    }
+}
+
+# Makes the calls that SETTINGS lists, as a task does. Returns the error that has ended it, and the images still open.
+sub PVE::Storage::DirPlugin::copy {
+    my ($class, $id, $scfg) = @_;
+    my $settings = decode_json($ENV{SETTINGS});
+    my ($volname, $volid) = ('100/vm-100-disk-0.raw', "$id:100/vm-100-disk-0.raw");
+    my $convert = sub { (PVE::QemuServer::QemuImage->can('convert') || PVE::QemuServer->can('qemu_img_convert'))->(@_) };
+    my $write = sub { PVE::AbstractConfig->write_config(100, @_) };
+    my %calls = (
+        allocate => sub { $class->alloc_image($id, $scfg, 100, 'raw', undef, 8) },
+        allocate_by_name => sub { $class->alloc_image($id, $scfg, 100, 'raw', 'vm-100-disk-0.raw', 8) },
+        link => sub { $volid = "$id:" . $class->clone_image($scfg, $id, '9/base-9-disk-0.raw', 100) },
+        convert => sub { $convert->('other:source', $volid, 8) },
+        convert_elsewhere => sub { $convert->($volid, 'other:copy', 8) },
+        rsync => sub { PVE::LXC::run_command(['rsync', '-aH', 'source/', "$HOME/lxc/copy"]) },
+        mkfs => sub { PVE::LXC::run_command(['mkfs.ext4', "$HOME/$volname"]) },
+        umount => sub { PVE::LXC::umount_all(100, {}, { rootfs => "$volid,size=8K" }) },
+        template => sub { rename "$HOME/$volname", "$HOME/100/base-100-disk-0.raw"; $volid =~ s/vm-/base-/ },
+        deactivate => sub { eval { $class->deactivate_volume($id, $scfg, $volname, undef, {}) } },
+        free => sub { $class->free_image($id, $scfg, $volname) },
+        attach => sub { $write->({ memory => 512, scsi0 => "$volid,size=8K" }) },
+        attach_later => sub { $write->({ lxc => [], pending => { scsi0 => "size=8K,file=$volid" } }) },
+        unlock => sub { $write->({ scsi0 => "other$volid", scsi1 => "${volid}2" }) },
+    );
+    eval { $calls{$_}->() for $settings->{calls}->@* };
+    return ("$@", scalar grep { (readlink($_) // '') =~ m{/100/} } glob '/proc/self/fd/*');
 }
 
 # Returns the cache mode that QEMU is given, and the disk as its caller has it afterwards.
@@ -133,13 +203,18 @@ require OCFS2Plugin;
 
 my $settings = decode_json($ENV{SETTINGS});
 $0 = "task UPID:n1:1:2:3:$settings->{task}:100:root\@pam:" if $settings->{task};
+$0 = "/usr/share/lxc/hooks/$settings->{hook}" if $settings->{hook};
 load_qemu_server($settings->{qemu_server}) if $settings->{qemu_server};
+load_copiers($settings->{copiers}->@*) if $settings->{copiers};
 
 $| = 1;
 {
     no warnings 'once';
     $PVE::Storage::Custom::OCFS2Plugin::RUN_DIRECTORY = "$HOME/run";
     $PVE::Storage::Custom::OCFS2Plugin::NODES_DIRECTORY = "$HOME/nodes";
+    $PVE::Storage::Custom::OCFS2Plugin::CONTAINERS_DIRECTORY = "$HOME/lxc";
+    $PVE::Storage::Custom::OCFS2Plugin::GUESTS_RUN_DIRECTORY = $HOME;
+    $PVE::Storage::Custom::OCFS2Plugin::TASK_SECONDS = $settings->{task_seconds} if $settings->{task_seconds};
     $PVE::Storage::Custom::OCFS2Plugin::MODULE_WORKS = "$HOME/working";
     $PVE::Storage::Custom::OCFS2Plugin::MODULE_VERSION = "$HOME/version";
     ($PVE::Storage::Custom::OCFS2Plugin::ANSWER_SECONDS) = $ENV{ANSWER_SECONDS} =~ /(\d+)/;

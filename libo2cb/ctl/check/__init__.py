@@ -10,7 +10,7 @@ fence method goes into that method's `check_setup` instead. output.py prints the
     The array    paths.py, array_wait.py, boot_login.py, san_login.py, disk_names.py
     Volumes      volumes.py, entries.py, mounts.py, copies.py, barriers.py, errors_panic.py
     Their layers layers.py, drbd.py, luks.py
-    Their users  direct_writes.py, images.py, libvirt.py
+    Their users  direct_writes.py, images.py, libvirt.py, proxmox.py
 
 update.py is what the package checks before an update.
 """

@@ -31,6 +31,7 @@ from libo2cb.ctl.check.output import print_lines
 from libo2cb.ctl.check.panic import check_panic
 from libo2cb.ctl.check.paths import check_paths
 from libo2cb.ctl.check.peers import check_peers
+from libo2cb.ctl.check.proxmox import check_wrappers
 from libo2cb.ctl.check.reconnect import check_reconnect
 from libo2cb.ctl.check.safe_writes import check_safe_writes
 from libo2cb.ctl.check.san_login import check_san_login
@@ -243,6 +244,7 @@ def _check_mounted_volumes(config: Config, entries: Sequence[FstabLine]) -> Iter
     yield from barriers.check_barriers(mounts, cache_survives=bool(config.fencing.cache_survives))
     if proxmox.is_installed():
         yield from check_nofail(entries)
+        yield from check_wrappers()
     yield from check_disk_names(config.fencing, entries)
     yield from check_drbd((*entries, *mounts))
     yield from check_luks(entries)
