@@ -19,6 +19,7 @@ The findings:
                                   those about volumes and nodes
     findings_kernel.py, findings_locks.py, findings_heartbeat.py
                                   those from the kernel
+    findings_space.py             those about full volumes
     redundancy.py                 whether the cluster is degraded
     lockspaces.py, lock_waits.py  the owner of a lockspace, and who waits for whom
     setup.py                      the commands that advice gives
@@ -28,5 +29,6 @@ The output:
     causes.py                   one finding for each cause
     screens.py, screens_dlm.py  the text
     metrics.py                  Prometheus metrics
+    mail.py                     which mails a node sends
     check_line.py               one line of `ocfs2_ctl check`
 """

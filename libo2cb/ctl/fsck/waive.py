@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import shlex
 import time
 from contextlib import suppress
 
@@ -10,7 +11,10 @@ from libo2cb.command.common import Failure
 from libo2cb.config import Config
 from libo2cb.ctl import operands
 from libo2cb.ctl.fsck import daemons
+from libo2cb.ctl.status import space
+from libo2cb.files import store
 from libo2cb.human import clean, listed
+from libo2cb.kernel.disks import block
 from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.status.schema import KernelProblem, Ocfs2Report
@@ -21,10 +25,14 @@ from protocol.damage import ANSWER_SECONDS
 def run(options: argparse.Namespace) -> int:
     """End the finding that the operator has named, and print what was waived."""
     config = common.configuration(options.config)
-    if not daemons.keep_records(config):
+    is_of_space = options.code == "volume_full"
+    if not (is_of_space or daemons.keep_records(config)):
         raise Failure("this does not apply here: only the driver dlm on a real kernel has these findings")
     if os.geteuid() != 0:
         raise Failure("only root can waive a finding")
+    if is_of_space:
+        common.print_result(clean(_declare_full(config, options.volume)))
+        return 0
     report = daemons.report(config)
     lockspace = _lockspace(config, report, options.volume)
     if options.code == "volume_damaged":
@@ -43,6 +51,22 @@ def run(options: argparse.Namespace) -> int:
     lines = [f"waived: {each}" for each in waived] or [f"{options.volume} has no finding {options.code} on this node"]
     common.print_result("\n".join(map(clean, (*lines, *daemons.unsaved(replies)))))
     return 0
+
+
+def _declare_full(config: Config, typed: str) -> str:
+    """Record that a volume is full by design, and return what to print. It need not be full yet."""
+    facts = common.facts(config, common.REPORT_TIMEOUT)
+    if facts.silent:
+        raise Failure(f"{facts.silent[0].daemon} does not answer: {facts.silent[0].why}; {facts.silent[0].do}")
+    device, point = block.in_sysfs(typed) if typed.startswith("/dev/") else None, operands.mount_point(config, typed)
+    for volume in space.mounted_volumes(facts):
+        if os.path.normpath(point) in volume.mount_points or (
+            device and block.attribute(device, "dev") == volume.number
+        ):
+            store(volume.waiver, "")
+            undo = f"to undo that: rm {shlex.quote(str(volume.waiver))}"
+            return f"waived: this node no longer reports that {volume.mount_points[0]} is full, or nearly full; {undo}"
+    raise Failure(f'"{typed}" is no volume that is mounted here for writing: see ocfs2_ctl status')
 
 
 def _refused_writes(report: Ocfs2Report, lockspace: str) -> list[KernelProblem]:

@@ -6,4 +6,5 @@ salvage.py      lets it work with an invalid configuration
 lock_tables.py  reads the waits for the DLM's locks from debugfs
 posix_waits.py  asks the daemons for the waits for POSIX locks
 directories.py  whether the daemons can write their files
+space.py        how full the volumes are
 """

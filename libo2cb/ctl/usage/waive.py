@@ -6,9 +6,11 @@
                    or resets have ended its last boots, and not the volume
   writes_refused   on this node: once the array accepts writes again, and this
                    node's guests and programs have been restarted
+  volume_full      on this node: for a mounted volume that is full by design;
+                   also ends the mails at 85 % and 95 %
 
-This repairs nothing, and prints what it has waived. The finding returns if the
-kernel reports the fault again.
+This repairs nothing, and prints what it has waived. volume_full stays waived
+until you undo that. The others return if the kernel reports the fault again.
 """
 
 import argparse
@@ -23,6 +25,6 @@ ocfs2_ctl waive writes_refused /dev/mapper/mpatha"""
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    codes = ("volume_damaged", "crash_loop", "writes_refused")
+    codes = ("volume_damaged", "crash_loop", "writes_refused", "volume_full")
     parser.add_argument("code", choices=codes, help="the code that status shows")
     parser.add_argument("volume", metavar="VOLUME", type=nonempty, help="its device, mount point, label or UUID")
