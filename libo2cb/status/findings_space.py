@@ -27,9 +27,9 @@ def space_findings(facts: Facts) -> Iterator[Finding]:
             then = "resume the paused guests, and restart each container that has had write errors"
             yield found.plus(("now", now), ("then", then), _how_to_waive(space))
     for image in facts.read_only_images:
-        why = "a write to the image has failed, as on a full volume, and its filesystem takes no more"
+        why = "I/O to the image has failed, as on a full volume; after a failed write to its journal, ext4 is read-only"
         do = "make room if the volume or its array is full; then restart its container, or mount the image again"
-        yield finding_for(action("image_read_only", why, do), f"the filesystem in {image} has become read-only")
+        yield finding_for(action("image_read_only", why, do), f"the filesystem in {image} has had errors")
 
 
 def filling_up(facts: Facts, space: Space) -> Finding:

@@ -35,6 +35,10 @@ _STAT: Final = ("@stat", "--file-system", "--format=%t %S %b %a", "--")
 """The end of a shutdown waits minutes for a process that it cannot kill, unless its name begins with "@"."""
 _MAGIC_NUMBERS: Final = frozenset({b"7461636f", b"1161970"})
 """Of OCFS2 and GFS2. After an unmount, the answer would be that of the node's own disk."""
+_EXT4_IO_ERRORS: Final = frozenset({"2", "6", "8"})
+"""Its own numbers for EIO, ENOSPC and EROFS."""
+_START_TIME: Final = 19
+"""Among the fields of /proc/PID/stat that follow the name."""
 _POLL_SECONDS: Final = 0.01
 
 
@@ -139,11 +143,23 @@ def _read_only_images(volumes: list[Volume]) -> Iterator[str]:
     """Yield the images on these volumes whose ext4 has given up after an error, until it is mounted again."""
     folders = tuple(f"{point}/" for volume in volumes for point in volume.mount_points)
     for ext4 in sorted((ROOT / "sys/fs/ext4").glob("loop*")):
-        device = ROOT / "sys/class/block" / ext4.name
-        image = read_or_empty(device / "loop/backing_file")
-        if not image.startswith(folders) or read_or_empty(device / "ro") != "0":
-            continue
-        options = read_or_empty(ROOT / "proc/fs/ext4" / ext4.name / "options").split()
-        # Since Linux 6.15 such a filesystem is no longer called "ro".
-        if "emergency_ro" in options or ("ro" in options and read_or_empty(ext4 / "errors_count") not in {"", "0"}):
+        image = read_or_empty(ROOT / "sys/class/block" / ext4.name / "loop/backing_file")
+        if image.startswith(folders) and _has_failed(ext4):
             yield image
+
+
+def _has_failed(ext4: Path) -> bool:
+    """Whether a filesystem has had an I/O error since its mount.
+
+    Most kernels still show it as "rw" then. And its superblock keeps the last error until an fsck, so the time counts.
+    """
+    if read_or_empty(ext4 / "last_error_errcode") not in _EXT4_IO_ERRORS:
+        return False
+    try:
+        # The journal's thread starts with the mount. It never execs, so this read cannot hang.
+        stat = read_or_empty(ROOT / "proc" / read_or_empty(ext4 / "journal_task") / "stat")
+        started = int(stat.rpartition(") ")[2].split()[_START_TIME]) / os.sysconf("SC_CLK_TCK")
+        mounted = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + started
+        return int(read_or_empty(ext4 / "last_error_time")) > mounted
+    except (IndexError, ValueError):  # it has no journal, or has just been unmounted
+        return False

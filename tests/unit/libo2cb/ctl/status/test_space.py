@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import time
 from dataclasses import replace
 
 import pytest
@@ -95,26 +96,25 @@ def test_a_statfs_that_hangs_is_left_behind_and_no_second_joins_it(root, monkeyp
 
 
 @pytest.mark.parametrize(
-    ("image", "options", "errors", "read_only_device", "is_found"),
+    ("image", "error", "after_mount", "journal", "is_found"),
     [
-        ("/srv/vm/ct.raw", "ro", 2, 0, True),
-        ("/srv/vm/ct.raw", "rw\nemergency_ro", 0, 0, True),
-        ("/srv/vm/ct.raw", "rw\nerrors=remount-ro", 2, 0, False),
-        ("/srv/vm/ct.raw", "ro", 0, 0, False),
-        ("/srv/vm/ct.raw", "ro", 2, 1, False),
-        ("/srv/vm2/ct.raw", "ro", 2, 0, False),
+        ("/srv/vm/ct.raw", 2, 5, "878", True),
+        ("/srv/vm/ct.raw", 2, -5, "878", False),
+        ("/srv/vm/ct.raw", 0, 5, "878", False),
+        ("/srv/vm/ct.raw", 2, 5, "<none>", False),
+        ("/srv/vm2/ct.raw", 2, 5, "878", False),
     ],
 )
-def test_an_image_that_an_error_has_made_read_only_is_named(
-    root, *, image, options, errors, read_only_device, is_found
-):
+def test_an_image_with_an_error_since_its_mount_is_named(root, *, image, error, after_mount, journal, is_found):
+    ticks = int(time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK"))
     files = {
         "answer": "7461636f 65536 16384 9000",
-        "sys/fs/ext4/loop3/errors_count": f"{errors}\n",
-        "proc/fs/ext4/loop3/options": f"{options}\n",
-        "sys/class/block/loop3/ro": f"{read_only_device}\n",
+        "sys/fs/ext4/loop3/last_error_errcode": f"{error}\n",
+        "sys/fs/ext4/loop3/last_error_time": f"{int(time.time()) + after_mount}\n",
+        "sys/fs/ext4/loop3/journal_task": f"{journal}\n",
+        "proc/878/stat": f"878 (jbd2/loop3-8) S 2 0 0 0 -1 2359360 0 0 0 0 0 0 0 0 20 0 1 0 {ticks} 0 0\n",
         "sys/class/block/loop3/loop/backing_file": f"{image}\n",
     }
     write(root, files)
     heads = [finding.head for finding in findings(space.with_space(OK, root))]
-    assert heads == [f"the filesystem in {image} has become read-only"] * is_found
+    assert heads == [f"the filesystem in {image} has had errors"] * is_found

@@ -1,0 +1,1 @@
+"""What the page on Proxmox VE promises, on a real kernel."""
