@@ -38,6 +38,11 @@ def test_the_needs_name_exactly_the_functions_that_the_module_looks_for(fstype):
     assert set("|".join(needs(fstype)).split("|")) == wanted - OPTIONAL
 
 
+def test_each_optional_function_names_the_cure_that_lapses_without_it():
+    wanted = re.findall(r'(?m)^MODULE_INFO\(wants, "ordered_data:(\w+)"\);$', source("gfs2"))
+    assert set(wanted) == OPTIONAL
+
+
 def test_dkms_installs_each_module_that_is_built():
     built = re.findall(r"(\w+)\.o\b", (SYSTEM / "safe_writes/Kbuild").read_text())
     installed = re.findall(r"(?m)^BUILT_MODULE_NAME\[\d\]=(\w+)$", (SYSTEM / "config/dkms.conf").read_text())
@@ -48,5 +53,5 @@ def test_dkms_installs_each_module_that_is_built():
 def test_a_change_of_a_shared_header_changes_each_modules_own_file(fstype):
     """Otherwise srcversion would stay, and nobody would be told that the new module needs a reboot."""
     headers = b"".join(path.read_bytes() for path in sorted((SYSTEM / "safe_writes").glob("*.h")))
-    line = f'MODULE_VERSION("{hashlib.sha256(headers).hexdigest()[:8]}");'
+    line = f'MODULE_VERSION("2.{hashlib.sha256(headers).hexdigest()[:8]}");'
     assert line in source(fstype).splitlines(), f"{fstype}_safe_writes.c needs {line}"

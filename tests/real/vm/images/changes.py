@@ -179,11 +179,16 @@ def _fragment() -> None:
             os.pwrite(file.fileno(), b"f" * CLUSTER, cluster * CLUSTER)
 
 
-def _defragment_and_write(file: int) -> None:
+def defragment(file: int) -> int:
+    """Have OCFS2 join the first three clusters, and return how many bytes it has moved."""
     automatic, threshold = 1, 1 << 20
     request = bytearray(_MOVE_REQUEST.pack(0, 3 * CLUSTER, 0, threshold, automatic, 0, 0, 0, 0))
     fcntl.ioctl(file, _OCFS2_IOC_MOVE_EXT, request)
-    assert _MOVE_REQUEST.unpack(request)[5], "nothing has moved"
+    return _MOVE_REQUEST.unpack(request)[5]
+
+
+def _defragment_and_write(file: int) -> None:
+    assert defragment(file), "nothing has moved"
     _write(file)
 
 
@@ -303,7 +308,8 @@ def _add_names_and_attributes() -> None:
     }
     for name, change in names.items():
         _row(f"{name}, fsync of the folder", "written", _then(change, "fsync of the folder"), _make_others)
-    _row("rename, fsync of the file", "written", _then(names["rename"], "fsync"))
+    for name in ("rename", "link"):
+        _row(f"{name}, fsync of the file", "written", _then(names[name], "fsync"))
     attributes = {
         "setxattr": lambda file: os.setxattr(file, "user.new", b"new"),
         "large setxattr": lambda file: os.setxattr(file, "user.new", DATA[:3000]),

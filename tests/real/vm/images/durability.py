@@ -5,10 +5,13 @@ The input is a job in JSON, and the output lists the rows that were lost.
 """
 
 import ctypes
+import errno
 import fcntl
 import json
 import os
 import select
+import shutil
+import struct
 import subprocess
 import sys
 import time
@@ -25,6 +28,7 @@ FILE: Final = POINT / "file"
 CLUSTER: Final = 64 << 10
 _FIRST, _SECOND = CLUSTER, CLUSTER + 8 * BLOCK
 PUNCH_HOLE, MS_RDONLY, _BLKFLSBUF = 3, 1, 0x1261
+_OCFS2_IOC_REFLINK: Final = 0x40186F04
 _WRITE_AND_WAIT: Final = 7
 _IDLE_POLLS: Final = 10
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -59,6 +63,17 @@ def _behind_multipath(path: str) -> str:
     return "/dev/mapper/lun"
 
 
+def _share(descriptor: int, copy: Path) -> None:
+    """Copy the file, by OCFS2's own reflink if the volume has that. Our module lets cp share nothing."""
+    old, new = (ctypes.create_string_buffer(bytes(path)) for path in (FILE, copy))
+    try:
+        fcntl.ioctl(descriptor, _OCFS2_IOC_REFLINK, struct.pack("QQQ", *map(ctypes.addressof, (old, new)), 0))
+    except OSError as error:
+        if error.errno not in {errno.ENOTTY, errno.EOPNOTSUPP}:
+            raise
+        shutil.copy(FILE, copy)
+
+
 def prepare(place: str) -> None:
     """Make a durable file whose second cluster is such a place."""
     with FILE.open("w+b", buffering=0) as file:
@@ -71,7 +86,7 @@ def prepare(place: str) -> None:
         elif place == "discarded":
             fallocate(file.fileno(), PUNCH_HOLE, CLUSTER, CLUSTER)
         elif place == "shared":  # as far as the volume can share extents
-            subprocess.run(("cp", "--reflink=auto", FILE, POINT / "copy"), check=True)
+            _share(file.fileno(), POINT / "copy")
         os.utime(FILE, (0, 0))  # or the result would depend on whether the clock ticks before the write
         syncfs(file.fileno())
 

@@ -49,6 +49,8 @@ class VolatileDisk:
         slow: the text that makes a write slow.
         held: set when a slow write has arrived.
         requests: how many have arrived.
+        written_blocks: how many those had.
+        most_slow_writes: how many slow ones it has had at once.
         refused: a write that contains this text fails; None for no text.
         refuses_flushes: whether those fail.
     """
@@ -58,6 +60,7 @@ class VolatileDisk:
         self.stable: dict[int, bytes] = {}
         self.cache: dict[int, bytes] = {}
         self.reorders, self.holds, self.held, self.requests = False, False, threading.Event(), 0
+        self.written_blocks = self.most_slow_writes = 0
         self.slow = SLOW
         self.refused: bytes | None = None
         self.refuses_flushes = False
@@ -106,7 +109,9 @@ class VolatileDisk:
                 self._socket.sendall(_FAILURE + handle)
                 return
             self._pending.append(_Write(handle, offset // BLOCK, data, bool(flags & 1)))
+            self.written_blocks += length // BLOCK
             if self.slow in data:
+                self.most_slow_writes = max(self.most_slow_writes, sum(self.slow in it.data for it in self._pending))
                 self.held.set()
         elif kind == _FLUSH and self.refuses_flushes:
             self._socket.sendall(_FAILURE + handle)

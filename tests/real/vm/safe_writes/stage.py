@@ -1,5 +1,6 @@
 """Runs in a guest: what the programs with scenes share. scenes.py starts them."""
 
+import errno
 import json
 import os
 import shutil
@@ -16,6 +17,15 @@ def until(condition: Callable[[], object]) -> None:
     """Wait for it. The host limits the time of the whole program."""
     while not condition():
         time.sleep(0.01)
+
+
+def outcome(call: Callable, *arguments: object) -> str:
+    """The name of its error, or "ok"."""
+    try:
+        call(*arguments)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return "ok"
 
 
 @contextmanager

@@ -13,15 +13,17 @@ pytestmark = pytest.mark.apart
 
 WITHOUT_OLD_DIRECT_IO = {"ocfs2_lock_get_block": "ocfs2_lock_map", "ocfs2_dio_wr_get_block": "ocfs2_dio_wr_map"}
 VARIANTS = {
-    "today's OCFS2": ("ocfs2", {}, True),
-    "direct I/O with iomap": ("ocfs2", WITHOUT_OLD_DIRECT_IO | {"ocfs2_direct_IO": "ocfs2_iomap_next"}, True),
-    "unknown direct I/O": ("ocfs2", WITHOUT_OLD_DIRECT_IO, False),
-    "a probed function of OCFS2 is gone": ("ocfs2", {"ocfs2_dir_open": "ocfs2_open_dir"}, False),
-    "a probed function of GFS2 is gone": ("gfs2", {"gfs2_open_common": "gfs2_open_shared"}, False),
-    "a called function of GFS2 is gone": ("gfs2", {"withdraw_show": "withdrawn_show"}, False),
-    "an optional function of GFS2 is gone": ("gfs2", {"gfs2_iomap_end": "gfs2_iomap_done"}, True),
+    "today's OCFS2": ("ocfs2", {}, ""),
+    "direct I/O with iomap": ("ocfs2", WITHOUT_OLD_DIRECT_IO | {"ocfs2_direct_IO": "ocfs2_iomap_next"}, "direct_io"),
+    "unknown direct I/O": ("ocfs2", WITHOUT_OLD_DIRECT_IO, None),
+    "a probed function of OCFS2 is gone": ("ocfs2", {"ocfs2_dir_open": "ocfs2_open_dir"}, None),
+    "today's GFS2": ("gfs2", {}, ""),
+    "a probed function of GFS2 is gone": ("gfs2", {"gfs2_open_common": "gfs2_open_shared"}, None),
+    "a called function of GFS2 is gone": ("gfs2", {"withdraw_show": "withdrawn_show"}, None),
+    "an optional function of GFS2 is gone": ("gfs2", {"gfs2_iomap_end": "gfs2_iomap_done"}, "ordered_data"),
 }
-"""No kernel with these changes is packaged, so today's stands in, with renamed functions."""
+"""No kernel with these changes is packaged, so today's stands in, with renamed functions. Each has the cures that lapse
+there, or None if the module must not load."""
 
 
 def output(*command):
@@ -32,22 +34,33 @@ def built(fstype, folder=safe_writes.FOLDER):
     return safe_writes.module("uml", uml.FASTEST, folder).with_name(f"{fstype}_safe_writes.ko")
 
 
-def has_all_needs(fstype, filesystem):
+def foreseen_lapses(fstype, filesystem):
+    """By modinfo alone; None if the module would not load."""
     symbols = set(output("nm", "--defined-only", "--format=just-symbols", filesystem).split())
-    needs = output("modinfo", "--field=needs", built(fstype)).split()
-    return all(symbols & set(need.split("|")) for need in needs)
+    needs, wants, lapsed = (output("modinfo", "-F", it, built(fstype)).split() for it in ("needs", "wants", "lapsed"))
+    if not all(symbols & set(need.split("|")) for need in needs):
+        return None
+    return ",".join([*lapsed, *(cure for cure, function in (it.split(":") for it in wants) if function not in symbols)])
 
 
 @pytest.mark.parametrize("variant", VARIANTS)
 def test_a_module_loads_exactly_where_its_needs_are_met(variant):
-    fstype, renamed, loads = VARIANTS[variant]
+    fstype, renamed, lapsed = VARIANTS[variant]
     [today] = uml.fetch(uml.FASTEST).modules.rglob(f"{fstype}.ko")
     with stock(Rig(1, 0, 0, suite=uml.FASTEST, control="nobody")) as cluster:
         changed = cluster.guests[1].out / today.name
         output("objcopy", *(f"--redefine-sym={old}={new}" for old, new in renamed.items()), today, changed)
         cluster.run(1, f"modprobe {fstype} && rmmod {fstype} && insmod /out/{today.name}").check()
-        assert (cluster.run(1, safe_writes.load_command("uml", uml.FASTEST, fstype)).code == 0) == loads
-        assert has_all_needs(fstype, changed) == loads
+        loads = cluster.run(1, safe_writes.load_command("uml", uml.FASTEST, fstype)).code == 0
+        said = cluster.run(1, f"cat /sys/module/{fstype}_safe_writes/parameters/lapsed").out.strip()
+        assert (said if loads else None) == foreseen_lapses(fstype, changed) == lapsed
+
+
+def test_a_kernel_that_is_too_new_for_a_cure_says_so_in_modinfo(tmp_path):
+    folder = shutil.copytree(safe_writes.FOLDER, tmp_path / "source")
+    source = folder / "gfs2_safe_writes.c"
+    source.write_text(source.read_text().replace("KERNEL_VERSION(7, 4, 0)", "KERNEL_VERSION(6, 0, 0)"))
+    assert output("modinfo", "--field=lapsed", built("gfs2", folder)) == "ordered_data\n"
 
 
 @pytest.mark.parametrize("suite", ["", "trixie", NEWEST], ids=["6.1-qemu", "6.12-qemu", "newest-qemu"])

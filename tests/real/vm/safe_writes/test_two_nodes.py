@@ -32,7 +32,7 @@ WRITE_AND_READ = """
 
 
 def test_a_truncation_by_another_node_during_a_first_write_stops_no_volume():
-    """The module learns the new size when it sets the times. The kernel must not extend the file in memory only."""
+    """The node may learn the new size before the write returns. It must not extend the file in memory only."""
     with stock(Rig(2, 0, 1, MEGABYTES, suite=uml.FASTEST, packages=("dmsetup",))) as cluster:
         cluster.run(1, SLOW_FIRST_BLOCK).check()
         cluster.run(2, "mount --mkdir -t ocfs2 -o barrier=1 /dev/vda /srv/vm").check()
