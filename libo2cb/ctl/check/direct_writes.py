@@ -33,13 +33,22 @@ def check_layouts(seen: Seen, cluster: str, *, protected: bool = False) -> Itera
             why = "a growing file, such as a qcow2 image with cache=none, loses direct writes without any failure"
             yield note("volumes", f"{has} append-dio, with which {why}", f"convert the volume as {_MANUAL} describes")
         if volume.refcount:
-            harm = "fsck.ocfs2 abort" if protected else "direct overwrites unsafe, and fsck.ocfs2 abort"
-            why = f"a copy by cp or cat can make {harm}"
-            if not protected and _has_large_clusters(volume):
-                why += ", and cat can write wrong data"
-            yield note(
-                "volumes", f"{has} refcount, with which {why}", f"optionally, move to a new volume: see {_MANUAL}"
-            )
+            yield _refcount_note(has, volume, protected=protected)
+
+
+def _refcount_note(has: str, volume: Superblock, *, protected: bool) -> CheckLine:
+    """The module lets cp share nothing, but cannot protect what is shared already."""
+    destroys = "an error of the disk during a write can destroy up to 1 MiB of its older data"
+    if protected:
+        why = f"a file that cp or cat has shared earlier stays exposed: {destroys}"
+        replace = "cp -a FILE FILE.new && sync FILE.new && mv FILE.new FILE"
+        do = f"stop the users of each such file, and replace it by a copy: {replace}"
+        return note("volumes", f"{has} refcount, with which {why}", f"{do}; {_MANUAL} says how to find them")
+    why = "a copy by cp or cat can make direct overwrites unsafe, and fsck.ocfs2 abort"
+    if _has_large_clusters(volume):
+        why += ", and cat can write wrong data"
+    why += f"; in a file that is shared like that, {destroys}"
+    return note("volumes", f"{has} refcount, with which {why}", f"move to a new volume: see {_MANUAL}")
 
 
 def _has_large_clusters(volume: Superblock) -> bool:

@@ -39,7 +39,12 @@ def test_each_risky_feature_of_a_volume_is_named_once(tmp_path, options, noted):
     ]
     copies_wrongly = "refcount" in noted and "-C 4K" not in options
     assert any("wrong data" in line.what for line in lines) is copies_wrongly
-    assert not any("wrong data" in line.what for line in direct_writes.check_layouts(seen, "prod", protected=True))
+    with_module = list(direct_writes.check_layouts(seen, "prod", protected=True))
+    assert len(with_module) == ("refcount" in noted)
+    for line in with_module:
+        assert "has shared earlier stays exposed" in line.what
+        assert "wrong data" not in line.what
+        assert "cp -a FILE FILE.new && sync FILE.new && mv FILE.new FILE" in line.do
 
 
 def test_only_files_that_are_open_for_direct_writes_on_that_filesystem_are_found(tmp_path):
