@@ -315,7 +315,8 @@ class LioTarget(UnreliableArray):
         port = sessions.port_of(self.initiator(key).real[-1])
         state = self.nodes[call.caller].ocfs2
         awaited = needs_fence(state.table) if state and state.table else ()
-        members = {life for life in _with_a_volume(state) if life.node == key}
+        has_mounted = any(self.nodes[key].mounts.values())  # a join that is not confirmed yet can be undone
+        members = {life for life in _with_a_volume(state) if life.node == key and has_mounted}
         lost = frozenset(life for life in awaited if life.node == key) | members
         write = Write(key, port, self.now, self.now + self.hold_seconds, lost=lost, of_member=bool(members))
         self.writes = (*self.writes, write)

@@ -73,7 +73,9 @@ def move_the_root_to_the_array(cluster, device):
     cluster.stop(1, OCFS2, "USR1")
     cluster.begin(1, f"chroot /san env PYTHONPATH={SOURCE} {sys.executable} -m {OCFS2}", "on_the_array")
     log = cluster.guests[1].out / "on_the_array.output"
-    cluster.until("it has started", lambda: log.exists() and re.search('"event":"ready"|Error', log.read_text()))
+    cluster.until(
+        "it has started", lambda: log.exists() and re.search('"event":"(ready|exiting)"|Error', log.read_text())
+    )
     assert '"event":"ready"' in log.read_text(), log.read_text()
     return log
 
@@ -81,7 +83,7 @@ def move_the_root_to_the_array(cluster, device):
 @pytest.mark.parametrize("swaps", [False, True], ids=["without swap", "with swap"])
 def test_a_node_whose_root_is_on_the_array_resets_when_that_is_gone(swaps):
     rig = Storage(setup_options="--cache-is-volatile").rig(1, 1, 0)
-    with stock(replace(rig, blank=2, suite=uml.FASTEST)) as cluster:
+    with stock(replace(rig, blank=2, suite=uml.FASTEST, parks=False)) as cluster:
         volume, root, swap = (disk.device for disk in cluster.disks)
         log = move_the_root_to_the_array(cluster, root)
         cluster.run(1, f"mount -t ocfs2 {volume} /san/mnt/0 && echo kept >/san/mnt/0/file && sync").check()
@@ -105,8 +107,9 @@ def test_a_node_that_swaps_holds_up_no_other_and_is_not_fenced():
     rig = Storage().rig(3, 1, 0)
     rig = replace(rig, blank=1, suite=uml.FASTEST, packages=Lio.packages, timeouts="", why_patient="")
     with stock(rig) as cluster:
-        cluster.mount_all()
-        cluster.wait(1, "ours ocfs2_ctl status | grep -q 'PREEMPT and login'")
+        for number in cluster.on:
+            cluster.wait(number, "ours ocfs2_ctl status | grep -q 'PREEMPT and login'")
+            cluster.mount(number).check()
         disk = cluster.disks[1].device
         slow = f'dmsetup create swap --noudevsync --table "0 $(blockdev --getsz {disk}) delay {disk} 0 20 {disk} 0 0"'
         cluster.run(1, f"modprobe dm_delay; {slow}; dmsetup mknodes; mkswap /dev/mapper/swap").check()
