@@ -7,11 +7,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from tests.failures.images import AS_ON_PROXMOX
 from tests.failures.workload import Job, Workload
 from tests.real.vm.images import database_client
 from tests.real.vm.images.database_client import POSTGRES
 from tests.real.vm.images.failover import entries, mariadb_server
-from tests.real.vm.images.image import AS_GUESTS_DO, whole_lines
+from tests.real.vm.images.image import whole_lines
 from tests.real.vm.lab import cache
 from tests.real.vm.lab.guest import Guest
 from tests.support.waiting import until
@@ -69,7 +70,7 @@ class BusyWorkload(Workload):
     """
 
     def __init__(self, point: str, rest: int) -> None:
-        super().__init__([point], rest, *AS_GUESTS_DO)
+        super().__init__([point], rest, AS_ON_PROXMOX)
         self._point = point
         self._ledgers: dict[str, list[Path]] = {database: [] for database in _DATABASES}
         self._lost: set[str] = set()

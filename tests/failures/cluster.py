@@ -15,10 +15,11 @@ from typing import Final, TypeVar
 from libo2cb.config import load
 from libo2cb.fence.scsi.abort import UNSEEN_ABORT_SECONDS
 from tests.failures import fencing, volumes
+from tests.failures.images import AS_ON_PROXMOX
 from tests.failures.plan import LIAR, Plan
 from tests.failures.workload import Job, Workload
 from tests.real.corosync.cluster import Settings
-from tests.real.vm.images.image import AS_GUESTS_DO, Qemu
+from tests.real.vm.images.image import Qemu
 from tests.real.vm.images.setup import run_setup
 from tests.real.vm.lab import cache, safe_writes
 from tests.real.vm.lab.corosync import O2CB, OCFS2
@@ -110,10 +111,10 @@ class Cluster(StockCluster):
         return volumes.Volumes(self.plan, disks)
 
     def _choose_workload(self, rest: int) -> Workload:
-        qemus = AS_GUESTS_DO
+        qemu = AS_ON_PROXMOX
         if self.plan.waives_modules:
-            qemus = (Qemu(cache="none") if self.plan.unsafe_images else Qemu(),)
-        return Workload([volume.point for volume in self.volumes.all], rest, *qemus)
+            qemu = Qemu(cache="none") if self.plan.unsafe_images else Qemu()
+        return Workload([volume.point for volume in self.volumes.all], rest, qemu)
 
     def _make_rig(self) -> Rig:
         plan = self.plan

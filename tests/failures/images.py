@@ -1,13 +1,15 @@
 """The disk images of a series. Each has one writer, and is checked and deleted once that has ended or died."""
 
 import itertools
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
 from tests.real.vm.images.image import KINDS, Image, Qemu, of_kind, template, whole_lines
 from tests.real.vm.lab.guest import Guest
 
+AS_ON_PROXMOX: Final = Qemu(cache="none", suite="trixie", forces=True)
+"""Our plugin's defaults, with QEMU 10, the first to pass a guest's forced writes on."""
 _MEGABYTES: Final = 8
 _BUSY_MEGABYTES: Final = 256
 _BUSY_REQUESTS: Final = 3000
@@ -17,17 +19,16 @@ class Images:
     """All of them.
 
     Args:
-        qemus: the ways to open an image. Each kind gets each in turn.
+        qemu: how an image is opened.
 
     Attributes:
         flushed: how many flushed writes have been looked for.
         lost: how many of those were not there.
     """
 
-    def __init__(self, qemus: Sequence[Qemu]) -> None:
+    def __init__(self, qemu: Qemu) -> None:
         self.flushed = self.lost = 0
-        self._qemu = qemus[0]
-        self._pairs_of_qemus = itertools.cycle(zip(qemus, reversed(qemus), strict=True))
+        self._qemu = qemu
         self._templates: dict[str, Image] = {}
         self._writers: dict[Image, Guest] = {}
         self._qcow2_kinds = itertools.cycle(reversed(KINDS[1:]))
@@ -43,8 +44,8 @@ class Images:
         kinds = "raw", next(self._qcow2_kinds)
         paths = {kind: f"{point}/image{next(self._numbers)}.{kind}" for kind in kinds}
         images = [of_kind(kind, path, self._templates[point], _MEGABYTES) for kind, path in paths.items()]
-        for image, qemu in zip(images, next(self._pairs_of_qemus), strict=True):
-            image.qemu = qemu
+        for image in images:
+            image.qemu = self._qemu
         return [self._begin(guest, image, rest=rest) for image in images]
 
     def begin_busy(self, guest: Guest, point: str, form: str) -> Path:

@@ -24,6 +24,8 @@ class RoundRecord(NamedTuple):
         victim_ran: a node died whose power the round had not cut.
         held: a GFS2 volume was kept stopped, and the lab has reset its nodes as status asked.
         agent: the seconds that the longest fence call of a node that outlived the round took; 0 if none is known.
+        stopped: the longest that such a node kept a volume stopped, in seconds. Unlike the pause, that leaves out the
+            detection and the writer's next file. None if none was stopped, or the series has not recorded it.
     """
 
     name: str
@@ -34,6 +36,7 @@ class RoundRecord(NamedTuple):
     victim_ran: bool = False
     held: bool = False
     agent: float = 0.0
+    stopped: float | None = None
 
     @property
     def is_round(self) -> bool:

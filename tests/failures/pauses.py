@@ -1,6 +1,7 @@
-"""Measures for how long the writers of healthy nodes stand still. Pure."""
+"""Measures for how long the writers of healthy nodes stand still, and for how long their volumes are stopped. Pure."""
 
 from collections.abc import Hashable, Iterable, Mapping
+from typing import Any
 
 
 class Pauses:
@@ -27,3 +28,22 @@ class Pauses:
         """The longest pause of these writers since the last call; None if none of them has run."""
         longest, self._longest = self._longest, {}
         return max((round(longest[writer], 1) for writer in healthy if writer in longest), default=None)
+
+
+def longest_stop(log: Iterable[Mapping[str, Any]], since: int = 0) -> float | None:
+    """The longest time for which a daemon has kept a volume stopped, in seconds; None if it has started none again.
+
+    Args:
+        log: its lines.
+        since: only a start from this line on counts.
+    """
+    stopped_at: dict[str, int] = {}
+    seconds = []
+    for number, line in enumerate(log):
+        if line["event"] == "group_stopped":
+            stopped_at.setdefault(line["fs"], line["mono"])
+        elif line["event"] in {"group_started", "left"} and line["fs"] in stopped_at:
+            began = stopped_at.pop(line["fs"])
+            if line["event"] == "group_started" and number >= since:
+                seconds.append(round((line["mono"] - began) / 1e9, 1))
+    return max(seconds, default=None)

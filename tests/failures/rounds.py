@@ -117,6 +117,7 @@ class Round:
         fits: whether a plan can have it.
         weight: how often it is drawn once every kind has its quota; with 0 only if it is named.
         prolonged: why writers may wait longer in it than for one detection and one fence.
+        holds_gfs2: it provokes the case in which GFS2 has to be kept stopped until its nodes are reset.
     """
 
     play: Callable[[RoundContext], None]
@@ -124,6 +125,7 @@ class Round:
     weight: float
     family: Family
     prolonged: str
+    holds_gfs2: bool
 
 
 ROUNDS: Final[dict[str, Round]] = {}
@@ -138,9 +140,11 @@ def _round(
     weight: float = 1,
     family: Family = Family.ADMINISTRATION,
     prolonged: str = "",
+    *,
+    holds_gfs2: bool = False,
 ):
     def register(play: Callable[[RoundContext], None]) -> Callable[[RoundContext], None]:
-        ROUNDS[play.__name__.replace("_", "-")] = Round(play, fits, weight, family, prolonged)
+        ROUNDS[play.__name__.replace("_", "-")] = Round(play, fits, weight, family, prolonged, holds_gfs2)
         return play
 
     return register
@@ -208,7 +212,9 @@ def failure_beside_a_mount(context: RoundContext) -> None:
     context.power_off(context.nodes[0])
 
 
-@_round(lambda plan: plan.nodes > 2 and plan.filesystems[0] == "gfs2" and not plan.lvm, family=Family.POWER)
+@_round(
+    lambda plan: plan.nodes > 2 and plan.filesystems[0] == "gfs2" and not plan.lvm, family=Family.POWER, holds_gfs2=True
+)
 def failure_during_lock_recovery(context: RoundContext) -> None:
     """A missing connection keeps a mount in the DLM's exchange of slots, so that GFS2 has to be kept stopped."""
     cluster, (victim, joiner, other, *_) = context.cluster, context.nodes

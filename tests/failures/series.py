@@ -14,6 +14,7 @@ from tests.failures import absent_nodes, image_rounds, large_tree, reconnect, ro
 from tests.failures.checker import TIMING, Checker, Finding, known_causes
 from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
+from tests.failures.pauses import longest_stop
 from tests.failures.plan import Plan
 from tests.failures.site import BusySite
 from tests.failures.volumes import DAMAGED
@@ -63,6 +64,7 @@ class Series:
         checker.starved, spoiled, self._most, self._held = "", "", None, False
         boots = self.cluster.running
         calls = [(boot, len(self._fence_calls(boot))) for boot in boots]
+        logged = [(boot, len(self.cluster.lines(boot.number, OCFS2))) for boot in boots]
         try:
             play()
             ended = True
@@ -93,11 +95,14 @@ class Series:
             any(not it.unplugged and it in boots for it in died),
         )
         agent = max((it for boot, old in calls if boot.lives for it in self._fence_calls(boot)[old:]), default=0.0)
-        self.records.append(RoundRecord(name, len(died), outcome, brief, pause, ran, self._held, agent))
+        stops = [longest_stop(self.cluster.lines(boot.number, OCFS2), old) for boot, old in logged if boot.lives]
+        stopped = max((seconds for seconds in stops if seconds is not None), default=None)
+        self.records.append(RoundRecord(name, len(died), outcome, brief, pause, ran, self._held, agent, stopped))
         if outcome != "passed":
             self.cluster.keep(self._logs)
             texts.append(f"logs: {self._logs}")
         paused = "" if pause is None else f", writers paused for {pause:.0f} s"
+        paused += "" if stopped is None else f", volumes stopped for {stopped:.0f} s"
         lines = (f"{name}: {outcome}, {len(died)} died, {time.monotonic() - began:.0f} s{paused}", *texts, *notes[:3])
         self._log("\n    ".join(lines))
         return ended

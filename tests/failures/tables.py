@@ -12,7 +12,7 @@ from libo2cb.daemon.cli import VERSION
 from libo2cb.human import counted, listed
 from tests.failures import coverage
 from tests.failures.ledger import RoundRecord, SeriesRecord
-from tests.failures.plan import METHODS
+from tests.failures.plan import METHODS, SITE
 from tests.failures.rounds import ROUNDS, Family
 from tests.failures.volumes import OCFS2_LEAK
 from tests.real.vm.lab.machine import SOURCE
@@ -24,6 +24,7 @@ MARGIN: Final = 10
 UNEXPLAINED: Final = "**Not explained yet.**"
 FAILED: Final = "The round failed."
 SLOW_AGENT: Final = "The fence agent itself took that much longer."
+SLOW_FILE: Final = "The volume ran again in time, and the writer's next file waited behind the large writers."
 FROM_THE_LOGS: Final[dict[tuple[int, str], str]] = {}
 """Explanations of single pauses, by seed and kind of round. They excuse no other series."""
 _PLACE: Final = re.compile(r"(?s)(<!-- make failures -->).*?(<!-- end -->)")
@@ -70,7 +71,12 @@ def _pauses(records: Sequence[SeriesRecord]) -> Iterator[Row]:
         some = [record for record in records if record.method == method]
         if pauses := [it.pause for record in some for it in record.played if it.pause and it.deaths]:
             configured = _span(it.detection for it in some), _span(it.fence for it in some)
-            yield title, len(pauses), *configured, f"{median(pauses):.0f} s", f"{max(pauses):.0f} s"
+            stops = [it.stopped for record in some for it in record.played if it.stopped and it.deaths]
+            yield title, len(pauses), *configured, *_median_and_longest(stops), *_median_and_longest(pauses)
+
+
+def _median_and_longest(seconds: Sequence[float]) -> tuple[str, str]:
+    return (f"{median(seconds):.0f} s", f"{max(seconds):.0f} s") if seconds else ("", "")
 
 
 def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
@@ -82,6 +88,8 @@ def _why_prolonged(record: SeriesRecord, played: RoundRecord) -> str:
     configured = 0 if record.method.startswith("sbd") else record.fence
     if played.pause - record.detection - configured - played.agent <= MARGIN:
         return SLOW_AGENT
+    if record.method == SITE and played.stopped is not None and played.stopped - record.fence <= MARGIN:
+        return SLOW_FILE
     return FROM_THE_LOGS.get((record.seed, played.name), UNEXPLAINED)
 
 
@@ -120,9 +128,14 @@ def summary(records: Sequence[SeriesRecord]) -> str:
     sentences = [f"In {counted(len(played), 'round')} with release {VERSION}, {_writes(records)}."]
     if wrong := sum(it.is_round for it in failed):
         sentences.append(f"The cluster handled {counted(wrong, 'round')} wrongly.")
-    if held := sum(it.held for it in played):
+    provoked = sum(it.held and it.name in ROUNDS and ROUNDS[it.name].holds_gfs2 for it in played)
+    if provoked:
+        cause = "a second failure was aimed at GFS2's lock recovery"
+        effect = "the volume was kept stopped as intended, until its nodes were reset"
+        sentences.append(f"In {counted(provoked, 'round')} {cause}, and {effect}.")
+    if held := sum(it.held for it in played) - provoked:
         sentences.append(f"In {counted(held, 'round')} with GFS2, an operator had to reset the nodes.")
-    elif not wrong:
+    elif not wrong and not provoked:
         sentences.append("No round needed an operator.")
     checks = [it for it in failed if it.name == "fsck"]
     leaks = sum(it.has_only_leaked or it.found_only(OCFS2_LEAK) for it in checks)
@@ -150,7 +163,17 @@ def _published(records: Sequence[SeriesRecord]) -> str:
         _markdown(outcomes, _families(records) if records else ()),
         _markdown(("Rounds", "Played"), quotas),
         _markdown(
-            ("Method", "Rounds", "Detection, as set", "Wait, as set", "Median pause", "Longest pause"), _pauses(records)
+            (
+                "Method",
+                "Rounds",
+                "Detection, as set",
+                "Wait, as set",
+                "Median stop",
+                "Longest stop",
+                "Median pause",
+                "Longest pause",
+            ),
+            _pauses(records),
         ),
     )
     return "\n".join(filter(None, parts))

@@ -1,5 +1,6 @@
 """What needs no guest: plans, the arithmetic of the counters, and the ledger."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -9,11 +10,14 @@ from libo2cb.daemon.cli import VERSION
 from tests.failures import coverage, ledger, rounds, series, tables  # noqa: F401 (series loads all rounds)
 from tests.failures.busy_workload import lost_commits
 from tests.failures.checker import Finding, known_causes
+from tests.failures.images import AS_ON_PROXMOX
 from tests.failures.ledger import RoundRecord, SeriesRecord
-from tests.failures.pauses import Pauses
+from tests.failures.pauses import Pauses, longest_stop
 from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, WAIVED, Plan, draw
 from tests.failures.volumes import Volume, Volumes
 from tests.failures.workload import lost_increments
+from tests.package.test_proxmox import IMAGE, RAW, Host
+from tests.real.vm.lab.safe_writes import FOLDER
 
 ROUNDS = [
     RoundRecord("start", 0, "passed", []),
@@ -180,7 +184,7 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
         "| **All** | 2 | 2 | 2 | 6 | 0 | 2 |",
         "| on a stable Debian's kernel | 2 |",
         "| with a victim that was still running | 2 |",
-        "| sbd, one disk | 4 | 6.6 s | 35 s | 52 s | 60 s |",
+        "| sbd, one disk | 4 | 6.6 s | 35 s |  |  | 52 s | 60 s |",
     }
     assert "| Loss of one of two links |" not in page.read_text()
     assert "Over 10 s" not in page.read_text()
@@ -192,6 +196,36 @@ def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_re
 @pytest.mark.parametrize(("agent", "why"), [(50.0, tables.SLOW_AGENT), (36.0, tables.UNEXPLAINED)])
 def test_an_agent_explains_a_pause_only_by_its_time_beyond_msgwait(agent, why):
     assert why in tables.tables([replace(SERIES, rounds=[ROUNDS[1]._replace(agent=agent)])])
+
+
+def test_a_stop_lasts_until_the_same_volume_starts_again():
+    events = "group_stopped a, group_started a, group_stopped b, left b, group_stopped a, group_stopped a"
+    events += ", group_started b, group_started a, group_stopped a"
+    log = [dict(zip(("event", "fs"), each.split(), strict=True)) for each in events.split(", ")]
+    for line, seconds in zip(log, (0, 30, 31, 32, 100, 105, 110, 112, 120), strict=True):
+        line["mono"] = seconds * 10**9
+    assert [longest_stop(log, since) for since in (0, 2, 8)] == [30, 12, None]
+
+
+@pytest.mark.parametrize(("stopped", "why"), [(36.0, tables.SLOW_FILE), (53.0, tables.UNEXPLAINED)])
+def test_on_the_busy_site_a_short_stop_explains_a_long_pause(stopped, why):
+    text = tables.tables([replace(SERIES, method=SITE, rounds=[ROUNDS[1]._replace(stopped=stopped)])])
+    assert (why in text, f"| {stopped:.0f} s | {stopped:.0f} s | 60 s | 60 s |" in text) == (True, True)
+
+
+def test_a_round_that_provokes_a_stop_of_gfs2_counts_as_that():
+    provoked = ROUNDS[1]._replace(name="failure-during-lock-recovery", held=True)
+    text = tables.summary([replace(SERIES, rounds=[provoked])])
+    assert ("kept stopped as intended" in text, "operator" in text) == (True, False)
+
+
+def test_the_images_are_opened_as_the_plugin_has_it(tmp_path):
+    source = (FOLDER / "ocfs2_safe_writes.c").read_text()
+    (tmp_path / "version").write_text(re.search(r'MODULE_VERSION\("(.*)"', source)[1])
+    (tmp_path / "working").write_text("Y")
+    for image in (IMAGE, RAW):
+        mode, _ = Host(tmp_path).call("cache_mode", qemu_server="9", disk={"file": f"vm:{image}"})
+        assert mode == f"cache={AS_ON_PROXMOX.cache}"
 
 
 def test_an_explanation_from_the_logs_holds_only_for_its_series(monkeypatch):

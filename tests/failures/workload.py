@@ -69,12 +69,12 @@ class Workload:
     Args:
         points: the mount points.
         rest: milliseconds between two steps of a job.
-        qemus: the ways in which images are opened.
+        qemu: how images are opened.
     """
 
-    def __init__(self, points: Sequence[str], rest: int, *qemus: Qemu) -> None:
+    def __init__(self, points: Sequence[str], rest: int, qemu: Qemu) -> None:
         self.jobs: list[Job] = []
-        self.images = Images(qemus)
+        self.images = Images(qemu)
         self._points = points
         self.rest = rest
         self._tags = itertools.count()
