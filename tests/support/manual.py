@@ -117,7 +117,9 @@ NAMES = (
     *("o2cb", "fencing", "upgrading", "second-link", "recipes"),
 )
 PAGES = [DOCS / f"{name}.md" for name in NAMES]
-BLOCKS = [block for page in PAGES for block in blocks(page)]
+EXAMPLE_DISK = "/dev/disk/by-id/wwn-0x5000"
+"""How the pages name a disk. The installation has DISK, for which this stands here too."""
+BLOCKS = [(info, re.sub(r"\bDISK\b", EXAMPLE_DISK, body)) for page in PAGES for info, body in blocks(page)]
 
 
 def snippets(info: str) -> list[str]:

@@ -28,10 +28,13 @@ def test_a_whole_disk_and_a_shared_group_come_back_without_an_operator():
         everywhere(cluster, f"echo secret >{KEY}; echo {shlex.quote(crypttab)} >/etc/crypttab")
         typed(cluster, 1, f"udevadm settle; {FORMAT} {plain} {KEY}; {FORMAT} {shared} {KEY}")
         everywhere(cluster, f"udevadm settle; ocfs2_ctl fence setup scsi --yes --cache-survives {plain} {shared}")
-        for node in cluster.on:
-            typed(cluster, node, of_storage_page("luks").replace("setup volume", "setup volume --yes --format"))
+        everywhere(cluster, of_storage_page("luks-unlock"))
+        cluster.each(lambda node: cluster.wait(node, "ocfs2_ctl fence test"), cluster.on)
+        typed(cluster, 1, of_storage_page("luks-format").replace("setup volume", "setup volume --yes"))
+        typed(cluster, 2, "ocfs2_ctl setup volume --yes /dev/mapper/vm /srv/vm")
         everywhere(cluster, "systemctl start systemd-cryptsetup@pv lvmlocks")
-        typed(cluster, 1, "vgcreate --shared vg /dev/mapper/pv; lvcreate -y -an -L 160M -n db vg")
+        typed(cluster, 1, "vgcreate --shared vg /dev/mapper/pv; lvcreate -y -L 160M -n db vg")
+        typed(cluster, 1, "blkdiscard --zeroout /dev/vg/db; lvchange -an vg/db")
         for node in cluster.on:
             typed(cluster, node, "ocfs2_ctl setup volume --yes --format /dev/vg/db /srv/db")
         everywhere(cluster, "echo kept | tee /srv/{vm,db}/$HOSTNAME; sync /srv/*/$HOSTNAME")
