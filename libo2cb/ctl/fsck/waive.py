@@ -14,24 +14,26 @@ from libo2cb.ctl.fsck import daemons
 from libo2cb.ctl.status import space
 from libo2cb.files import store
 from libo2cb.human import clean, listed
+from libo2cb.kernel import lapses
 from libo2cb.kernel.disks import block
 from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.disks.superblock import read_superblock
 from libo2cb.status.schema import KernelProblem, Ocfs2Report
 from libo2cb.volumes import fstab, table
+from libo2cb.volumes.safe_writes import node_volumes
 from protocol.damage import ANSWER_SECONDS
 
 
 def run(options: argparse.Namespace) -> int:
     """End the finding that the operator has named, and print what was waived."""
     config = common.configuration(options.config)
-    is_of_space = options.code == "volume_full"
-    if not (is_of_space or daemons.keep_records(config)):
+    on_this_node = {"volume_full": _declare_full, "cure_lapsed": _accept_lapses}.get(options.code)
+    if not (on_this_node or daemons.keep_records(config)):
         raise Failure("this does not apply here: only the driver dlm on a real kernel has these findings")
     if os.geteuid() != 0:
         raise Failure("only root can waive a finding")
-    if is_of_space:
-        common.print_result(clean(_declare_full(config, options.volume)))
+    if on_this_node:
+        common.print_result(clean(on_this_node(config, options.volume)))
         return 0
     report = daemons.report(config)
     lockspace = _lockspace(config, report, options.volume)
@@ -67,6 +69,21 @@ def _declare_full(config: Config, typed: str) -> str:
             undo = f"to undo that: rm {shlex.quote(str(volume.waiver))}"
             return f"waived: this node no longer reports that {volume.mount_points[0]} is full, or nearly full; {undo}"
     raise Failure(f'"{typed}" is no volume that is mounted here for writing: see ocfs2_ctl status')
+
+
+def _accept_lapses(_config: Config, typed: str) -> str:
+    """Record that a filesystem may lack the cures that it lacks now or after a reboot, and return what to print."""
+    by_name = {name: volume.meant_type for volume in node_volumes() for name in (volume.mount_point, volume.source)}
+    fstype = typed if typed in fstab.CLUSTER_TYPES else by_name.get(fstab.normal_path(typed))
+    if not fstype:
+        raise Failure(f'"{typed}" is neither ocfs2 nor gfs2, nor a volume of this node')
+    found = lapses.of_filesystem(fstype)
+    if not found:
+        return f"{typed} has no finding cure_lapsed on this node"
+    for lapse in found:
+        store(lapse.waiver, "")
+    undo = shlex.join(("rm", *(str(lapse.waiver) for lapse in found)))
+    return f"waived: {'; '.join(lapse.risk for lapse in found)}; to undo that: {undo}"
 
 
 def _refused_writes(report: Ocfs2Report, lockspace: str) -> list[KernelProblem]:

@@ -8,8 +8,10 @@
                    node's guests and programs have been restarted
   volume_full      on this node: for a mounted volume that is full by design;
                    also ends the mails at 85 % and 95 %
+  cure_lapsed      on this node: accepts that our module lacks a cure with some
+                   kernel, for all volumes of a type; VOLUME can be ocfs2 or gfs2
 
-This repairs nothing, and prints what it has waived. volume_full stays waived
+This repairs nothing, and prints what it has waived. The last two stay waived
 until you undo that. The others return if the kernel reports the fault again.
 """
 
@@ -25,6 +27,6 @@ ocfs2_ctl waive writes_refused /dev/mapper/mpatha"""
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    codes = ("volume_damaged", "crash_loop", "writes_refused", "volume_full")
+    codes = ("volume_damaged", "crash_loop", "writes_refused", "volume_full", "cure_lapsed")
     parser.add_argument("code", choices=codes, help="the code that status shows")
     parser.add_argument("volume", metavar="VOLUME", type=nonempty, help="its device, mount point, label or UUID")

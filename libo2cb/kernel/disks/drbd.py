@@ -66,6 +66,11 @@ class _Section:
                 yield from section.values(key)
 
 
+def is_in_use() -> bool:
+    """Whether this node has any DRBD device."""
+    return any(block.BY_NAME.glob("drbd*"))
+
+
 def below(device: Path) -> list[Path]:
     """Return the DRBD devices that a device is or lies on, as directories of sysfs."""
     if re.fullmatch(r"drbd\d+", device.name):

@@ -1,6 +1,7 @@
 """What check, status, ok-to-stop and the setup say of the modules. real/vm/test_safe_writes_gate.py has real ones."""
 
 import os
+import re
 from argparse import Namespace
 
 import pytest
@@ -9,11 +10,15 @@ from libo2cb import peer_check as messages
 from libo2cb.command.common import Failure
 from libo2cb.config import parse
 from libo2cb.ctl.check import safe_writes as check
+from libo2cb.ctl.check import update
+from libo2cb.ctl.fsck import waive
 from libo2cb.ctl.setup.safe_writes import decide
 from libo2cb.ctl.status import command as status
+from libo2cb.kernel import lapses
 from libo2cb.status.redundancy import degraded, strict_exit_code
 from libo2cb.status.verdict import exit_code, findings
 from libo2cb.volumes.safe_writes import needed, node_volumes
+from tests.real.vm.lab.machine import SOURCE
 from tests.support.safe_writes import RUNNING, TYPES, Kernels, assembled
 from tests.unit import samples
 
@@ -180,3 +185,40 @@ def test_an_older_loaded_module_asks_for_a_reboot_and_holds_nothing_up(machine):
     assert ["reboot" in note for note in facts().mount_notes] == [True]
     assert (findings(facts()), degraded(facts())) == ((), degraded(samples.healthy()))
     assert (messages.reboot_obstacles(config()), set_up()) == ("", True)
+
+
+@pytest.mark.parametrize("how", ["now", "by the build", "by a function"])
+def test_a_lapsed_cure_is_reported_until_it_is_waived_and_holds_nothing_up(machine, monkeypatch, how):
+    monkeypatch.setattr(lapses, "WAIVERS", machine.root / "waivers")
+    machine.file("etc/fstab", GFS2)
+    machine.load(fstype="gfs2")
+    machine.install(NEXT)
+    machine.headers(NEXT)
+    wants = "wants=ordered_data:old_end|new_end"
+    machine.file("sys/module/gfs2_safe_writes/parameters/lapsed")
+    machine.module(NEXT, "gfs2_safe_writes", assembled([wants]))
+    machine.module(NEXT, "gfs2", assembled(functions=["new_end"]))
+    assert (grades(""), findings(facts())) == ("fine", ())
+
+    if how == "now":
+        machine.file("sys/module/gfs2_safe_writes/parameters/lapsed", "ordered_data")
+    elif how == "by the build":
+        machine.module(NEXT, "gfs2_safe_writes", assembled([wants, "lapsed=ordered_data"]))
+    else:
+        machine.module(NEXT, "gfs2", assembled(functions=["renamed"]))
+    [finding] = findings(facts())
+    assert (finding.code, finding.head.startswith("after a reboot")) == ("cure_lapsed", how != "now")
+    assert grades("") == "fine wrong"
+    assert "ocfs2_ctl waive cure_lapsed gfs2" in lines()[1].do
+    assert (messages.reboot_obstacles(config()), list(update.objections(config(), is_booted=True))) == ("", [])
+    assert set_up("gfs2")
+
+    assert "to undo that: rm" in waive._accept_lapses(config(), "/srv/web/")
+    assert (grades(""), findings(facts())) == ("fine note", ())
+    machine.file("sys/module/gfs2_safe_writes/parameters/lapsed", "ordered_data,another")
+    assert ["another" in finding.head for finding in findings(facts())] == [True]
+
+
+def test_each_cure_that_can_lapse_has_its_risk():
+    source = "".join(path.read_text() for path in (SOURCE / "libo2cb/system/safe_writes").glob("*.c"))
+    assert set(re.findall(r'MODULE_INFO\((?:lapsed|wants), "(\w+)', source)) == set(lapses.RISKS)
