@@ -51,6 +51,7 @@ class Hardware:
         kept: a directory of this machine that it has as /kept. Several guests may have the same.
         processors: QEMU: how many.
         without_kvm: QEMU: it is emulated even where the host has KVM.
+        boot_loader: QEMU: `devices` has firmware and a disk that boot it, so it is given no kernel.
     """
 
     name: str
@@ -71,6 +72,7 @@ class Hardware:
     kept: Path | None = None
     processors: int = 1
     without_kvm: bool = False
+    boot_loader: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,8 +105,6 @@ class QemuMachine(Machine):
             *("-smp", str(hardware.processors)),
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
-            *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
-            *("-append", f"{COMMAND_LINE}{KERNEL_OPTIONS[runs_on]} {boot.words}"),
             *boot.devices,
             *hardware.devices,
             *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
@@ -115,6 +113,9 @@ class QemuMachine(Machine):
             *("-chardev", f"socket,id=monitor,path={home / 'monitor.sock'},server=on,wait=off"),
             *("-mon", "chardev=monitor,mode=control"),
         ]
+        if not hardware.boot_loader:
+            command += ["-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)]
+            command += ["-append", f"{COMMAND_LINE}{KERNEL_OPTIONS[runs_on]} {boot.words}"]
         for number, disk in enumerate(filter(None, (*hardware.disks, hardware.own_disk))):
             # What a guest has written outlives its QEMU without a flush of the host's own disk.
             drive = f"file={disk},format=raw,if=none,id=disk{number},cache=none,cache.no-flush=on,file.locking=off"
