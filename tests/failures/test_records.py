@@ -16,8 +16,8 @@ from tests.failures.pauses import Pauses, longest_stop
 from tests.failures.plan import METHODS, NODES, SITE, SITE_NODES, WAIVED, Plan, draw
 from tests.failures.volumes import Volume, Volumes
 from tests.failures.workload import lost_increments
-from tests.package.test_proxmox import IMAGE, RAW, Host
 from tests.real.vm.lab.safe_writes import FOLDER
+from tests.support.proxmox import IMAGE, RAW, Host
 
 ROUNDS = [
     RoundRecord("start", 0, "passed", []),

@@ -17,10 +17,10 @@ from libo2cb.ctl.setup.mkfs import NewVolume
 from libo2cb.volumes import profile
 from tests.bench.guests.model import DELAY
 from tests.bench.guests.work import LOGICAL_VOLUMES, POINT, SERVED, Settings
-from tests.package.test_proxmox import IMAGE, RAW, Host
 from tests.real.vm.lab import safe_writes
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.stock import StockCluster
+from tests.support.proxmox import IMAGE, RAW, Host
 
 
 @dataclass(frozen=True)
