@@ -6,13 +6,11 @@ not asked, and any other by a child, which is left behind if it hangs.
 
 import fcntl
 import os
-import subprocess
+import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
@@ -22,7 +20,6 @@ from libo2cb.files import read_or_empty
 from libo2cb.kernel import gfs2_sysfs
 from libo2cb.kernel.disks import block
 from libo2cb.kernel.mounts import MOUNTINFO, mountinfo_lines
-from libo2cb.programs import with_system_path
 from libo2cb.status.facts import Facts, Space
 from protocol.health import Trait, has_trait
 
@@ -67,8 +64,7 @@ def with_space(facts: Facts, run: Path) -> Facts:
         return facts
     still = _standing_still(facts)
     asked = [] if facts.silent else [volume for volume in volumes if volume.lockspace not in still]
-    with ThreadPoolExecutor(len(volumes)) as pool:
-        spaces = tuple(filter(None, pool.map(partial(_measure, run, time.monotonic() + STATFS_SECONDS), asked)))
+    spaces = _measure_all(asked, run)
     unmeasured = {volume.mount_points[0] for volume in volumes} - {space.mount_point for space in spaces}
     images = tuple(_read_only_images(volumes))
     return replace(facts, spaces=spaces, unmeasured=tuple(sorted(unmeasured)), read_only_images=images)
@@ -98,24 +94,43 @@ def _standing_still(facts: Facts) -> set[str]:
     return found
 
 
-def _measure(run: Path, deadline: float, volume: Volume) -> Space | None:
-    point = volume.mount_points[0]
-    with suppress(OSError, ValueError, subprocess.TimeoutExpired):
-        with os.fdopen(_lock(run, volume, deadline)) as lock:
-            child = subprocess.Popen(  # noqa: S603 (no shell)
-                (*_STAT, point),
-                executable="stat",
-                stdin=lock,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.DEVNULL,
-                cwd="/",
-                env=with_system_path(),
-            )
-        magic, unit, blocks, free = child.communicate(timeout=deadline - time.monotonic())[0].split()
-        if magic in _MAGIC_NUMBERS and int(blocks):
-            waiver = str(volume.waiver) if os.path.lexists(volume.waiver) else ""
-            return Space(point, volume.lockspace, int(blocks) * int(unit), int(free) * int(unit), waiver)
-    return None
+def _measure_all(volumes: list[Volume], run: Path) -> tuple[Space, ...]:
+    found: dict[Volume, Space] = {}
+    deadline = time.monotonic() + STATFS_SECONDS
+
+    def measure(volume: Volume) -> None:
+        point = volume.mount_points[0]
+        with suppress(OSError, ValueError):
+            magic, unit, blocks, free = _statfs(point, _lock(run, volume, deadline)).split()
+            if magic in _MAGIC_NUMBERS and int(blocks):
+                waiver = str(volume.waiver) if os.path.lexists(volume.waiver) else ""
+                found[volume] = Space(point, volume.lockspace, int(blocks) * int(unit), int(free) * int(unit), waiver)
+
+    threads = [threading.Thread(target=measure, args=(volume,), daemon=True) for volume in volumes]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(0.0, deadline - time.monotonic()))
+    return tuple(found[volume] for volume in volumes if volume in found)
+
+
+def _statfs(point: str, lock: int) -> bytes:
+    """Return the output of a child, to which the lock is handed over. Status starts faster without `subprocess`."""
+    with ExitStack() as ours:
+        with ExitStack() as its:
+            its.callback(os.close, lock)
+            reader, writer = os.pipe()
+            its.callback(os.close, writer)
+            output = ours.enter_context(os.fdopen(reader, "rb"))
+            # Whoever reads our own output must not wait for this child.
+            streams = [
+                (os.POSIX_SPAWN_DUP2, lock, 0),
+                (os.POSIX_SPAWN_DUP2, writer, 1),
+                (os.POSIX_SPAWN_DUP2, writer, 2),
+            ]
+            child = os.posix_spawnp("stat", (*_STAT, point), os.environ, file_actions=streams)
+        ours.callback(os.waitpid, child, 0)
+        return output.read()
 
 
 def _lock(run: Path, volume: Volume, deadline: float) -> int:

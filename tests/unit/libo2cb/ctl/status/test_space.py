@@ -35,7 +35,7 @@ def root(tmp_path, monkeypatch):
     files = {"proc/self/mountinfo": MOUNTS, "sys/dev/block/8:16/dev": "8:16", "answer": "7461636f 65536 16384 3"}
     write(tmp_path, {**files, "stat": stat, "asked": "", "frozen": ""})
     (tmp_path / "stat").chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin")
     monkeypatch.setattr(space, "ROOT", tmp_path)
     monkeypatch.setattr(space, "WAIVERS", tmp_path / "waivers")
     monkeypatch.setattr(space, "STATFS_SECONDS", 60)
@@ -81,7 +81,6 @@ def test_a_volume_that_may_stand_still_is_not_asked(root, facts):
     assert (root / "asked").read_text() == ""
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("user", [0, 1000])
 def test_a_statfs_that_hangs_is_left_behind_and_no_second_joins_it(root, monkeypatch, user):
     monkeypatch.setattr(os, "geteuid", lambda: user)
