@@ -161,6 +161,7 @@ sub PVE::Storage::DirPlugin::copy {
         rsync => sub { PVE::LXC::run_command(['rsync', '-aH', 'source/', "$HOME/lxc/copy"]) },
         mkfs => sub { PVE::LXC::run_command(['mkfs.ext4', "$HOME/$volname"]) },
         umount => sub { PVE::LXC::umount_all(100, {}, { rootfs => "$volid,size=8K" }) },
+        replace => sub { unlink "$HOME/$volname"; new_image($volname) },
         template => sub { rename "$HOME/$volname", "$HOME/100/base-100-disk-0.raw"; $volid =~ s/vm-/base-/ },
         deactivate => sub { eval { $class->deactivate_volume($id, $scfg, $volname, undef, {}) } },
         free => sub { $class->free_image($id, $scfg, $volname) },
