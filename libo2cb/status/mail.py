@@ -22,8 +22,8 @@ from protocol.frozen import frozen
 
 TROUBLE_SECONDS: Final = 2 * MINUTE
 """For this long status has to be other than OK."""
-BOOT_SECONDS: Final = 3 * MINUTE
-"""The time that a boot has for its first OK, before those minutes begin."""
+BOOT_SECONDS: Final = 8 * MINUTE
+"""The time that a boot has for its first OK, before those minutes begin. The network and the array can be slow."""
 FURTHER_SECONDS: Final = 15 * MINUTE
 """A finding that follows a mail sooner counts as part of the same event, unless it is worse or lasts an hour."""
 CALM_SECONDS: Final = 2 * MINUTE

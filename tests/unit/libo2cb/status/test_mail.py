@@ -79,14 +79,14 @@ def test_the_two_minutes_count_across_the_phases_of_one_event_which_give_no_furt
 def test_an_update_a_slow_boot_a_missing_node_and_a_maintenance_give_none(node):
     assert node.sees(OK) + node.sees(SILENT, 2 * MINUTE) + node.sees(OK) + node.sees(SILENT, 2 * MINUTE) == []
     node.reboot()
-    assert node.sees(SILENT, 270) + node.sees(OK) == []
+    assert node.sees(SILENT, 570) + node.sees(OK) == []
     assert node.sees(Facts(samples.o2cb(), samples.ocfs2(engine=samples.engine(2, 3))), HOUR) == []
     assert node.sees(Facts(silent=SILENT.silent, masked=("corosync",)), HOUR) == []
 
 
 def test_a_boot_that_does_not_end_well_gives_a_mail(node):
     node.reboot()
-    assert node.sees(SILENT, 5 * MINUTE) == ["NO ANSWER: ocfs2_controld does not answer"]
+    assert node.sees(SILENT, 10 * MINUTE) == ["NO ANSWER: ocfs2_controld does not answer"]
 
 
 def test_a_reboot_repeats_no_mail_and_forgets_none(node):
