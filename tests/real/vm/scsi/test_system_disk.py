@@ -93,12 +93,18 @@ def test_a_node_whose_root_is_on_the_array_resets_when_that_is_gone(swaps):
             cluster.run(1, f"mkswap {swap} && swapon {swap}").check()
         cluster.run(1, RECLAIM).check()
         assert kilobytes(cluster, 1, OCFS2, "VmSwap") == 0
+        # The daemon then starts its helper again, from a disk that does not answer. No command can be sent by then.
+        out = cluster.guests[1].out
+        script = f"helper=$({has_helper}); : >/out/armed; until [ -e /out/cut ]; do sleep 0.2; done\n"
+        (out / "kill.sh").write_text(script + "echo 3 >/proc/sys/vm/drop_caches; kill $helper && : >/out/killed")
+        cluster.begin(1, "sh /out/kill.sh", "kill")
+        cluster.until("the script waits", (out / "armed").exists)
         cluster.target.cut([1])
         lost_at = time.monotonic()
-        # The daemon then starts its helpers again, from a disk that does not answer.
-        cluster.begin(1, f"sh -c 'echo 3 >/proc/sys/vm/drop_caches; kill $({has_helper})'", "kill")
+        (out / "cut").touch()
         cluster.until("it resets", lambda: not cluster.on, 4 * RESET_SECONDS)
         print(f"It has reset after {time.monotonic() - lost_at:.0f} s")
+        assert (out / "killed").exists()
         assert "has no path left" in next(line for line in log.read_text().splitlines() if '"put_out"' in line)
 
 
