@@ -109,7 +109,10 @@ def test_a_node_whose_root_is_on_the_array_resets_when_that_is_gone(swaps):
 
 
 def test_a_node_that_swaps_holds_up_no_other_and_is_not_fenced():
-    """It is the one that fences. Its swap takes 20 ms for a read, like a busy hard disk."""
+    """It is the one that fences. Its swap takes 20 ms for a read, like a busy hard disk.
+
+    Its programs also fill the swap, and start again when the OOM killer has ended one.
+    """
     rig = Storage().rig(3, 1, 0)
     rig = replace(rig, blank=1, suite=uml.FASTEST, packages=Lio.packages, timeouts="", why_patient="")
     with stock(rig) as cluster:
@@ -126,20 +129,24 @@ def test_a_node_that_swaps_holds_up_no_other_and_is_not_fenced():
             cluster.mount(3).check()
             return time.monotonic() - began
 
+        def pages_swapped_in():
+            return int(cluster.run(1, "grep pswpin /proc/vmstat").check().split()[1])
+
         at_rest = remount()
         (cluster.guests[1].out / "hog.py").write_text(HOG)
         cluster.run(1, f"swapon /dev/mapper/swap; {RECLAIM}").check()
         for number in (1, 2):
-            cluster.begin(1, f"{sys.executable} /out/hog.py", f"hog{number}")
+            cluster.begin(1, f"sh -c 'while true; do {sys.executable} /out/hog.py; done'", f"hog{number}")
         cluster.wait(1, "awk '$1 == \"pswpin\" { exit $2 < 10000 }' /proc/vmstat")
         swapping = remount()
+        before = pages_swapped_in()
         cluster.run(3, "echo kept >/mnt/0/file; sync /mnt/0/file /mnt/0").check()
         cluster.power_off(3)
         died_at = time.monotonic()
         assert cluster.run(2, "echo on >>/mnt/0/file; cat /mnt/0/file", 300).check() == "kept\non\n"
         recovery = time.monotonic() - died_at
         print(f"An unmount and a mount: {at_rest:.1f} s at rest, and {swapping:.1f} s. The recovery: {recovery:.1f} s")
-        assert cluster.run(1, "pgrep -cf 'hog[.]py'").check().strip() == "2"
+        assert pages_swapped_in() > before
         assert "its session has ended" in cluster.lines(1, OCFS2, "fence_answered")[-1]["output"]
         assert [kilobytes(cluster, 1, daemon, "VmSwap") for daemon in (O2CB, OCFS2)] == [0, 0]
         assert not cluster.lines(1, OCFS2, "put_out")
