@@ -47,6 +47,10 @@ def cluster(request):
         yield made
 
 
+def program():
+    return cache.program(Path(__file__).with_name("names.c"))
+
+
 def stay_in(cluster, node, folder):
     cluster.run(node, f"cd {folder} && {{ sleep infinity &>/dev/null & }}").check()
 
@@ -86,9 +90,21 @@ def test_without_the_module_a_node_keeps_an_old_name_and_then_crashes():
         cluster.power_off_unchecked(1, 2)
 
 
+def test_without_the_module_renames_crash_gfs2():
+    with stock(Rig(volumes=0, blank=2, packages=("gfs2-utils",)), Failover) as cluster:
+        cluster.shell(f"{mkfs_gfs2('names', journals=2)} -K -r 32 {GFS2.device}")
+        for node in (1, 2):
+            cluster.run(node, GFS2.mount, SECONDS).check()
+        for seed, node in enumerate((1, 2) * PROGRAMS):
+            cluster.begin(node, f"{program()} change {GFS2.point} {seed} {100 * STEPS}", f"gfs2-{seed}")
+        machines = [cluster.guests[node].machine for node in (1, 2)]
+        cluster.until("a node has crashed", lambda: not all(it.lives() for it in machines), SECONDS)
+        assert any("gfs2_rename" in it.console_tail() for it in machines)
+        cluster.power_off_unchecked(1, 2)
+
+
 @both_filesystems
 def test_both_nodes_end_with_the_same_tree(cluster, fstype):
-    program = cache.program(Path(__file__).with_name("names.c"))
     first_seed = int(os.environ.get("NAMES_SEED") or secrets.randbelow(1 << 20))
     print(f"NAMES_SEED={first_seed}")
     seeds, top = iter(range(first_seed, first_seed + 1000)), f"{POINTS[fstype]}/random"
@@ -97,14 +113,14 @@ def test_both_nodes_end_with_the_same_tree(cluster, fstype):
         outputs = []
         for node in (1, 2) * PROGRAMS:
             seed = next(seeds)
-            outputs.append(cluster.begin(node, f"{program} change {top} {seed} {STEPS}", f"{fstype}-{seed}"))
+            outputs.append(cluster.begin(node, f"{program()} change {top} {seed} {STEPS}", f"{fstype}-{seed}"))
         for output in outputs:
             cluster.await_lines(output, "DONE")
         succeeded = sum(int(count) for output in outputs for count in entries(output, "DONE"))
         print(f"{succeeded} of {len(outputs) * STEPS} calls have succeeded")
         assert succeeded > len(outputs) * STEPS / 10
 
-        trees = [cluster.run(node, f"{program} show {top}", SECONDS).check() for node in (1, 2)]
+        trees = [cluster.run(node, f"{program()} show {top}", SECONDS).check() for node in (1, 2)]
         assert trees[0].splitlines() == trees[1].splitlines()
         leave_all(cluster)
         cluster.check_kernel_log()
