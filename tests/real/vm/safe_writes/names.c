@@ -2,6 +2,8 @@
  *
  * names change ROOT SEED STEPS: makes random calls, most of which may fail. Then it prints DONE and how many have
  *   succeeded, and stays in its folders until it is killed.
+ * names save ROOT NAME STEPS: replaces that file by a new one so many times, and prints DONE.
+ * names look ROOT: keeps looking at the root.
  * names show ROOT: prints the tree, as lookups and listings show it.
  */
 #define _GNU_SOURCE
@@ -92,6 +94,25 @@ static int change(int seed, int steps)
 	return pause();
 }
 
+static int save(const char *name, int steps)
+{
+	char draft[NAME_MAX];
+
+	snprintf(draft, sizeof(draft), "%s.new", name);
+	for (int number = 0; number < steps; number++)
+		if (close(creat(draft, 0644)) || rename(draft, name))
+			err(1, "FAILED\nstep %d", number);
+	puts("DONE");
+	return 0;
+}
+
+static int look(void)
+{
+	while (!access(".", R_OK))
+		usleep(1000);
+	return 1;
+}
+
 static void show_folder(const char *path);
 
 static void show_name(const char *folder, const char *name)
@@ -131,6 +152,10 @@ int main(int argc, char **argv)
 	REQUIRE(argc >= 3 && !chroot(argv[2]) && !chdir("/"));
 	if (argc == 5 && !strcmp(argv[1], "change"))
 		return change(atoi(argv[3]), atoi(argv[4]));
+	if (argc == 5 && !strcmp(argv[1], "save"))
+		return save(argv[3], atoi(argv[4]));
+	if (!strcmp(argv[1], "look"))
+		return look();
 	show_folder("");
 	return 0;
 }

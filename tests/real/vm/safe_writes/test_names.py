@@ -1,7 +1,7 @@
 """Two nodes change the same names while their programs are inside the folders.
 
 In QEMU each node has two processors and the real kprobes. `-k uml`, `-k 6.12-qemu` and the like choose a kernel.
-NAMES_SEED repeats the calls of a run, though not their timing.
+NAMES_SEED repeats the calls of a run, though not their timing. With it, GFS2 is also tried where it can hang.
 """
 
 import os
@@ -17,6 +17,7 @@ from tests.real.vm.images.image import SECONDS
 from tests.real.vm.lab import cache, safe_writes, uml
 from tests.real.vm.lab.gfs2 import mkfs_gfs2
 from tests.real.vm.lab.guest import GuestDied
+from tests.real.vm.lab.kernel import version_of
 from tests.real.vm.lab.rig import Rig, emulated
 from tests.real.vm.lab.stock import stock
 
@@ -90,21 +91,41 @@ def test_without_the_module_a_node_keeps_an_old_name_and_then_crashes():
         cluster.power_off_unchecked(1, 2)
 
 
-def test_without_the_module_renames_crash_gfs2():
+def begin_renames(cluster, folder):
+    """Each node renames a file of its own in that folder, while another of its programs looks into it."""
+    for node in (1, 2):
+        cluster.begin(node, f"{program()} look {folder}", "look")
+    return [cluster.begin(node, f"{program()} save {folder} n{node} {STEPS}", "save") for node in (1, 2)]
+
+
+def test_two_nodes_rename_in_one_busy_folder_of_gfs2(cluster):
+    folder = f"{GFS2.point}/busy"
+    cluster.shell(f"mkdir {folder}")
+    for output in begin_renames(cluster, folder):
+        cluster.await_lines(output, "DONE")
+    leave_all(cluster)
+    assert cluster.shell(f"ls {folder}").split() == ["n1", "n2"]
+
+
+def test_without_the_module_that_crashes_linux_6_12():
     with stock(Rig(volumes=0, blank=2, packages=("gfs2-utils",)), Failover) as cluster:
         cluster.shell(f"{mkfs_gfs2('names', journals=2)} -K -r 32 {GFS2.device}")
         for node in (1, 2):
             cluster.run(node, GFS2.mount, SECONDS).check()
-        for seed, node in enumerate((1, 2) * PROGRAMS):
-            cluster.begin(node, f"{program()} change {GFS2.point} {seed} {100 * STEPS}", f"gfs2-{seed}")
-        machines = [cluster.guests[node].machine for node in (1, 2)]
-        cluster.until("a node has crashed", lambda: not all(it.lives() for it in machines), SECONDS)
-        assert any("gfs2_rename" in it.console_tail() for it in machines)
+        outputs, machines = begin_renames(cluster, GFS2.point), [cluster.guests[node].machine for node in (1, 2)]
+
+        def has_ended():
+            return not all(it.lives() for it in machines) or all(entries(it, "DONE") for it in outputs)
+
+        cluster.until("a node has crashed, or both are done", has_ended, SECONDS)
+        assert any("gfs2_rename" in it.console_tail() for it in machines), "the kernel may have been repaired"
         cluster.power_off_unchecked(1, 2)
 
 
 @both_filesystems
 def test_both_nodes_end_with_the_same_tree(cluster, fstype):
+    if fstype == "gfs2" and version_of(cluster.shell("uname -r")) < (7, 2) and not os.environ.get("NAMES_SEED"):
+        pytest.skip("a rename can deadlock on this kernel: see docs/internals/gfs2-faults.md")
     first_seed = int(os.environ.get("NAMES_SEED") or secrets.randbelow(1 << 20))
     print(f"NAMES_SEED={first_seed}")
     seeds, top = iter(range(first_seed, first_seed + 1000)), f"{POINTS[fstype]}/random"
