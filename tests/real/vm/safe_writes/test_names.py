@@ -92,19 +92,19 @@ def test_without_the_module_a_node_keeps_an_old_name_and_then_crashes():
 
 
 def begin_renames(cluster, folder):
-    """Each node renames a file of its own in that folder, while another of its programs looks into it."""
+    """Each node moves a file of its own between two folders, while another of its programs looks at them."""
+    cluster.shell(f"mkdir -p {folder}/a")
     for node in (1, 2):
         cluster.begin(node, f"{program()} look {folder}", "look")
-    return [cluster.begin(node, f"{program()} save {folder} n{node} {STEPS}", "save") for node in (1, 2)]
+    return [cluster.begin(node, f"{program()} move {folder} n{node} {STEPS // 3}", "move") for node in (1, 2)]
 
 
 def test_two_nodes_rename_in_one_busy_folder_of_gfs2(cluster):
     folder = f"{GFS2.point}/busy"
-    cluster.shell(f"mkdir {folder}")
     for output in begin_renames(cluster, folder):
         cluster.await_lines(output, "DONE")
     leave_all(cluster)
-    assert cluster.shell(f"ls {folder}").split() == ["n1", "n2"]
+    assert cluster.shell(f"ls {folder}").split() == ["a", "n1", "n2"]
 
 
 def test_without_the_module_that_crashes_linux_6_12():
