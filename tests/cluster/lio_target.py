@@ -19,7 +19,7 @@ from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.fence.calls import is_wanted
 from ocfs2_controld.plugins.reservations import unanswered_logins, view
 from protocol.frozen import EMPTY, FrozenMap
-from protocol.reservations import Announcement, Session
+from protocol.reservations import Announcement, Session, Unanswered
 from tests.cluster.invariants import InvariantViolation, lives
 from tests.cluster.unreliable_array import UnreliableArray
 
@@ -125,8 +125,13 @@ class LioTarget(UnreliableArray):
         boot = self.life(number).boot if self.nodes[number].ocfs2 is not None else ""
         return Announcement(number, sessions=self.initiator(number).announced, boot=boot)
 
-    def _cluster_view(self, state, *keys, now):
-        return view.cluster(state, *keys, held=self.known.get(state.engine.local, EMPTY), now=now)
+    def _cluster_view(self, state, keys, announced, *, now):
+        local = state.engine.local
+        for peer in self.engine.engines[local].members:
+            logins = tuple(Unanswered(victim, tuple(step.due)) for victim, step in self._under_way(peer))
+            if logins:
+                announced[peer] = replace(announced[peer], logging_in=logins)
+        return view.cluster(state, keys, announced, held=self.known.get(local, EMPTY), now=now)
 
     def _view(self, number):
         cluster, nodes = super()._view(number), []

@@ -226,6 +226,13 @@ def test_the_next_daemon_inherits_held_writes_but_no_sessions(tmp_path):
     assert (loaded.held, loaded.why_wait, loaded.cluster.nodes[2].sessions) == (HELD, "why", None)
 
 
+@pytest.mark.parametrize(("sender", "owed"), [(1, set()), (2, {SESSION})])
+def test_a_second_fence_does_not_overtake_the_login_of_another_member(sender, owed):
+    announced = {sender: Announcement(sender, logging_in=(Unanswered(3, (SESSION,)),))}
+    cluster = view.cluster(after_the_failure(), {}, announced, now=0.0)
+    assert [node.unanswered for node in cluster.nodes] == [set(), set(), owed]
+
+
 def test_the_sessions_of_a_member_count_only_from_the_daemon_that_runs_there():
     state = after_the_failure()
     state.engine = replace(state.engine, members=frozenset({1, 2}))
