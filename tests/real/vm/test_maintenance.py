@@ -1,15 +1,21 @@
 """The table of outages of the array and its switch, on machines with the package that have only followed the manual.
 
 No healthy node resets, no synced file is lost, and no operator is needed. The rows of one cluster share its machines.
+One row is about the mails that tell of such events.
 """
+
+import re
 
 import pytest
 
 from libo2cb.fence.scsi.iscsi_wait import WAIT_SECONDS
+from libo2cb.files import read_or_empty
+from libo2cb.status.mail import TROUBLE_SECONDS
 from tests.real.vm.lab.maintained import maintained
 from tests.real.vm.lab.pair import run
 from tests.real.vm.lab.system import PATIENCE
 from tests.support.recipes import steps
+from tests.support.systemd_guests import POINT
 
 pytestmark = pytest.mark.apart
 
@@ -107,8 +113,60 @@ def a_node_is_shut_down_while_the_array_is_away(cluster):
     cluster.switch_on(node)
 
 
+SENDMAIL = """printf '#!/bin/sh\\ncat >>/out/mails\\n' >/usr/sbin/sendmail; chmod +x /usr/sbin/sendmail
+    : >/out/mails; sync"""
+TIMER_STATE = "systemctl is-active ocfs2-mail.timer"
+FILL = f"fallocate -l $(df --output=size,avail {POINT} | awk 'END {{ print int($2 - $1 * 0.11) }}')K {POINT}/filler"
+
+
+def subjects(node):
+    """Those of the node's present boot."""
+    mails = read_or_empty(node.out / "mails")
+    return sorted(re.findall(r"(?m)^Subject: OCFS2 on \w+: (.*)", re.sub(r"\n +(?=\S)", " ", mails)))
+
+
+def root_is_mailed_once_of_each_event_and_never_of_a_reboot_or_an_update(cluster):
+    first, second = cluster.nodes
+    for node in cluster.nodes:
+        run(node, SENDMAIL)
+    run(second, "systemctl mask --now ocfs2-mail.timer; sync")
+    run(first, "cp -p /etc/ocfs2/controld.toml /root; echo mistake >>/etc/ocfs2/controld.toml")
+    cluster.give_up(second)
+    cluster.switch_off(second)
+    cluster.until("the fence is mailed", lambda: subjects(first))
+    run(first, FILL)  # only now, because the recovery frees a fifth of so small a volume
+    cluster.until("three mails have come", lambda: len(subjects(first)) >= 3)
+    run(first, f"rm {POINT}/filler; cp -p /root/controld.toml /etc/ocfs2")
+    cluster.switch_on(second)
+    cluster.until("three more have come", lambda: len(subjects(first)) >= 6)
+    cluster.endure(60)
+    text = (first.out / "mails").read_text()
+    print(text, flush=True)
+    assert [re.sub(r"\b(8[6-9]|9[0-4]) %", "89 %", it) for it in subjects(first)] == [
+        f"{POINT} is below 85 % again",
+        "ACTION: no daemon can start with this configuration",
+        "n2 has failed, and has been fenced",
+        "n2 is back",
+        "the trouble is over",
+        f"vm: {POINT} is 89 % full",
+    ]
+    assert "  do   correct it before the next boot" in text
+    assert second.run(TIMER_STATE).out.strip() == "inactive"
+
+    told = subjects(first)
+    run(second, "systemctl unmask ocfs2-mail.timer")
+    cluster.reboot(second)
+    assert second.run(TIMER_STATE).out.strip() == "active"
+    assert (subjects(first), subjects(second)) == (told, [])
+    print("The reboot has given no mail", flush=True)
+    cluster.machines.type(first, "apt-get install --reinstall ./ocfs2-controld_*.deb").check()
+    cluster.endure(TROUBLE_SECONDS + 60)
+    assert (subjects(first), subjects(second)) == (told, [])
+
+
 TABLE = {  # by the numbers of nodes and of paths; scsi/test_array_wait.py has the wait itself on both kinds of storage
     (2, 1): (
+        root_is_mailed_once_of_each_event_and_never_of_a_reboot_or_an_update,
         the_array_is_away_for_five_minutes_and_boots,
         a_node_dies_while_the_array_is_away,
         the_only_switch_of_two_nodes_restarts_and_costs_one,

@@ -108,6 +108,12 @@ class Maintained:
         print(f"The last words of {node.name}:\n{node.console[-2500:]}", flush=True)
         node.forget_console()  # OCFS2 may panic when it loses its disk
 
+    def reboot(self, node: System) -> None:
+        """As an administrator does it."""
+        self.give_up(node)
+        node.shut_down(how="reboot")
+        self.switch_on(node)
+
     def switch_on(self, node: System) -> None:
         node.boot()
         node.until(f"sleep 2; mountpoint {POINT}")
