@@ -91,10 +91,13 @@ class Monitoring(threading.Thread):
 
     def look(self):
         status = json.loads(self.cluster.run(self.node, "ocfs2_ctl status --json").out)
-        self.alarms += [(self.event, it) for it in status["findings"] if it["needs_operator"]]
+        self.alarms += [(self.event, it) for it in status["findings"] if it["needs_operator"] and not self.expects(it)]
         self.alarms += [(self.event, it) for it in status["silent"]]
         lines = self.cluster.run(self.node, f"cat {METRICS}").check().splitlines()
         self.scrapes[time.monotonic()] = dict(it.rsplit(" ", 1) for it in lines if not it.startswith("#"))
+
+    def expects(self, finding):
+        return (self.event, finding["code"]) == (full_volumes.__name__, "volume_full")
 
     def stamps(self):
         return {it["ocfs2_metrics_timestamp_seconds"] for it in [*self.scrapes.values()]}
@@ -177,10 +180,16 @@ def crashes(cluster):
 
 
 def full_volumes(cluster):
+    """These are the one event that status has to report, also to other users than root."""
     fill = f"{USER} dd if=/dev/zero of=$point/home/$HOSTNAME bs=1M conv=fsync 2>&1 | grep 'No space left'"
     everywhere(cluster, EACH.format(fill))
-    everywhere(cluster, "sync; ocfs2_ctl status; df /srv/*")
+    everywhere(cluster, "sync; df /srv/*")
+    for node in cluster.on:
+        cluster.wait(node, f"[ $({USER} ocfs2_ctl status | grep -c 'has no room left') = {len(POINTS)} ]")
+    everywhere(cluster, "ocfs2_ctl ok-to-stop")
     everywhere(cluster, EACH.format(f"{USER} rm $point/home/$HOSTNAME"))
+    for node in cluster.on:
+        cluster.wait(node, "ocfs2_ctl status")
 
 
 EVENTS = (
