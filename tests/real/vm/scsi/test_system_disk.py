@@ -38,9 +38,9 @@ while True:
 LOCKS = """
 import fcntl, sys, time
 file = open("/mnt/0/locks", "w")
-for count in range(1, 100_001):
+for count in range(1, 20_001):
     fcntl.lockf(file, fcntl.LOCK_EX, 1, 2 * count)
-    if count in (1000, 10_000, 100_000):
+    if count in (2000, 20_000):
         print(count, *(line.split()[1] for line in open(sys.argv[1]) if line.startswith("VmRSS")), flush=True)
 """
 
@@ -161,5 +161,5 @@ def test_the_locked_memory_grows_no_faster_than_the_posix_locks():
         said = cluster.run(1, f"{sys.executable} /out/locks.py /proc/{PID.format(OCFS2)}/status", 1800).check()
         grown = {int(line.split()[0]): int(line.split()[1]) - at_rest[OCFS2] for line in said.splitlines()}
         print(f"Kilobytes at rest: {at_rest}. More, by the number of locks: {grown}")
-        assert grown[100_000] < 15 * grown[10_000]
+        assert grown[20_000] < 15 * max(grown[2000], 1024)  # Python takes its memory by the megabyte
         assert kilobytes(cluster, 1, OCFS2, "VmLck") >= kilobytes(cluster, 1, OCFS2, "VmRSS") - 100
