@@ -7,6 +7,7 @@ from textwrap import dedent
 
 import pytest
 
+from libo2cb.volumes.fstab import FSTAB_OPTIONS
 from tests.real.vm.lab import uml
 from tests.real.vm.lab.corosync import NAME
 from tests.real.vm.lab.machine import SOURCE
@@ -78,6 +79,7 @@ def test_copies_that_can_diverge_are_refused_and_with_the_handler_a_cut_loses_no
     typed(cluster, 1, "umount /srv/vm")
 
     # As under the previous release.
+    everywhere(cluster, f"echo /dev/drbd0 /srv/vm ocfs2 {FSTAB_OPTIONS} 0 0 >/etc/fstab")
     everywhere(cluster, "/usr/lib/ocfs2-tools.distrib/sbin/mount.ocfs2 /dev/drbd0 /srv/vm")
     for command in ("ocfs2_ctl status", "ocfs2_ctl check", "ocfs2_ctl ok-to-stop", "ocfs2_ctl ok-to-stop n2", UPDATE):
         assert UNSAFE in " ".join(typed(cluster, 1, command, fails=True).split())
