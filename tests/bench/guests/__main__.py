@@ -24,7 +24,6 @@ from tests.bench.guests.work import Result
 from tests.real.vm.lab import cache, uml
 from tests.real.vm.lab.rig import emulated
 from tests.real.vm.lab.stock import StockCluster, stock
-from tests.support.stock_guests import PACKAGES
 
 TARGETS: Final = {
     "Written:": 0.95,
@@ -37,7 +36,7 @@ TARGETS: Final = {
 """For our column on one node, by the beginning of a row's name."""
 Column = dict[str, list[Result]]
 _SECONDS: Final = 7200
-_EMULATED_MEGABYTES: Final = 8192
+_EMULATED_MEGABYTES: Final = 6144
 
 
 def measure(cluster: StockCluster, storage: Storage, disk: str, parts: Sequence[str]) -> Column:
@@ -113,7 +112,9 @@ def missed(columns: dict[str, Column]) -> list[str]:
 
 def _guests(options: argparse.Namespace) -> tuple[AbstractContextManager[StockCluster], str]:
     """Return the cluster, and its disk."""
-    packages = (*PACKAGES, "dmsetup", *(cache.lacking("nfs-kernel-server") if "nfs" in options.storages else ()))
+    tools = {"lv": "dmsetup", "gfs2": "gfs2-utils", "nfs": "nfs-kernel-server"}
+    kinds = {STORAGES[name].kind for name in options.storages}
+    packages = tuple(cache.lacking(*(package for kind, package in tools.items() if kind in kinds)))
     if not options.processor and not options.smp:
         return model.modelled(options.suite or uml.FASTEST, options.nodes, packages), model.DISK
     rig = emulated(
