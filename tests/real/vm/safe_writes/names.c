@@ -2,8 +2,6 @@
  *
  * names change ROOT SEED STEPS: makes random calls, most of which may fail. Then it prints DONE and how many have
  *   succeeded, and stays in its folders until it is killed.
- * names move ROOT NAME STEPS: moves a new file into the folder a and back so many times, and prints DONE.
- * names look ROOT: keeps looking at that folder.
  * names show ROOT: prints the tree, as lookups and listings show it.
  */
 #define _GNU_SOURCE
@@ -94,26 +92,6 @@ static int change(int seed, int steps)
 	return pause();
 }
 
-static int move(const char *name, int steps)
-{
-	char inside[NAME_MAX];
-
-	snprintf(inside, sizeof(inside), "a/%s", name);
-	REQUIRE(!close(creat(name, 0644)));
-	for (int number = 0; number < steps; number++)
-		if (rename(name, inside) || rename(inside, name))
-			err(1, "FAILED\nstep %d", number);
-	puts("DONE");
-	return 0;
-}
-
-static int look(void)
-{
-	while (!access("a", R_OK))
-		usleep(1000);
-	return 1;
-}
-
 static void show_folder(const char *path);
 
 static void show_name(const char *folder, const char *name)
@@ -153,10 +131,6 @@ int main(int argc, char **argv)
 	REQUIRE(argc >= 3 && !chroot(argv[2]) && !chdir("/"));
 	if (argc == 5 && !strcmp(argv[1], "change"))
 		return change(atoi(argv[3]), atoi(argv[4]));
-	if (argc == 5 && !strcmp(argv[1], "move"))
-		return move(argv[3], atoi(argv[4]));
-	if (!strcmp(argv[1], "look"))
-		return look();
 	show_folder("");
 	return 0;
 }

@@ -7,6 +7,7 @@ NAMES_SEED repeats the calls of a run, though not their timing. With it, GFS2 is
 import os
 import re
 import secrets
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -30,6 +31,8 @@ PROGRAMS, ROUNDS, STEPS = 3, 3, 300
 """Each round has that many programs on each node."""
 LOST_RACE = re.compile(r"ocfs2_\w+:\d+ ERROR: status = -(1|2|5|13|17|39)$")
 """OCFS2 logs the ordinary errors of its calls too, such as ENOTEMPTY. Renaming a folder that has left gives EIO."""
+UNTIL_ALL_REST = """switches() { for pid in $(pgrep -x names); do grep ^voluntary /proc/$pid/status; done; }
+    until [ "$(switches)" = "$(sleep 5; switches)" ]; do :; done"""
 both_filesystems = pytest.mark.parametrize("fstype", POINTS)
 
 
@@ -91,35 +94,23 @@ def test_without_the_module_a_node_keeps_an_old_name_and_then_crashes():
         cluster.power_off_unchecked(1, 2)
 
 
-def begin_renames(cluster, folder):
-    """Each node moves a file of its own between two folders, while another of its programs looks at them."""
-    cluster.shell(f"mkdir -p {folder}/a")
-    for node in (1, 2):
-        cluster.begin(node, f"{program()} look {folder}", "look")
-    return [cluster.begin(node, f"{program()} move {folder} n{node} {STEPS // 3}", "move") for node in (1, 2)]
-
-
-def test_two_nodes_rename_in_one_busy_folder_of_gfs2(cluster):
-    folder = f"{GFS2.point}/busy"
-    for output in begin_renames(cluster, folder):
-        cluster.await_lines(output, "DONE")
-    leave_all(cluster)
-    assert cluster.shell(f"ls {folder}").split() == ["a", "n1", "n2"]
-
-
-def test_without_the_module_that_crashes_linux_6_12():
+@pytest.mark.parametrize("with_module", [False, True])
+def test_renames_crash_gfs2_on_linux_6_12_only_without_the_module(with_module):
+    """That kernel can also deadlock here, which the module does not cure. So this ends once all programs rest."""
     with stock(Rig(volumes=0, blank=2, packages=("gfs2-utils",)), Failover) as cluster:
         cluster.shell(f"{mkfs_gfs2('names', journals=2)} -K -r 32 {GFS2.device}")
         for node in (1, 2):
             cluster.run(node, GFS2.mount, SECONDS).check()
-        outputs, machines = begin_renames(cluster, GFS2.point), [cluster.guests[node].machine for node in (1, 2)]
-
-        def has_ended():
-            return not all(it.lives() for it in machines) or all(entries(it, "DONE") for it in outputs)
-
-        cluster.until("a node has crashed, or both are done", has_ended, SECONDS)
-        assert any("gfs2_rename" in it.console_tail() for it in machines), "the kernel may have been repaired"
+        if with_module:
+            safe_writes.load(cluster, 1, 2)
+        machines = [cluster.guests[node].machine for node in (1, 2)]
+        with suppress(GuestDied):
+            for seed, node in enumerate((1, 2) * PROGRAMS):
+                cluster.begin(node, f"{program()} change {GFS2.point} {seed} {5 * STEPS}", f"gfs2-{seed}")
+            cluster.each(lambda node: cluster.run(node, UNTIL_ALL_REST, SECONDS).check(), (1, 2))
+        has_crashed = any("gfs2_rename" in it.console_tail() for it in machines)
         cluster.power_off_unchecked(1, 2)
+    assert has_crashed != with_module
 
 
 @both_filesystems
