@@ -23,7 +23,7 @@ def test_a_file_has_what_was_fsynced_although_its_blocks_were_replaced_during_wr
             return int(cluster.run(1, f"cd /srv/web; {program} {how} {files}", 600).check())
 
         cluster.run(1, MOUNT).check()
-        assert wrong_blocks("discard", 10 * FILES), "the kernel may have been repaired"
+        assert wrong_blocks("upload", 10 * FILES), "the kernel may have been repaired"
         cluster.run(1, "umount /srv/web").check()
         safe_writes.load(cluster, 1)
         cluster.run(1, MOUNT).check()
