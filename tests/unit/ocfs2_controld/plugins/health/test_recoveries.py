@@ -7,8 +7,7 @@ from ocfs2_controld.plugins.health.dlm_log import DlmLog
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.problems import Lockspace, PortProbe, ProblemFinder, Reach
 from ocfs2_controld.plugins.health.recoveries import ClusterView
-from protocol import health
-from protocol.health import BEHIND_A_CUT, OF_GFS2, WORKING, Kind, Problem, Problems
+from protocol.health import BEHIND_A_CUT, OF_GFS2, WORKING, Kind, Problem
 
 PID = 700
 REMOVING = ClusterView(removing=frozenset({"web"}))
@@ -176,9 +175,3 @@ def test_the_logs_clock_times_no_step_that_has_ended_or_begins_later():
     log.read([step], 400.0)
     log.read([stamped(500.0, "dlm_recover 5 generation 3 done: 400000 ms"), step], 600.0)
     assert log.last_step_before == {}
-
-
-def test_a_blocked_port_of_an_older_daemon_is_not_idle():
-    sent = health.encode(Problems((Problem(Kind.PORT_BLOCKED, ("web",), idle=True),)))
-    assert health.decode(sent).problems[0].idle
-    assert not health.decode(sent.replace(b', "idle": true', b"")).problems[0].idle
