@@ -27,7 +27,6 @@ The rest:
     headers.py       the kernels that may boot next, and the packages of their headers
     secure_boot.py   whether the kernel accepts what DKMS has signed
     safe_writes.py   whether our two modules work, and why not
-    lapses.py        the cures that they have to leave off with some kernel
     log_prefixes.py  the beginnings of the kernel's messages
     verbose.py       traces what the library does
 """

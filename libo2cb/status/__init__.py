@@ -20,6 +20,7 @@ The findings:
     findings_kernel.py, findings_locks.py, findings_heartbeat.py
                                   those from the kernel
     findings_space.py             those about full volumes
+    lapses.py                     the cures that a module has to leave off with some kernel
     redundancy.py                 whether the cluster is degraded
     lockspaces.py, lock_waits.py  the owner of a lockspace, and who waits for whom
     setup.py                      the commands that advice gives

@@ -14,10 +14,10 @@ from libo2cb.ctl.fsck import daemons
 from libo2cb.ctl.status import space
 from libo2cb.files import store
 from libo2cb.human import clean, listed
-from libo2cb.kernel import lapses
 from libo2cb.kernel.disks import block
 from libo2cb.kernel.disks.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.disks.superblock import read_superblock
+from libo2cb.status import lapses
 from libo2cb.status.schema import KernelProblem, Ocfs2Report
 from libo2cb.volumes import fstab, table
 from libo2cb.volumes.safe_writes import node_volumes

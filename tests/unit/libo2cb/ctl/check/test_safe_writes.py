@@ -14,7 +14,7 @@ from libo2cb.ctl.check import update
 from libo2cb.ctl.fsck import waive
 from libo2cb.ctl.setup.safe_writes import decide
 from libo2cb.ctl.status import command as status
-from libo2cb.kernel import lapses
+from libo2cb.status import lapses
 from libo2cb.status.redundancy import degraded, strict_exit_code
 from libo2cb.status.verdict import exit_code, findings
 from libo2cb.volumes.safe_writes import needed, node_volumes
