@@ -193,7 +193,7 @@ def test_that_wait_ends_without_a_proof_when_the_node_is_back(tmp_path, monkeypa
     storage = Storage(tmp_path)
     n1, _ = pair(storage)
     storage.luns[0].set(keys={"n1": 1}, holder="n1")
-    n1.context = replace(n1.context, is_wanted=iter((True, False)).__next__)
+    n1.context = replace(n1.context, is_wanted=chain([True], repeat(False)).__next__)
     assert n1.fence().proved is Proof.NOTHING
 
 
