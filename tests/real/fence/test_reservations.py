@@ -3,6 +3,7 @@
 import re
 import subprocess
 import time
+from itertools import chain, repeat
 from types import SimpleNamespace
 
 import pytest
