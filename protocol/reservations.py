@@ -62,7 +62,7 @@ class Unanswered:
 
 def _key(value: Json) -> int:
     if not 0 < (key := typed(value, int)) <= MAX_KEY:
-        raise ValueError(f"{key} is no reservation key")
+        raise ValueError(f"{key} is not a reservation key")
     return key
 
 

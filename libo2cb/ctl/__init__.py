@@ -20,7 +20,7 @@ Subcommands with several parts. All but the last two begin in their command.py:
 
 Subcommands in one module: config.py, grow.py, metrics.py, ok_to_stop.py, replace.py, setup_o2cb.py and setup_volume.py.
 
-mail.py is no subcommand: a timer runs it, and it mails root what status shows.
+mail.py is not a subcommand: a timer runs it, and it mails root what status shows.
 
 Shared by several:
 

@@ -33,7 +33,7 @@ def space_findings(facts: Facts) -> Iterator[Finding]:
 
 
 def filling_up(facts: Facts, space: Space) -> Finding:
-    """The cause and the remedy for a volume that is nearly full. That is no finding of status yet."""
+    """The cause and the remedy for a volume that is nearly full. Status does not report that yet."""
     return _about(facts, space, f"is {int(space.percent)} % full").plus(_how_to_waive(space))
 
 

@@ -68,7 +68,7 @@ def _declare_full(config: Config, typed: str) -> str:
             store(volume.waiver, "")
             undo = f"to undo that: rm {shlex.quote(str(volume.waiver))}"
             return f"waived: this node no longer reports that {volume.mount_points[0]} is full, or nearly full; {undo}"
-    raise Failure(f'"{typed}" is no volume that is mounted here for writing: see ocfs2_ctl status')
+    raise Failure(f'"{typed}" is not a volume that is mounted here for writing: see ocfs2_ctl status')
 
 
 def _accept_lapses(_config: Config, typed: str) -> str:
