@@ -164,9 +164,7 @@ class Checker:
             if self._status(boot, job, since).code != 0:
                 return
             for _ in range(_FURTHER_LOOKS):
-                if self._ends.wait(STATUS_SECONDS / _FURTHER_LOOKS) or job.progress() != progress:
-                    return
-                if _LONG_RECOVERY.search(self._status(boot, job, since).out):
+                if self._goes_on(job, progress) or _LONG_RECOVERY.search(self._status(boot, job, since).out):
                     return
             if self._is_only_slow(job, progress):
                 return
@@ -176,10 +174,11 @@ class Checker:
     def _is_only_slow(self, job: Job, progress: int) -> bool:
         """Whether the writer goes on once the large writers rest. Behind them, one file can take a minute."""
         with self._cluster.workload.resting() as has_large_writers:
-            for _ in range(2 * _FURTHER_LOOKS if has_large_writers else 0):
-                if self._ends.wait(STATUS_SECONDS / _FURTHER_LOOKS) or job.progress() != progress:
-                    return True
-        return False
+            return has_large_writers and any(self._goes_on(job, progress) for _ in range(2 * _FURTHER_LOOKS))
+
+    def _goes_on(self, job: Job, progress: int) -> bool:
+        """Wait until the next look. The end of the round counts as progress."""
+        return self._ends.wait(STATUS_SECONDS / _FURTHER_LOOKS) or job.progress() != progress
 
     def _status(self, boot: Boot, job: Job, since: float):
         """Run status, and keep its output with the logs."""
