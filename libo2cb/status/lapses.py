@@ -40,6 +40,11 @@ class Lapse(NamedTuple):
         return f"on {self.fstype.upper()}, {RISKS.get(self.cure, 'a fault of the kernel can lose data')}"
 
     @property
+    def what_and_risk(self) -> str:
+        """Both in one sentence."""
+        return f"{self.what}, so {self.risk}"
+
+    @property
     def do(self) -> str:
         """The remedy, and the way to accept the risk."""
         waive = f"ocfs2_ctl waive cure_lapsed {self.fstype}"

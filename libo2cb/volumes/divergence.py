@@ -30,13 +30,18 @@ class Divergence(NamedTuple):
 
 
 def of_device(device: Path, *, or_after_reboot: bool = False) -> list[Divergence]:
-    """Judge each DRBD resource below a device in sysfs. Blocks if there is one.
+    """Judge each DRBD resource below a device in sysfs. Blocks if there is one."""
+    return of_resources(filter(None, map(drbd.resource_of, drbd.below(device))), or_after_reboot=or_after_reboot)
+
+
+def of_resources(resources: Iterable[drbd.Resource], *, or_after_reboot: bool) -> list[Divergence]:
+    """Judge each of them.
 
     Args:
         or_after_reboot: also judge the configuration, from which the next boot takes the settings.
     """
     found = []
-    for resource in filter(None, map(drbd.resource_of, drbd.below(device))):
+    for resource in resources:
         is_configured_badly = resource.configured is not None and resource.configured.goes_on_alone
         if resource.running.goes_on_alone:
             subject = f"the DRBD resource {resource.name}"

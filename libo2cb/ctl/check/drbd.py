@@ -19,16 +19,15 @@ def check_drbd(entries: Iterable[FstabLine]) -> Iterator[CheckLine]:
             users.append(table.device_of(entry.source))
     devices = {device for user in filter(None, users) for device in drbd.below(user)}
     lines: list[CheckLine] = []
-    for device in sorted(devices):
-        lines += _check_device(device)
+    for resource in filter(None, map(drbd.resource_of, sorted(devices))):
+        lines += _check_resource(resource)
     yield from dict.fromkeys(lines)
 
 
-def _check_device(device: Path) -> Iterator[CheckLine]:
-    for found in divergence.of_device(device, or_after_reboot=True):
+def _check_resource(resource: drbd.Resource) -> Iterator[CheckLine]:
+    for found in divergence.of_resources([resource], or_after_reboot=True):
         yield failed("volumes", f"{found.why}. {divergence.RISK}", found.do)
-    resource = drbd.resource_of(device)
-    if resource is None or resource.configured is None:
+    if resource.configured is None:
         return
     if not (resource.running.needs_handler or resource.configured.needs_handler):
         return

@@ -386,7 +386,7 @@ def _foreign_data(fencing: Fencing, found: Found, engine: EngineUp | None) -> It
 
 def _layers_of_shared_volumes(fencing: Fencing, engine: EngineUp | None) -> set[Path]:
     volumes = filter(None, map(block.in_sysfs, _shared_volumes(fencing.timeout, engine)))
-    return {layer for volume in volumes for layer in shared_disk.layers(volume)}
+    return {layer for volume in volumes for layer in block.layers(volume)}
 
 
 def _foreign_signatures(name: str, unit: Path, ours: Collection[Path]) -> list[str]:

@@ -3,7 +3,7 @@
 import io
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -151,6 +151,13 @@ def has_holders(device: Path) -> bool:
     with suppress(OSError):
         return any((device / "holders").iterdir())
     return False
+
+
+def layers(device: Path) -> Iterator[Path]:
+    """A device, and all under it."""
+    yield device
+    for lower in below(device):
+        yield from layers(lower)
 
 
 def leaves(device: Path) -> list[Path]:

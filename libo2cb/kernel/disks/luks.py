@@ -22,10 +22,7 @@ def is_encrypted(device: Path) -> bool:
 
 def below(device: Path) -> list[Path]:
     """Return the encrypted devices that a device is or lies on."""
-    found = [device] if is_encrypted(device) else []
-    for lower in block.below(device):
-        found += below(lower)
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(filter(is_encrypted, block.layers(device))))
 
 
 def options_in_crypttab(root: Path, name: str) -> list[str] | None:
