@@ -156,6 +156,8 @@ def quotas(cluster):
         write = f"{USER} dd if=/dev/zero of={point}/home/$HOSTNAME bs=64k count=600 oflag=sync 2>&1"
         everywhere(cluster, f"{write} | grep 'quota exceeded'")
     typed(cluster, 1, EACH.format("rm $point/home/*; setquota -u nobody 0 0 0 0 $point") + "; sync")
+    # GFS2 passes a new limit on to the other nodes only when this one next applies it.
+    typed(cluster, 1, f"{USER} cp /bin/dash {GFS2}/home; rm {GFS2}/home/dash")
 
 
 def clock_forward(cluster):
@@ -181,8 +183,9 @@ def crashes(cluster):
 
 def full_volumes(cluster):
     """These are the one event that status has to report, also to other users than root."""
-    fill = f"{USER} dd if=/dev/zero of=$point/home/$HOSTNAME bs=1M conv=fsync 2>&1 | grep 'No space left'"
-    everywhere(cluster, EACH.format(fill))
+    fill = f"! {USER} dd if=/dev/zero of=$point/home/$HOSTNAME bs=1M conv=fsync"
+    for output in everywhere(cluster, EACH.format(fill)):
+        assert output.count("No space left") == len(POINTS), output
     everywhere(cluster, "sync; df /srv/*")
     for node in cluster.on:
         cluster.wait(node, f"[ $({USER} ocfs2_ctl status | grep -c 'has no room left') = {len(POINTS)} ]")
