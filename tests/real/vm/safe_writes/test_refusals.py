@@ -5,7 +5,7 @@ import pytest
 from tests.real.vm.lab import uml
 from tests.real.vm.safe_writes import scenes
 
-pytestmark = [pytest.mark.apart, pytest.mark.parametrize("suite", [uml.STABLE, uml.FASTEST])]
+pytestmark = [pytest.mark.apart, pytest.mark.parametrize("suite", ["bookworm", uml.STABLE, uml.FASTEST])]
 both_filesystems = pytest.mark.parametrize("volume", ["images", "gfs2"])
 
 
