@@ -67,13 +67,16 @@ def test_fstab_line_and_modules_match_the_units() -> None:
 
 
 def test_each_block_of_commands_is_run_by_a_test() -> None:
-    tests = ("real/vm/test_package.py", "real/vm/lab/pair.py", "real/vm/test_system.py", "package/chroot.py")
-    tests += (
+    tests = (
+        "package/chroot.py",
+        "real/vm/lab/maintained.py",
+        "real/vm/rows/test_guide.py",
+        "real/vm/rows/test_routine.py",
+        "real/vm/test_units_of_other_drivers.py",
         "real/vm/test_package_emulated.py",
         "support/systemd_guests.py",
         "real/vm/test_setup_o2cb.py",
         "real/vm/test_sbd_unit.py",
-        "real/vm/scsi/test_manual.py",
         "real/vm/scsi/lab.py",
         "real/vm/nvme/lab.py",
         "real/vm/validation/lab.py",

@@ -1,6 +1,6 @@
 """The package on the usual kernels of Debian 12 and 13: an install, a reboot, and the classic driver.
 
-test_package.py has the rest, in User-Mode Linux. That lacks debugfs, which the classic driver reads.
+The rows have the rest, in User-Mode Linux. That lacks debugfs, which the classic driver reads.
 """
 
 from collections.abc import Iterator

@@ -1,17 +1,15 @@
 """The playbook updates the previous release under mounts: on a node with both filesystems, and one with only GFS2.
 
-apt, DKMS and the modules are real. User-Mode Linux has no headers, so a stand-in hands DKMS the lab's builds.
+apt, DKMS and the modules are real. Only the kernel's headers are a stand-in.
 """
 
-import hashlib
 import json
 import re
-import shutil
 
 import pytest
 
 from tests.package import chroot
-from tests.real.vm.lab import cache, mirror, playbook, safe_writes, uml
+from tests.real.vm.lab import headers, mirror, playbook
 from tests.real.vm.lab.pair import both, run
 from tests.real.vm.lab.playbook import DEBIANS, LUNS
 from tests.simulation.older import ROOT
@@ -22,48 +20,18 @@ OCFS2 = {"device": LUNS[0], "path": "/srv/other", "format": True}
 GFS2 = {"device": LUNS[1], "path": POINT, "format": True, "type": "gfs2"}
 DEFAULTS = ("-e", json.dumps({"ocfs2_safe_writes": True, "ocfs2_cache_survives": True}))
 OLD_DEFAULTS = ("-e", json.dumps({"ocfs2_safe_writes": True, "ocfs2_wait_for_array": True}))
-MAKEFILE = """all modules:
-\tif cmp -s $(M)/ocfs2_safe_writes.c new/source.c; then cp new/*.ko $(M); else cp old/*.ko $(M); fi
-clean:
-"""
-WRITABLE_MODULES = """set -e; modules=/usr/lib/modules/$(uname -r)
-    mount --mkdir --bind $modules /run/modules; umount -l $modules; cp -a /run/modules/modules.* $modules
-    cp -as /run/modules/kernel $modules; echo 'deb [trusted=yes] file:/run/headers ./' >>/etc/apt/sources.list"""
-
-
-def archive_with_headers(home):
-    release = uml.fetch(uml.FASTEST).modules.name
-    tree, archive = home / "headers", home / "archive"
-    build = tree / "usr/lib/modules" / release / "build"
-    old = chroot.previous_source()
-    shutil.copytree(safe_writes.module("uml", uml.FASTEST).parent, build / "new")
-    shutil.copy(ROOT / "libo2cb/system/safe_writes/ocfs2_safe_writes.c", build / "new/source.c")
-    with pytest.MonkeyPatch.context() as patch:  # each release has its own stand-in for kprobes
-        patch.setattr(safe_writes, "_KPROBES", old / "tests/real/vm/lab/uml_kprobes.h")
-        built = safe_writes.module("uml", uml.FASTEST, old / "libo2cb/system/safe_writes")
-    shutil.copytree(built.parent, build / "old")
-    for directory in (build / "include", tree / "DEBIAN", archive):
-        directory.mkdir()
-    (build / "Makefile").write_text(MAKEFILE)
-    (build / ".config").touch()
-    control = f"Package: linux-headers-{release}\nVersion: 1\nArchitecture: all\nMaintainer: a\nDescription: a\n"
-    (tree / "DEBIAN/control").write_text(control)
-    cache.run("dpkg-deb", "-Znone", "--build", str(tree), str(archive / "headers.deb"))
-    content = (archive / "headers.deb").read_bytes()
-    where = f"Filename: headers.deb\nSize: {len(content)}\nSHA256: {hashlib.sha256(content).hexdigest()}\n"
-    (archive / "Packages").write_text(control + where)
-    return archive
+ADD_HEADERS = "echo 'deb [trusted=yes] file:/run/headers ./' >>/etc/apt/sources.list"
 
 
 def test_both_nodes_get_their_modules_without_an_unmount_and_no_reboot_holds_the_playbook_up():
     with playbook.site(megabytes=300, more=("gfs2-utils", "dkms")) as site:
         site.install(1, 2)
         n1, n2 = nodes = list(site.nodes.values())
-        headers, new = archive_with_headers(site.home), site.package
+        archive, new = mirror.of_files(headers.package(ROOT, chroot.previous_source())), site.package
         for node in nodes:
-            mirror.mount(node, headers, "/run/headers")
+            mirror.mount(node, archive, "/run/headers")
             mirror.mount(node, new.parent, "/run/new")
-            run(node, WRITABLE_MODULES)
+            run(node, ADD_HEADERS)
         volumes = {"n1": {"ocfs2_volumes": [OCFS2, GFS2]}, "n2": {"ocfs2_volumes": [GFS2]}}
         site.package = chroot.previous_package("bookworm")
         site.inventory(1, 2, volumes=2, **volumes)

@@ -1,6 +1,6 @@
 """`ocfs2_ctl setup volume` on two real kernels, with the DLM's lock and the real mkfs. systemd is a stand-in.
 
-scsi/test_manual.py has systemd too, but takes many times as long.
+The rows have systemd too, but take many times as long.
 """
 
 import shlex

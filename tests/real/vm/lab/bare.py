@@ -37,7 +37,10 @@ _CONF: Final = snippets("text corosync.conf")[0].replace("totem {", "totem {\njo
 
 @dataclass(frozen=True)
 class Machines:
-    """The machines, and the image of their LUN. Unless they are `packaged`, the product comes from the checkout."""
+    """The machines, and the image of their LUN. Unless they are `packaged`, the product comes from the checkout.
+
+    Without `has_dkms`, the manual's commands waive the modules.
+    """
 
     nodes: Sequence[System | Node]
     image: Path
@@ -45,13 +48,14 @@ class Machines:
     lab: VmLab
     target: Lio
     lun: str = LUN
+    has_dkms: bool = False
 
     def script(self, *lines: str) -> str:
         """Commands of the manual, for this LUN, and with their questions answered."""
         return "; ".join(("set -e; cd /root", *(self._answered(line.replace(pair.DISK, self.lun)) for line in lines)))
 
     def _answered(self, line: str) -> str:
-        line = without_the_module(line)
+        line = line if self.has_dkms else without_the_module(line)
         if line.startswith("apt-get"):
             return f"{line} -y -o Dpkg::Use-Pty=0" if self.packaged else as_typed(line)
         return f"{line} --yes" if " setup " in line else line
@@ -74,8 +78,10 @@ def packages(suite: str) -> tuple[str, ...]:
 
 
 @contextmanager
-def with_the_package(*suites: str, storage: Storage = _ONE_PATH, luns: int = 1) -> Iterator[Machines]:
-    """Whole machines with these releases of Debian, and the package's file."""
+def with_the_package(
+    *suites: str, storage: Storage = _ONE_PATH, luns: int = 1, more: tuple[str, ...] = ()
+) -> Iterator[Machines]:
+    """Whole machines with these releases of Debian, `more` of its packages, and the file of ours."""
     with ExitStack() as stack:
         built = list(map(chroot.built, suites))
         lab = stack.enter_context(VmLab.up("uml", uml.FASTEST, switch=True))
@@ -85,7 +91,7 @@ def with_the_package(*suites: str, storage: Storage = _ONE_PATH, luns: int = 1) 
             os.truncate(image, MEGABYTES << 20)
         target, nodes = stack.enter_context(closing(storage.serve(lab, images))), []
         for number, (suite, package) in enumerate(zip(suites, built, strict=True), 1):
-            wanted = packages(suite) + (("multipath-tools",) if storage.paths > 1 else ())
+            wanted = packages(suite) + more + (("multipath-tools",) if storage.paths > 1 else ())
             nodes.append(stack.enter_context(System(lab, number, suite, wanted, attach=target.attach)))
             prefix = "vec" if lab.kind == "uml" else "eth"
             cards = {"eth0": "10.0.0"} | {f"{prefix}{it}": f"10.8.{it}" for it in range(1, storage.paths + 1)}
@@ -99,7 +105,8 @@ def with_the_package(*suites: str, storage: Storage = _ONE_PATH, luns: int = 1) 
             }
             nodes[-1].boot(files)
         pair.both(nodes, partial(_log_in, storage))
-        yield Machines(nodes, lab.disk, packaged=True, lab=lab, target=target, lun=storage.device(0))
+        lun, has_dkms = storage.device(0), "dkms" in more
+        yield Machines(nodes, lab.disk, packaged=True, lab=lab, target=target, lun=lun, has_dkms=has_dkms)
 
 
 def _corosync_conf(nodes: int) -> str:

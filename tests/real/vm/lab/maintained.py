@@ -1,58 +1,141 @@
-"""Whole machines with writers, on which only the commands of docs/install.md and docs/storage.md have been typed.
+"""The one site for scenes with systemd: whole machines with the package, the modules, and writers with a ledger.
 
-The lab does what hardware would: it switches machines on and off, and pulls cables. It repairs nothing on a node.
+Only the commands of docs/install.md have been typed on them. n2 has Debian 13, and the others Debian 12. The lab does
+what hardware would: it switches machines on and off, and pulls cables. It repairs nothing on a node.
 """
 
+import shlex
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from typing import Final
 
-from tests.real.vm.lab import bare, cache
+from tests.real.vm.lab import bare, cache, headers, mirror
 from tests.real.vm.lab.cache import Unavailable
+from tests.real.vm.lab.machine import SOURCE
 from tests.real.vm.lab.pair import both, run
 from tests.real.vm.lab.system import PATIENCE, System
 from tests.real.vm.scsi.lab import Storage
 from tests.support.manual import typed
-from tests.support.systemd_guests import POINT
+from tests.support.systemd_guests import OCFS2, POINT, stays_mounted
 from tests.support.waiting import until
 
-_SUITES: Final = ("bookworm", "trixie", "bookworm")
+SUITES: Final = ("bookworm", "trixie", "bookworm")
+_MORE: Final = ("dkms", "gfs2-utils")
+_IN_THE_ARCHIVE: Final = (
+    "--no-install-recommends install --reinstall corosync lvm2-lockd dlm-controld corosync-qdevice corosync-qnetd"
+)
 _REST_MILLISECONDS: Final = 1000
+_LOCK: Final = """import fcntl, signal, sys
+file = open(sys.argv[1], "r+")
+try:
+    fcntl.lockf(file, fcntl.LOCK_EX | (fcntl.LOCK_NB if sys.argv[3] == "try" else 0), 1, int(sys.argv[2]))
+except BlockingIOError:
+    sys.exit(print("held"))
+if sys.argv[3] == "hold":
+    open("/run/locked", "w").close()
+    signal.pause()
+"""
+
+
+def _lock(node: System, how: str) -> str:
+    """The command that holds or tries the POSIX lock of this node's writer."""
+    return shlex.join(("python3", "-ISc", _LOCK, f"{POINT}/locks", node.name[1:], how))
+
+
+def logged(node: System, event: str) -> list[float]:
+    """When ocfs2_controld has logged this event in the present boot, in seconds since that began."""
+    lines = run(node, f"journalctl --sync; journalctl -qb -o short-monotonic -u {OCFS2}").splitlines()
+    return [float(line[1:].partition("]")[0]) for line in lines if event in line.split()]
 
 
 class Maintained:
-    """The cluster. Each wait fails as soon as a node is off that has not been given up."""
+    """The cluster. Each wait fails as soon as a node is off that has not been given up.
 
-    def __init__(self, machines: bare.Machines) -> None:
+    Attributes:
+        spare_lun: a blank LUN that no command has named yet.
+    """
+
+    def __init__(self, machines: bare.Machines, spare_lun: str) -> None:
         self.machines = machines
         self.nodes = machines.nodes
         self.target = machines.target
+        self.spare_lun = spare_lun
         self.healthy: list[System] = []
         self._synced: set[str] = set()
         self._tags = count()
 
+    # What the administrator does.
+
+    def type(self, node: System, *lines: str) -> str:
+        """The output of commands of the manual, which have to succeed."""
+        # The lab's array reports a write cache, but passes each write on to a disk that outlasts its crash.
+        answered = [f"{line} --cache-survives" if "fence setup" in line else line for line in lines]
+        return self.machines.type(node, *answered).check()
+
+    def everywhere(self, *lines: str) -> list[str]:
+        """The same on all nodes at once."""
+        return both(self.nodes, lambda node: self.type(node, *lines))
+
     def follow_the_guide(self) -> None:
         first, *others = self.nodes
-        # The lab's array reports a write cache, but passes each write on to a disk that outlasts its crash.
-        fencing = [f"{line} --cache-survives" for line in typed("fencing")]
-        for lines in (typed("corosync"), typed("install"), fencing):
-            both(self.nodes, lambda node, lines=lines: self.machines.type(node, *lines).check())
-        for node, block in ((first, "validate"), (first, "format"), *((other, "volume") for other in others)):
-            self.machines.type(node, *typed(block)).check()
+        for node in self.nodes:
+            self._offer_packages(node)
+        self.everywhere("apt-get update", *typed("corosync"))
+        self.everywhere(*typed("install"))
+        self.everywhere(*typed("fencing"))
+        self.type(first, *typed("validate"))
+        outputs = [self.type(first, *typed("format")), *(self.type(other, *typed("volume")) for other in others)]
+        assert "manual mount" not in "".join(outputs)
+        run(first, f"touch {POINT}/locks")
         for node in self.nodes:
             run(node, "sync")  # as it has, by the time of a failure
-            self._start_writer(node)
+        self.start_writers(*self.nodes)
 
-    def _start_writer(self, node: System) -> None:
-        (node.out / "writer").write_bytes(cache.program(Path(__file__).with_name("writer.c")).read_bytes())
-        (node.out / "ledger").touch()
-        unit = f"-u writer -p RequiresMountsFor={POINT} -p StandardOutput=append:/out/ledger"
-        command = f"/root/writer {POINT} writer{next(self._tags)} {_REST_MILLISECONDS}"
-        run(node, f"install /out/writer /root; systemd-run {unit} {command}")
-        self.healthy.append(node)
+    def _offer_packages(self, node: System) -> None:
+        """Give apt, for this boot, the kernel's headers and the packages that rows install."""
+        suite = SUITES[self.nodes.index(node)]
+        debians = mirror.mirror(suite, bare.packages(suite) + _MORE, _IN_THE_ARCHIVE)
+        mirror.use(node, mirror.of_files(headers.package(SOURCE), *sorted(debians.glob("*.deb"))))
+
+    def shut_down(self, node: System, how: str = "poweroff", seconds: float = PATIENCE) -> str:
+        """Return what its console has shown meanwhile. After a "reboot" it stays off too."""
+        self.give_up(node)
+        self._files_of(node)
+        return node.shut_down(seconds, how)
+
+    def reboot(self, node: System) -> str:
+        """Return what its console has shown of the shutdown."""
+        output = self.shut_down(node, "reboot")
+        self.switch_on(node)
+        return output
+
+    # The writers.
+
+    def start_writers(self, *nodes: System) -> None:
+        """Once the volume is mounted there. Each also holds a POSIX lock, and ends before an unmount."""
+        for node in nodes:
+            node.until(f"sleep 2; mountpoint {POINT}")
+            (node.out / "writer").write_bytes(cache.program(Path(__file__).with_name("writer.c")).read_bytes())
+            (node.out / "ledger").write_text("")
+            start = f"systemd-run --collect -p RequiresMountsFor={POINT}"
+            writer = f"/root/writer {POINT} writer{next(self._tags)} {_REST_MILLISECONDS}"
+            run(node, f"install /out/writer /root; {start} -u writer -p StandardOutput=append:/out/ledger {writer}")
+            run(node, f"rm -f /run/locked; {start} -u locker {_lock(node, 'hold')}")
+            self.healthy.append(node)
+
+    @contextmanager
+    def unmounting(self, *nodes: System) -> Iterator[None]:
+        """The block has to unmount the volume on these nodes, and to mount it again. No write may fail for that."""
+        for node in nodes:
+            self.give_up(node)
+        yield
+        for node in nodes:
+            self._files_of(node)
+            assert (node.out / "ledger").read_text().endswith("END\n"), f"the writer of {node.name} was not stopped"
+        self.start_writers(*nodes)
 
     def _files_of(self, node: System) -> list[str]:
         lines = (node.out / "ledger").read_text().split("\n")[:-1]
@@ -82,6 +165,24 @@ class Maintained:
         wanted = {node: len(self._files_of(node)) + 3 for node in self.healthy}
         self.until("the healthy nodes write", lambda: all(len(self._files_of(it)) >= wanted[it] for it in wanted))
 
+    @contextmanager
+    def undisturbed(self, *nodes: System, event: str = "fence_begun") -> Iterator[None]:
+        """Within the block these nodes, or else all, keep their mounts, and do not log this event."""
+        nodes = nodes or tuple(self.nodes)
+        before = [logged(node, event) for node in nodes]
+        with ExitStack() as mounts:
+            for node in nodes:
+                mounts.enter_context(stays_mounted(node))
+            yield
+            self.await_writes()
+        assert [logged(node, event) for node in nodes] == before, f"a node has logged {event}"
+
+    def unnoticed(self, *nodes: System) -> AbstractContextManager[None]:
+        """The same, and they do not even miss another node."""
+        return self.undisturbed(*nodes, event="life_lost")
+
+    # What the hardware does.
+
     def cut_storage(self, nodes: Iterable[System]) -> None:
         self.target.cut([node.place for node in nodes])
 
@@ -108,23 +209,29 @@ class Maintained:
         print(f"The last words of {node.name}:\n{node.console[-2500:]}", flush=True)
         node.forget_console()  # OCFS2 may panic when it loses its disk
 
-    def reboot(self, node: System) -> None:
-        """As an administrator does it."""
-        self.give_up(node)
-        node.shut_down(how="reboot")
-        self.switch_on(node)
+    def await_reset(self, node: System) -> None:
+        """Of a node that was given up. It then stays off."""
+        self.until(f"{node.name} resets", lambda: not node.lives)
+        self.switch_off(node)
+
+    def boot(self, node: System, files: Mapping[str, str] | None = None) -> None:
+        """Without waiting for its mount. These files are written to its disk first."""
+        node.boot(files)
+        self._offer_packages(node)
 
     def switch_on(self, node: System) -> None:
-        node.boot()
-        node.until(f"sleep 2; mountpoint {POINT}")
-        self._start_writer(node)
+        self.boot(node)
+        self.start_writers(node)
+
+    # The checks.
 
     def verify(self) -> None:
-        """All nodes write, need no operator, and find each file that any writer has ever synced."""
+        """All nodes write, hold their locks and need no operator. Each file that a writer has ever synced is whole."""
         assert set(self.healthy) == set(self.nodes)
         self.await_writes()
-        for node in self.nodes:
-            node.until("sleep 5; ocfs2_ctl status --strict", 300)
+        for node, other in zip(self.nodes, (*self.nodes[1:], self.nodes[0]), strict=True):
+            node.until("test -e /run/locked && ocfs2_ctl status --strict || ! sleep 5", 300)
+            assert run(other, _lock(node, "try")) == "held\n", f"{node.name} has lost its POSIX lock"
         (self.nodes[0].out / "synced").write_text("\n".join(sorted(self._synced)))
         run(self.nodes[0], f"/root/writer {POINT} </out/synced")
         print(f"All {len(self._synced)} synced files are whole", flush=True)
@@ -143,9 +250,10 @@ def maintained(nodes: int, paths: int) -> Iterator[Maintained]:
 
     It has a second LUN, because LIO then answers the first command after its boot with a unit attention, as arrays do.
     """
-    with bare.with_the_package(*_SUITES[:nodes], storage=Storage(paths=paths, disguised=True), luns=2) as machines:
+    storage = Storage(paths=paths, disguised=True)
+    with bare.with_the_package(*SUITES[:nodes], storage=storage, luns=2, more=_MORE) as machines:
         if machines.lab.kind != "uml":
             raise Unavailable("only in User-Mode Linux can a whole machine keep its ledger on the host")
-        cluster = Maintained(machines)
+        cluster = Maintained(machines, storage.device(1))
         cluster.follow_the_guide()
         yield cluster

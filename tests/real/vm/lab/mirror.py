@@ -3,6 +3,7 @@
 import hashlib
 import shlex
 import shutil
+from collections.abc import Iterable
 from pathlib import Path
 
 from tests.package import chroot
@@ -18,14 +19,23 @@ def mirror(suite: str, packages: tuple[str, ...], wanted: str, *, of: str = "") 
         with chroot.fresh(suite, packages) as debian:
             debian.run(f"sed -i '1!d; s/{suite}/{of or suite}/' /etc/apt/sources.list; apt-get -qq update").check()
             debian.run(f"apt-get -qq --download-only -o Dir::Cache::archives=/mnt {wanted}").check()
-            entries = []
-            for number, file in enumerate(sorted(debian.files.glob("*.deb"))):
-                content = Path(shutil.copy(file, new / f"{number}.deb")).read_bytes()
-                where = f"Filename: {number}.deb\nSize: {len(content)}\nSHA256: {hashlib.sha256(content).hexdigest()}"
-                entries.append(f"{cache.run('dpkg-deb', '--field', str(file)).rstrip()}\n{where}\n")
-        (new / "Packages").write_text("\n".join(entries))
+            _fill(new, sorted(debian.files.glob("*.deb")))
 
     return cache.entry(f"mirror-{of or suite}-{cache.digest([suite, *packages, wanted])}", make)
+
+
+def of_files(*files: Path) -> Path:
+    """An archive with these packages, which have to be in the cache."""
+    return cache.entry(f"programs-mirror-{cache.digest(map(str, files))}", lambda new: _fill(new, files))
+
+
+def _fill(archive: Path, files: Iterable[Path]) -> None:
+    entries = []
+    for number, file in enumerate(files):
+        content = Path(shutil.copy(file, archive / f"{number}.deb")).read_bytes()
+        where = f"Filename: {number}.deb\nSize: {len(content)}\nSHA256: {hashlib.sha256(content).hexdigest()}"
+        entries.append(f"{cache.run('dpkg-deb', '--field', str(file)).rstrip()}\n{where}\n")
+    (archive / "Packages").write_text("\n".join(entries))
 
 
 def mount(machine: System, directory: Path, point: str) -> None:

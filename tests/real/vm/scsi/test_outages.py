@@ -84,7 +84,7 @@ def endure(cluster, end):
 @pytest.mark.parametrize(
     ("scene", "answer", "paths"),
     [
-        *(("cuts", NO, 1), ("cuts", NO, 2), ("cuts", YES, 2)),  # test_maintenance.py has a yes on one path
+        *(("cuts", NO, 1), ("cuts", NO, 2), ("cuts", YES, 2)),  # the rows have a yes on one path
         *(("stall", NO, 1), ("stall", YES, 2)),
         *(("stall_without_pings", NO, 2), ("stall_without_pings", YES, 1)),
     ],

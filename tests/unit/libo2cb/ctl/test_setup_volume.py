@@ -1,6 +1,6 @@
 """`ocfs2_ctl setup volume` on a loop device, with the real mkfs.ocfs2 and wipefs.
 
-The cluster, its lock and systemd are stand-ins. tests/real/vm/scsi/test_manual.py has the real ones.
+The cluster, its lock and systemd are stand-ins. tests/real/vm/rows has the real ones.
 """
 
 import errno

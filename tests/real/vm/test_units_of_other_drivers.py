@@ -1,6 +1,7 @@
-"""Our services under a real systemd, with the files and the commands of docs/install.md.
+"""The classic driver and the links driver under a real systemd, installed with pip.
 
-The volume is in fstab and mounted by systemd. It must stay mounted, whatever happens to a daemon.
+These scenes cannot be rows. User-Mode Linux lacks the debugfs that the first driver reads, and the second needs a
+module of its own. The volume is in fstab, and must stay mounted whatever happens to a daemon.
 """
 
 import re
@@ -19,8 +20,9 @@ from tests.real.vm.lab.debian import PROGRAMS, WHEELS
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.system import SHARED, System
 from tests.support.manual import corosync_key, snippets, typed, with_waiver
-from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, pid, ready, stays_mounted
+from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, ready, stays_mounted
 
+pytestmark = pytest.mark.apart
 QUICKLY = 30.0
 """Seconds in an emulated processor. A stop that waits for its timeout takes 45."""
 UPDATE_SECONDS = 600.0
@@ -102,30 +104,15 @@ def shuts_down(machine: System, *units: str) -> None:
     assert order == list(units), output
 
 
-@pytest.mark.long
-def test_a_volume_in_fstab_outlives_its_daemon_and_a_refused_stop(vms: VmLab) -> None:
+def test_a_classic_volume_outlives_its_daemon_a_refused_stop_and_an_update(vms: VmLab) -> None:
     with booted(vms, {**written(), **enabled()}) as machine:
         with stays_mounted(machine):
             first = ready(machine)
             machine.run(f"kill -9 {first}").check()
             second = ready(machine, first)
             refuses_to_stop(machine)
-            pid(machine, first, second)
-            output = machine.run(f"journalctl -b -u {O2CB}").check()
-            assert f"{SHARED} is mounted on {POINT}" in output, "the reason should be logged"
-        shuts_down(machine, MOUNT, O2CB)
-
-
-@pytest.mark.apart
-def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLab) -> None:
-    with booted(vms, {**written(), **enabled()}) as machine:
-        with stays_mounted(machine):
-            first = ready(machine)
-            machine.run(f"kill -9 {first}").check()
-            # While it starts it has no signal handler yet, so the stop kills it, and it must be restarted.
-            second = pid(machine, first)
-            refuses_to_stop(machine)
             third = ready(machine, first, second)
+            assert f"{SHARED} is mounted on {POINT}" in machine.run(f"journalctl -b -u {O2CB}").check()
             for line in update():
                 machine.run(f"cd / && {line}", seconds=UPDATE_SECONDS).check()
             ready(machine, first, second, third)
@@ -136,7 +123,6 @@ def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLa
         assert not machine.run("ls /sys/kernel/config/cluster").check(), "the nodes should be gone"
 
 
-@pytest.mark.apart
 def test_with_links_a_volume_outlives_both_daemons_and_their_refused_stops(vms: VmLab) -> None:
     with booted(vms, with_links(), "cman") as machine:
         with stays_mounted(machine):
