@@ -150,7 +150,7 @@ def test_a_node_that_swaps_holds_up_no_other_and_is_not_fenced():
         assert "its session has ended" in cluster.lines(1, OCFS2, "fence_answered")[-1]["output"]
         assert [kilobytes(cluster, 1, daemon, "VmSwap") for daemon in (O2CB, OCFS2)] == [0, 0]
         assert not cluster.lines(1, OCFS2, "put_out")
-        cluster.power_off(1)
+        cluster.power_off_unchecked(1)  # the OOM killer logs a call trace
 
 
 def test_the_locked_memory_grows_no_faster_than_the_posix_locks():
