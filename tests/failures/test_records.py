@@ -167,6 +167,18 @@ def test_leaked_ocfs2_clusters_are_told_from_other_damage():
     assert (damage(), damage(leaked), damage(leaked, unmarked)) == ("", "has leaked free clusters", "is damaged")
 
 
+def test_an_empty_gfs2_file_without_a_name_is_a_leak_and_one_with_data_is_damage():
+    def damage(*lines):
+        output = "\n".join(
+            ("Starting pass4", "Found unlinked inode at 26062 (0x65ce)", *lines, "Starting check_statfs")
+        )
+        return Volume("gfs2", "/dev/vda", "/mnt/0").damage(4, output)
+
+    left = "Unlinked inode left unlinked"
+    assert damage("Unlinked inode has zero size", left) == "has leaked the blocks of interrupted creates"
+    assert damage(left) == "is damaged"
+
+
 def test_results_are_published_without_spoiled_rounds_doubled_lines_and_other_releases(tmp_path):
     file, page, readme = (tmp_path / name for name in ("results.jsonl", "page.md", "README.md"))
     for record in (SERIES, SERIES, replace(SERIES, seed=8, suite="trixie"), replace(SERIES, release="")):

@@ -36,7 +36,11 @@ _GFS2_LEAK: Final = re.compile(
     r"|.* left inconsistent|RG #.* count inconsistent: .*"
 )
 """See real/vm/kernel_faults/test_gfs2_create.py."""
-_GFS2_INTERRUPTED: Final = {"creates": "Found invalid inode", "deletes": "bitmap says 2 (other)"}
+_GFS2_NAMELESS: Final = re.compile(
+    r"Found unlinked inode at .*\nUnlinked inode has zero size\nUnlinked inode left unlinked\n"
+)
+"""A new file gets its name in a transaction after the one that writes its inode."""
+_GFS2_INTERRUPTED: Final = {"creates": "Found invalid inode|inode has zero size", "deletes": r"bitmap says 2 \(other\)"}
 """State 2 is GFS2_BLKST_UNLINKED."""
 _OCFS2_LEAK: Final = re.compile(
     r"\[CLUSTER_ALLOC_BIT\] Cluster \d+ is marked in the global cluster bitmap but it isn't"
@@ -83,10 +87,11 @@ class Volume:
             return OCFS2_LEAK if leaks else ""
         # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
         passes, last, _ = output.partition("Starting check_statfs")
-        complaints = [line for line in passes.splitlines() if not _GFS2_PROGRESS.fullmatch(line)]
-        if code == 0 or (last and not complaints):
+        rest, nameless = _GFS2_NAMELESS.subn("", passes)
+        complaints = [line for line in rest.splitlines() if not _GFS2_PROGRESS.fullmatch(line)]
+        if code == 0 or (last and not complaints and not nameless):
             return ""
-        calls = " and ".join(call for call, sign in _GFS2_INTERRUPTED.items() if sign in passes)
+        calls = " and ".join(call for call, sign in _GFS2_INTERRUPTED.items() if re.search(sign, passes))
         leaked = last and calls and all(map(_GFS2_LEAK.fullmatch, complaints))
         return f"{GFS2_LEAK} {calls}" if leaked else DAMAGED
 

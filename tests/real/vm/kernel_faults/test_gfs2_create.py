@@ -2,7 +2,7 @@
 
 gfs2_create_inode allocates the block in one transaction, asks the DLM for the new inode's locks, and writes the inode
 in another. A real failure has to hit that wait, after another process has flushed the journal; here a stopped lockspace
-makes the wait last.
+makes the wait last. A third transaction gives the file its name, so a failure can also leave an empty file without one.
 
 A deleted file is likewise freed only in a second transaction. The replay of the journal does not finish that.
 """
