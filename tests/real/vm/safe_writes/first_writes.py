@@ -15,7 +15,7 @@ from typing import Final
 from tests.real.vm.images.changes import aligned, detach_loop_device, shell
 from tests.real.vm.images.durability import CLUSTER, FILE, POINT, PUNCH_HOLE, prepare
 from tests.real.vm.images.volatile_disk import BLOCK, SLOW
-from tests.real.vm.safe_writes.stage import Stage, opened, outcome
+from tests.real.vm.safe_writes.stage import Stage, opened, outcome, until
 
 _SECRET: Final = b"deleted " * (BLOCK // 8)
 _DATA: Final = b"new data" * (BLOCK // 8)
@@ -135,6 +135,28 @@ class Scenes(Stage):
             has_waited, self._disk.holds = not self._disk.holds, False
             assert first.stdout.readline(), "the write has failed"
         return has_waited
+
+    def read_beside_a_discard(self) -> list[bool]:
+        """Whether a direct read waits for a slow write elsewhere: alone, and behind a discard that waits for it."""
+        read = ("dd", f"if={FILE}", "of=/dev/null", "iflag=direct", f"bs={BLOCK}", "count=1", "status=none")
+        discard = (sys.executable, "-ISc", _RESERVE, str(CLUSTER), str(PUNCH_HOLE))
+        with self._after_a_deletion("written"), ExitStack() as running:
+
+            def read_waits() -> bool:
+                reader = running.enter_context(subprocess.Popen(read, stdout=subprocess.PIPE))
+                self._release_when_idle(reader)
+                assert reader.wait() == 0
+                return not self._disk.holds
+
+            first = self._start_slow_write(running)
+            alone = read_waits()
+            discarder = running.enter_context(subprocess.Popen(discard))
+            until(lambda: "inode_dio_wait" in Path(f"/proc/{discarder.pid}/wchan").read_text())
+            behind = read_waits()
+            self._disk.holds = False
+            assert discarder.wait() == 0
+            assert first.stdout.readline(), "the write has failed"
+        return [alone, behind]
 
     def cost(self) -> list[int]:
         """How many blocks the disk gets for a write of one block into a hole, and in the writeback after it."""

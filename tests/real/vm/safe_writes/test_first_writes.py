@@ -42,6 +42,11 @@ def test_fallocate_still_waits_for_a_write_that_it_could_disturb(suite):
     assert play(suite, expected) == expected
 
 
+def test_a_guest_that_keeps_reading_cannot_hold_up_its_discard(suite):
+    expected = {("read_beside_a_discard",): [False, True]}
+    assert play(suite, expected) == expected
+
+
 def test_one_that_fails_leaves_zeroes_and_can_be_repeated(suite):
     well = {"write": "EIO", "repeated": ["ok", "ok"], "shows a deleted file": False, "is stored then": True}
     expected = {("refusal", place, part): well for place in EMPTY for part in ("data", "zeroes")}
