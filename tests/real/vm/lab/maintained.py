@@ -103,7 +103,6 @@ class Maintained:
     def shut_down(self, node: System, how: str = "poweroff", seconds: float = PATIENCE) -> str:
         """Return what its console has shown meanwhile. After a "reboot" it stays off too."""
         self.give_up(node)
-        self._files_of(node)
         return node.shut_down(seconds, how)
 
     def reboot(self, node: System) -> str:
@@ -200,6 +199,7 @@ class Maintained:
 
     def give_up(self, node: System) -> None:
         """From now on it may reset, and its writer may fail."""
+        self._files_of(node)
         self.healthy.remove(node)
 
     def switch_off(self, node: System) -> None:
@@ -245,12 +245,12 @@ class Maintained:
 
 
 @contextmanager
-def maintained(nodes: int, paths: int) -> Iterator[Maintained]:
-    """On a NAS that multipath has no defaults for.
+def maintained(nodes: int = 2, paths: int = 1, *, is_nas: bool = False) -> Iterator[Maintained]:
+    """On LIO, or on a NAS that hides it, for which neither multipath nor the fence has special rules.
 
     It has a second LUN, because LIO then answers the first command after its boot with a unit attention, as arrays do.
     """
-    storage = Storage(paths=paths, disguised=True)
+    storage = Storage(paths=paths, disguised=is_nas)
     with bare.with_the_package(*SUITES[:nodes], storage=storage, luns=2, more=_MORE) as machines:
         if machines.lab.kind != "uml":
             raise Unavailable("only in User-Mode Linux can a whole machine keep its ledger on the host")

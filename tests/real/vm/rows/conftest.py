@@ -1,6 +1,6 @@
 """The rows of a file share their site. After a row has failed, the next one gets a new site."""
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import ExitStack
 
 import pytest
@@ -8,19 +8,16 @@ import pytest
 from tests.conftest import FAILED
 from tests.real.vm.lab.maintained import Maintained, maintained
 
-USUAL = (2, 1)
-"""The numbers of nodes and of paths. A row chooses others by an indirect parameter for `cluster`."""
-
 
 class Sites(ExitStack):
     """Keeps at most one site on."""
 
-    _shape: tuple[int, int] | None = None
+    _shape: Mapping[str, int] | None = None
 
-    def get(self, shape: tuple[int, int]) -> Maintained:
+    def get(self, shape: Mapping[str, int]) -> Maintained:
         if shape != self._shape:
             self.discard()
-            self._site = self.enter_context(maintained(*shape))
+            self._site = self.enter_context(maintained(**shape))
             self._site.verify()
             self._shape = shape
         return self._site
@@ -38,8 +35,11 @@ def sites() -> Iterator[Sites]:
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, sites: Sites) -> Iterator[Maintained]:
-    """A site whose nodes all write, and need no operator. The row has to leave it so."""
-    site = sites.get(getattr(request, "param", USUAL))
+    """A site whose nodes all write, and need no operator. The row has to leave it so.
+
+    An indirect parameter has the arguments of `maintained`.
+    """
+    site = sites.get(getattr(request, "param", {}))
     yield site
     if request.node.stash.get(FAILED, False):
         site.show()

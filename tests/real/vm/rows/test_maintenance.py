@@ -17,7 +17,10 @@ from tests.support.recipes import steps
 from tests.support.systemd_guests import OCFS2, POINT, ready
 
 pytestmark = pytest.mark.apart
-THREE_NODES = pytest.mark.parametrize("cluster", [pytest.param((3, 2), id="3 nodes, 2 paths")], indirect=True)
+TWO_NODES = pytest.mark.parametrize("cluster", [{"is_nas": True}], ids=["2 nodes"], indirect=True)
+THREE_NODES = pytest.mark.parametrize(
+    "cluster", [{"nodes": 3, "paths": 2, "is_nas": True}], ids=["3 nodes, 2 paths"], indirect=True
+)
 SENDMAIL = """printf '#!/bin/sh\\ncat >>/out/mails\\n' >/usr/sbin/sendmail; chmod +x /usr/sbin/sendmail
     : >/out/mails; sync"""
 TIMER_STATE = "systemctl is-active ocfs2-mail.timer"
@@ -30,6 +33,7 @@ def subjects(node):
     return sorted(re.findall(r"(?m)^Subject: OCFS2 on \w+: (.*)", re.sub(r"\n +(?=\S)", " ", mails)))
 
 
+@TWO_NODES
 def test_root_is_mailed_once_of_each_event_and_never_of_a_reboot_or_an_update(cluster):
     first, second = cluster.nodes
     for node in cluster.nodes:
@@ -77,6 +81,7 @@ def footprint(node):
     return len(sizes), sum(sizes)
 
 
+@TWO_NODES
 def test_the_array_is_away_for_five_minutes_and_boots(cluster):
     first = cluster.nodes[0]
     before, *_ = steps("Restarting the array or a switch")
@@ -97,6 +102,7 @@ def test_the_array_is_away_for_five_minutes_and_boots(cluster):
     assert "fence drop" not in status
 
 
+@TWO_NODES
 def test_a_node_dies_while_the_array_is_away(cluster):
     node = cluster.nodes[1]
     cluster.cut_storage(cluster.nodes)
@@ -110,6 +116,7 @@ def test_a_node_dies_while_the_array_is_away(cluster):
     cluster.switch_on(node)
 
 
+@TWO_NODES
 def test_the_only_switch_of_two_nodes_restarts_and_costs_one(cluster):
     """Both keep their quorum, and fence as soon as they reach the disk. docs/limits.md says so."""
     for node in cluster.nodes:
@@ -125,6 +132,7 @@ def test_the_only_switch_of_two_nodes_restarts_and_costs_one(cluster):
     cluster.switch_on(loser)
 
 
+@TWO_NODES
 def test_a_volume_that_a_storage_daemon_keeps_ends_in_a_fence(cluster):
     """A shutdown would end a process of any other name, as test_own_reboot.py shows."""
     n1, n2 = cluster.nodes
