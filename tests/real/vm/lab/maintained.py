@@ -8,7 +8,6 @@ import shlex
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -65,7 +64,6 @@ class Maintained:
         self.spare_lun = spare_lun
         self.healthy: list[System] = []
         self._synced: set[str] = set()
-        self._tags = count()
 
     # What the administrator does.
 
@@ -117,10 +115,11 @@ class Maintained:
         """Once the volume is mounted there. Each also holds a POSIX lock, and ends before an unmount."""
         for node in nodes:
             node.until(f"sleep 2; mountpoint {POINT}")
+            node.run("systemctl stop writer locker")  # systemd restarts them along with their mount
             (node.out / "writer").write_bytes(cache.program(Path(__file__).with_name("writer.c")).read_bytes())
             (node.out / "ledger").write_text("")
             start = f"systemd-run --collect -p RequiresMountsFor={POINT}"
-            writer = f"/root/writer {POINT} writer{next(self._tags)} {_REST_MILLISECONDS}"
+            writer = f"/root/writer {POINT} '${{INVOCATION_ID}}' {_REST_MILLISECONDS}"
             run(node, f"install /out/writer /root; {start} -u writer -p StandardOutput=append:/out/ledger {writer}")
             run(node, f"rm -f /run/locked; {start} -u locker {_lock(node, 'hold')}")
             self.healthy.append(node)
@@ -133,11 +132,15 @@ class Maintained:
         yield
         for node in nodes:
             self._files_of(node)
-            assert (node.out / "ledger").read_text().endswith("END\n"), f"the writer of {node.name} was not stopped"
+            others = {line for line in self._ledger(node) if not line.startswith("F ")}
+            assert others == {"END"}, f"the writer of {node.name} was not stopped in time: {others}"
         self.start_writers(*nodes)
 
+    def _ledger(self, node: System) -> list[str]:
+        return (node.out / "ledger").read_text().split("\n")[:-1]
+
     def _files_of(self, node: System) -> list[str]:
-        lines = (node.out / "ledger").read_text().split("\n")[:-1]
+        lines = self._ledger(node)
         files = [line.split()[1] for line in lines if line.startswith("F ")]
         self._synced.update(files)
         if node in self.healthy:

@@ -59,7 +59,7 @@ def test_corosync_restarts_under_writers(cluster, command, where):
 
 def test_a_restart_of_corosync_unmounts_where_the_fence_would_not_be_held(cluster):
     n1, n2 = cluster.nodes
-    run(n2, f"cp -p {CONFIG} /root; printf '[timeouts]\\nrestart = 0\\n' >>{CONFIG}; systemctl restart {OCFS2}")
+    run(n2, f"cp -p {CONFIG} /root; sed -i '/^.timeouts]/a restart = 0' {CONFIG}; systemctl restart {OCFS2}")
     with cluster.undisturbed(n1), cluster.unmounting(n2):
         run(n2, f"cp -p /root/controld.toml {CONFIG}; systemctl restart corosync")
 
@@ -108,7 +108,7 @@ def test_a_daemon_is_not_stopped_under_a_mount_even_while_it_starts(cluster):
             stop = node.run(f"systemctl stop {OCFS2}", PATIENCE)
             assert (stop.code, stop.out) == (1, f"Job for {OCFS2} canceled.\n")
             ready(node, first, unit=OCFS2)
-    assert f"is mounted on {POINT}" in run(node, f"journalctl -b -u {OCFS2}")
+    assert "vm; unmount first" in run(node, f"journalctl -b -u {OCFS2}")
     assert_lockspaces_run(node)
 
 
@@ -164,7 +164,8 @@ def test_a_quorum_device_is_added_under_writers_and_stops_only_after_the_last_un
     n1, n2 = cluster.nodes
     conf = run(n1, f"cat {COROSYNC_CONF}").replace("two_node: 1", QDEVICE)
     with cluster.undisturbed():
-        run(n1, f"echo '{QNETD}' | install -D -m 644 /dev/stdin /etc/systemd/system/corosync-qnetd.service.d/lab.conf")
+        (n1.out / "qnetd.conf").write_text(QNETD)
+        run(n1, "install -D -m 644 /out/qnetd.conf /etc/systemd/system/corosync-qnetd.service.d/lab.conf")
         cluster.type(n1, "apt-get install corosync-qnetd")
         cluster.everywhere("apt-get install corosync-qdevice")
         both(cluster.nodes, lambda node: run(node, f"echo '{conf}' >{COROSYNC_CONF}"))
