@@ -151,7 +151,7 @@ class Scenes(Stage):
             first = self._start_slow_write(running)
             alone = read_waits()
             discarder = running.enter_context(subprocess.Popen(discard))
-            until(lambda: "inode_dio_wait" in Path(f"/proc/{discarder.pid}/wchan").read_text())
+            until(lambda: ") D " in Path(f"/proc/{discarder.pid}/stat").read_text())
             behind = read_waits()
             self._disk.holds = False
             assert discarder.wait() == 0
