@@ -56,6 +56,16 @@ class Scenes(Stage):
         self._disk.held.wait()
         return writer
 
+    def _start_while_they_arrive(self, running: ExitStack, clusters: range, how: str) -> list[subprocess.Popen]:
+        """Start a slow write into each cluster, once the disk has the one before."""
+        writers = []
+        for number in clusters:
+            self._disk.held.clear()
+            writers.append(self._start(running, number * CLUSTER, SLOW, how))
+            if not self._disk.held.wait(_PATIENCE):
+                break
+        return writers
+
     def _reserve(self, running: ExitStack, start: int, *modes: int) -> None:
         """Call fallocate for one cluster. A slow write is let go if that waits for it."""
         command = (sys.executable, "-ISc", _RESERVE, str(start), *map(str, modes))
@@ -77,22 +87,18 @@ class Scenes(Stage):
                     os.posix_fallocate(file, 0, count * CLUSTER)
                 os.ftruncate(file, count * CLUSTER)
             disk.holds, disk.most_slow_writes = True, 0
-            writers = [self._start(running, number * CLUSTER, SLOW, how) for number in range(count)]
-            self._release_when_idle(writers[0])
+            writers = self._start_while_they_arrive(running, range(count), how)
+            disk.holds = False
             assert all(writer.stdout.readline() for writer in writers), "a write has failed"
         return disk.most_slow_writes
 
     def together_beyond_the_end(self, count: int) -> list[int]:
         """The same for writes that extend the file, and how many of them are acknowledged before the disk has them."""
-        disk, writers = self._disk, []
+        disk = self._disk
         with self._mounted(self._empty), ExitStack() as running:
             prepare("past-end")
             disk.holds, disk.most_slow_writes = True, 0
-            for number in range(1, count + 1):
-                disk.held.clear()
-                writers.append(self._start(running, number * CLUSTER, SLOW, "aio-direct"))
-                if not disk.held.wait(_PATIENCE):
-                    break
+            writers = self._start_while_they_arrive(running, range(1, count + 1), "aio-direct")
             early = len(select.select([writer.stdout for writer in writers], [], [], 0)[0])
             disk.holds = False
             assert all(writer.stdout.readline() for writer in writers), "a write has failed"
