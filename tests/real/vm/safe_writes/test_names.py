@@ -152,4 +152,7 @@ def test_both_volumes_unmount_and_are_whole(cluster):
     if not any(cluster.guests[node].messages(r"Corrupt state \(nlink = 0") for node in (1, 2)):
         for node in (1, 2):
             assert [it for it in cluster.guests[node].messages("ERROR") if not LOST_RACE.search(it)] == []
+        # If both nodes let a deleted folder go at once, it stays an orphan until OCFS2's next scan or mount.
+        cluster.mount_all()
+        cluster.umount_all()
         cluster.fsck(0)
