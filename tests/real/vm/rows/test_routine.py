@@ -196,6 +196,7 @@ def set_up_gfs2_on_lvm(cluster):
 
 
 def test_gfs2_on_shared_lvm_outlasts_lvmlockd_and_returns_after_a_reboot_with_a_late_disk(cluster):
+    """It comes last, because it leaves a second volume."""
     n1, n2 = cluster.nodes
     set_up_gfs2_on_lvm(cluster)
     since = "systemctl show -P ActiveEnterTimestampMonotonic srv-web.mount"
