@@ -261,8 +261,16 @@ static int get_zeroed_block(struct inode *inode, sector_t block, struct buffer_h
 {
 	struct notes *notes = notes_of(inode);
 	bool blocks_mmap = block_mmap(notes);
-	int error = allocate_unit(notes->starting, block, extent, blocks_mmap);
+	int error;
 
+	/*
+	 * Older kernels put the zeroes for the other pages of a cluster into the wrong blocks, if those are smaller than
+	 * a page. With this result, the kernel sends the rest of the write through the page cache.
+	 */
+	if (LINUX_VERSION_CODE < KERNEL_VERSION(6, 12, 0) && !blocks_mmap && i_blocksize(inode) < PAGE_SIZE)
+		return -ENOTBLK;
+
+	error = allocate_unit(notes->starting, block, extent, blocks_mmap);
 	if (blocks_mmap)
 		allow_mmap(notes);
 	return error;

@@ -66,19 +66,20 @@ def test_without_the_module_those_scenes_show_a_deleted_file_or_lose_a_write(sui
 
 def test_blocks_that_are_smaller_than_a_page_show_no_deleted_file(suite):
     """The second file is mapped meanwhile, and so gets most of its zeroes through the page cache."""
-    write = "dd if=/dev/zero bs=512 seek=131 count=3 oflag=direct conv=notrunc,fsync status=none"
+    write = "dd if=/bin/dash bs=512 seek=131 count=3 conv=notrunc,fsync status=none"
     while_mapped = "import mmap, os, sys; it = mmap.mmap(os.open('mapped', os.O_RDWR), 0); os.system(sys.argv[1])"
     script = f"""set -e; mkfs.ocfs2 -qF --nodiscard -M local -J size=4M -b 1024 -C {{}} /dev/vda >/dev/null
-        mount --mkdir -t ocfs2 /dev/vda /srv/vm; cd /srv/vm; truncate -s 1M plain mapped
-        {write} of=plain; python3 -ISc "{while_mapped}" '{write} of=mapped'
+        mount --mkdir -t ocfs2 /dev/vda /srv/vm; cd /srv/vm; truncate -s 1M plain mapped /run/right
+        {write} of=/run/right; {write} of=plain oflag=direct
+        python3 -ISc "{while_mapped}" '{write} of=mapped oflag=direct'
         cd /; umount /srv/vm; mount -t ocfs2 /dev/vda /srv/vm
-        for name in plain mapped; do tr -d '\\0' </srv/vm/$name | wc -c; done; umount /srv/vm"""
+        for name in plain mapped; do cmp -l /run/right /srv/vm/$name | wc -l; done; umount /srv/vm"""
     with stock(Rig(1, 0, 1, 64, suite=suite, control="nobody")) as cluster:
 
-        def shown(cluster_size):
+        def wrong_bytes(cluster_size):
             cluster.disks[0].image.write_bytes(b"deleted " * (64 << 17))
             return [int(it) for it in cluster.run(1, script.format(cluster_size), 120).check().split()[-2:]]
 
-        assert all(shown("4K")), "the kernel may have been repaired"
+        assert all(wrong_bytes("4K")), "the kernel may have been repaired"
         safe_writes.load(cluster, 1)
-        assert shown("4K") == shown("64K") == [0, 0]
+        assert wrong_bytes("4K") == wrong_bytes("64K") == [0, 0]
