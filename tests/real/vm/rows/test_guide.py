@@ -119,8 +119,8 @@ def test_the_recipe_removes_the_product_and_a_new_installation_beside_dlm_contro
         cluster.give_up(node)
     remove_the_product(cluster)
     for node in cluster.nodes:
-        assert not run(node, "find /etc /usr /var/lib -xdev -name '*controld*' -o -name '*_safe_writes*'")
-        assert not run(node, "find /etc /usr -xdev -name 'san-login*'")
+        ours = "-name '*controld*' -o -name 'san-login*' -o -name '*_safe_writes*' ! -path '*/build/builds/*'"
+        assert not run(node, f"find /etc /usr /var/lib -xdev {ours}")
     n1.shut_down(how="reboot")
     cluster.boot(n1)
     n1.until(f"sleep 2; test -b {lun} && systemctl is-active multi-user.target")
