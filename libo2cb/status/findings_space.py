@@ -10,12 +10,14 @@ from libo2cb.status.reason import action
 
 MIN_FREE_PERCENT: Final = 1
 MIN_FREE_BYTES: Final = 256 << 20
-"""A volume is full below both limits. Writes fail before the last block is gone: metadata needs whole groups."""
+"""A volume is full below both limits."""
+GROUP_BYTES: Final = 4 << 20
+"""A small volume is also full below this. A write fails if OCFS2 cannot get such a group for its metadata."""
 
 
 def is_full(space: Space) -> bool:
     """Whether writes that need new blocks fail, or are about to."""
-    return space.free < min(MIN_FREE_BYTES, space.size * MIN_FREE_PERCENT // 100)
+    return space.free < max(GROUP_BYTES, min(MIN_FREE_BYTES, space.size * MIN_FREE_PERCENT // 100))
 
 
 def space_findings(facts: Facts) -> Iterator[Finding]:
