@@ -58,7 +58,10 @@ def test_a_full_volume_is_action_with_its_remedy_until_it_is_waived(root):
 
 @pytest.mark.parametrize(
     ("size", "free", "code"),
-    [(1 << 30, 11 << 20, 0), (1 << 30, 10 << 20, 2), (1 << 44, 1 << 28, 0), (1 << 44, 1 << 27, 2)],
+    [
+        *((1 << 30, 11 << 20, 0), (1 << 30, 10 << 20, 2), (1 << 44, 1 << 28, 0), (1 << 44, 1 << 27, 2)),
+        *((200 << 20, 4 << 20, 0), (200 << 20, 2588 << 10, 2)),
+    ],
 )
 def test_only_the_last_room_counts_as_none(size, free, code):
     assert exit_code(findings(replace(OK, spaces=(Space("/srv/vm", samples.VM, size, free),)))) == code
