@@ -98,10 +98,10 @@ class Maintained:
         debians = mirror.mirror(suite, bare.packages(suite) + _MORE, _IN_THE_ARCHIVE)
         mirror.use(node, mirror.of_files(headers.package(SOURCE), *sorted(debians.glob("*.deb"))))
 
-    def shut_down(self, node: System, how: str = "poweroff", seconds: float = PATIENCE) -> str:
+    def shut_down(self, node: System, how: str = "poweroff") -> str:
         """Return what its console has shown meanwhile. After a "reboot" it stays off too."""
         self.give_up(node)
-        return node.shut_down(seconds, how)
+        return node.shut_down(how=how)
 
     def reboot(self, node: System) -> str:
         """Return what its console has shown of the shutdown."""
