@@ -4,7 +4,6 @@ These scenes cannot be rows. User-Mode Linux lacks the debugfs that the first dr
 module of its own. The volume is in fstab, and must stay mounted whatever happens to a daemon.
 """
 
-import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
@@ -20,7 +19,7 @@ from tests.real.vm.lab.debian import PROGRAMS, WHEELS
 from tests.real.vm.lab.pool import VmLab
 from tests.real.vm.lab.system import SHARED, System
 from tests.support.manual import corosync_key, snippets, typed, with_waiver
-from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, ready, stays_mounted
+from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, in_order, ready, stays_mounted
 
 pytestmark = pytest.mark.apart
 QUICKLY = 30.0
@@ -97,13 +96,6 @@ def refuses_to_stop(machine: System, unit: str = O2CB) -> None:
     assert stop.seconds < QUICKLY
 
 
-def shuts_down(machine: System, *units: str) -> None:
-    """Shut down, and check that the volume stops first, and then each daemon after its dependents."""
-    output = machine.shut_down()
-    order = re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", output)
-    assert order == list(units), output
-
-
 def test_a_classic_volume_outlives_its_daemon_a_refused_stop_and_an_update(vms: VmLab) -> None:
     with booted(vms, {**written(), **enabled()}) as machine:
         with stays_mounted(machine):
@@ -133,7 +125,7 @@ def test_with_links_a_volume_outlives_both_daemons_and_their_refused_stops(vms: 
                 refuses_to_stop(machine, daemon)
                 ready(machine, first, second, unit=daemon)
             machine.run(f"touch {POINT}/file").check()
-        shuts_down(machine, MOUNT, OCFS2, O2CB)
+        in_order(machine.shut_down(), MOUNT, OCFS2, O2CB)
 
 
 def update() -> list[str]:

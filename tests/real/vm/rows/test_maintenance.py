@@ -68,7 +68,7 @@ def test_root_is_mailed_once_of_each_event_and_never_of_a_reboot_or_an_update(cl
     assert second.run(TIMER_STATE).out.strip() == "active"
     assert (subjects(first), subjects(second)) == (told, [])
     print("The reboot has given no mail", flush=True)
-    cluster.machines.type(first, "apt-get install --reinstall ./ocfs2-controld_*.deb").check()
+    cluster.type(first, "apt-get install --reinstall ./ocfs2-controld_*.deb")
     cluster.endure(TROUBLE_SECONDS + 60)
     assert (subjects(first), subjects(second)) == (told, [])
 
@@ -85,7 +85,7 @@ def footprint(node):
 def test_the_array_is_away_for_five_minutes_and_boots(cluster):
     first = cluster.nodes[0]
     before, *_ = steps("Restarting the array or a switch")
-    assert "I/O to" not in cluster.machines.type(first, *before.commands).check()
+    assert "I/O to" not in cluster.type(first, *before.commands)
     cluster.cut_storage(cluster.nodes)
     cluster.endure(100)
     processes, memory = footprint(first)
