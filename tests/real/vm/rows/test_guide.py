@@ -51,7 +51,7 @@ def test_a_node_without_power_is_fenced_at_once_and_history_and_metrics_show_it(
     assert n1.run("ocfs2_ctl ok-to-stop", PATIENCE).code == 2
     n1.until(f"sleep 2; journalctl -qb -u {OCFS2} | grep journal_replayed")
     assert_whole_recovery(run(n1, "ocfs2_ctl history --json"), TOKEN_SECONDS)
-    n1.until(f"sleep 2; grep '^ocfs2_fence_attempts_total [1-9]' {METRICS}")
+    n1.until(f"sleep 2; grep -x 'ocfs2_fence_attempts_total 1.0' {METRICS}")
     run(n1, "systemctl disable --now ocfs2-metrics.timer")
     cluster.switch_on(n2)
     n1.until("sleep 2; ocfs2_ctl ok-to-stop n2")

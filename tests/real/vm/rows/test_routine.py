@@ -9,7 +9,7 @@ from tests.real.vm.lab.maintained import SUITES
 from tests.real.vm.lab.pair import both, run
 from tests.real.vm.lab.system import PATIENCE
 from tests.support.manual import typed
-from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, in_order, pid, ready
+from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, in_order, pid, ready, stays_mounted
 
 pytestmark = pytest.mark.apart
 CONFIG = "/etc/ocfs2/controld.toml"
@@ -134,7 +134,7 @@ def test_dlm_tool_does_no_harm(cluster):
 
 def test_a_full_system_disk_unmounts_nothing(cluster):
     n1, n2 = cluster.nodes
-    with cluster.unnoticed(n2):
+    with stays_mounted(n1), cluster.unnoticed(n2):
         n1.run("fallocate -l 4G /var/log/full; cat /dev/zero >/var/log/fuller; journalctl --rotate")
         run(n1, f"df /var/log | grep -q 100%; systemctl restart {O2CB}; systemctl restart {OCFS2}")
         cluster.await_writes()
